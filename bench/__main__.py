@@ -34,10 +34,10 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="a fifth of the keys, short rounds")
     parser.add_argument("--only", action="append", choices=CHOICES, help="may be repeated")
-    parser.add_argument("--rounds", type=int, default=5, help="alternations a test (5)")
+    parser.add_argument("--rounds", type=int, default=5, help="rounds per test (default: 5)")
     parser.add_argument("--redis", metavar="CMD", help="first server, with a {port}")
     parser.add_argument("--ours", metavar="CMD", help="second server, with a {port}")
-    parser.add_argument("--results", type=Path, default=RESULTS, help="folder of the files")
+    parser.add_argument("--results", type=Path, default=RESULTS, help="folder for the result files")
     return parser.parse_args()
 
 

@@ -98,9 +98,9 @@ def one_node(section: Section, rounds: int, scale: float, core: int) -> Iterator
         "all slots but one": [(0, hole - 1), (hole + 1, SLOTS - 1)],
     }
     for title, ranges in parts.items():
-        with Server(OURS, core) as lone, Server(node(), core) as member:
+        with Server(OURS, core) as standalone, Server(node(), core) as member:
             assign(member, *ranges)
-            samples = alternate(section, lone, member, rounds, scale)
+            samples = alternate(section, standalone, member, rounds, scale)
         title = f"A cluster node with {title}, {section.title}"
         yield table(replace(section, title=title), samples, ("lone", "cluster"))
 
@@ -108,10 +108,12 @@ def one_node(section: Section, rounds: int, scale: float, core: int) -> Iterator
 # Three primaries
 
 
-def spend(servers: Sequence[local.Process], pipeline: int, requests: int) -> tuple[float, float]:
+def measure_load(
+    servers: Sequence[local.Process], pipeline: int, requests: int
+) -> tuple[float, float]:
     """Load all servers at once; return (total SETs per second, CPU µs per SET)."""
     loads = []
-    cpu_s, begun_s = sum(map(cpu_time_s, servers)), time.perf_counter()
+    cpu_s, started_s = sum(map(cpu_time_s, servers)), time.perf_counter()
     for at, server in enumerate(servers):
         command = ["redis-benchmark", "-p", str(server.port), "-n", str(requests), "-q"]
         command += ["-P", str(pipeline), "-r", str(KEYS)]
@@ -120,7 +122,7 @@ def spend(servers: Sequence[local.Process], pipeline: int, requests: int) -> tup
     for load in loads:
         if load.wait(LOAD_TIMEOUT_S):
             raise RuntimeError(f"{load.args!r} ended with status {load.returncode}")
-    took_s = time.perf_counter() - begun_s
+    took_s = time.perf_counter() - started_s
     cpu_s = sum(map(cpu_time_s, servers)) - cpu_s
     done = requests * len(servers)
     return done / took_s, cpu_s * 1e6 / done
@@ -132,14 +134,14 @@ def scaling(rounds: int, scale: float) -> Table:
     lines = []
     with local.Cluster([[local.PYREDIS]] * 3) as cluster, ExitStack() as stack:
         primaries = cluster.servers
-        lone = [stack.enter_context(Server(OURS, 0)) for _ in primaries]
-        for server in lone:
+        standalone = [stack.enter_context(Server(OURS, 0)) for _ in primaries]
+        for server in standalone:
             os.sched_setaffinity(server.pid, os.sched_getaffinity(0))
         for pipeline, requests in ((1, 15_000), (16, 100_000)):
             samples = []
             for _ in range(rounds):
-                groups = lone[:1], lone, primaries
-                found = [spend(group, pipeline, int(requests * scale)) for group in groups]
+                groups = standalone[:1], standalone, primaries
+                found = [measure_load(group, pipeline, int(requests * scale)) for group in groups]
                 samples.append([*(rate for rate, _ in found), *(cpu_us for _, cpu_us in found)])
             names = "one req/s", "three req/s", "primaries req/s"
             names += "one CPU µs", "three CPU µs", "primaries CPU µs"
@@ -156,7 +158,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.cluster")
     parser.add_argument("--rounds", type=int, default=25)
     parser.add_argument("--quick", action="store_true", help="a fifth of the requests")
-    parser.add_argument("--only", action="append", choices=names, help="some of the tables")
+    parser.add_argument(
+        "--only", action="append", choices=names, help="only this table; may be repeated"
+    )
     options = parser.parse_args()
     wanted, scale = options.only or names, 0.2 if options.quick else 1.0
     core, load_core = cores()

@@ -46,16 +46,16 @@ CASES: Final = [
 
 def trials_of(shards: Sequence[Sequence[Program]], timeout_ms: int, trials: int) -> list[float]:
     """Run trials on one cluster and return the failover time of each, in ms."""
-    spent = []
+    times_ms = []
     with Cluster(shards, node_timeout_ms=timeout_ms) as cluster:
         tried = cluster.shards[: len(MIXED)]
         for shard in tried:
             fill(shard)
         for shard in islice(cycle(tried), trials):
             shard.restore()
-            spent.append(shard.fail_over() * 1000)
+            times_ms.append(shard.fail_over() * 1000)
             shard.replica.launch()
-    return spent
+    return times_ms
 
 
 def fill(shard: Shard) -> None:
@@ -87,14 +87,14 @@ def measure(
             ]
             for each in kinds
         }
-        spent = {
+        times_ms = {
             each: [ms for future in found for ms in future.result()]
             for each, found in running.items()
         }
-    if "Redis" in spent:
-        known[timeout_ms] = spent["Redis"]
+    if "Redis" in times_ms:
+        known[timeout_ms] = times_ms["Redis"]
     title = f"SIGKILL, node timeout {timeout_ms}, {kind}"
-    return line(title, known[timeout_ms], spent[kind], goal_ms)
+    return line(title, known[timeout_ms], times_ms[kind], goal_ms)
 
 
 def main(arguments: list[str] | None = None) -> int:

@@ -128,7 +128,7 @@ def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
         else {REDIS: partial(SentinelGroup, [local.REDIS] * 3, [REDIS] * 3)}
     )
     kinds[OURS] = partial(SentinelGroup, [local.PYREDIS] * 3, case.sentinels, options=case.options)
-    spent: dict[Program, list[float]] = {kind: [] for kind in kinds}
+    times_ms: dict[Program, list[float]] = {kind: [] for kind in kinds}
     with contextlib.ExitStack() as stack:
         groups = {
             kind: cycle(
@@ -143,10 +143,10 @@ def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
             group = next(turns)
             group.wait_until_stable(60)
             old = group.primary()
-            spent[kind].append(trial(group, old, case.fault))
+            times_ms[kind].append(trial(group, old, case.fault))
             rejoin(group, old)
-    real = known.setdefault(condition, spent.get(REDIS, []))
-    return line(case.title, real, spent[OURS], case.median_ms, case.p95_ms)
+    real = known.setdefault(condition, times_ms.get(REDIS, []))
+    return line(case.title, real, times_ms[OURS], case.median_ms, case.p95_ms)
 
 
 def line(
@@ -170,9 +170,9 @@ def line(
     return Line(title, figures, judged, "ours")
 
 
-def p95(spent: list[float]) -> float:
+def p95(times_ms: list[float]) -> float:
     """Return the 95th percentile, or the maximum if there are fewer than 20 trials."""
-    return quantiles(spent, n=20)[-1] if len(spent) >= 20 else max(spent)
+    return quantiles(times_ms, n=20)[-1] if len(times_ms) >= 20 else max(times_ms)
 
 
 def run(
@@ -190,9 +190,9 @@ def run(
     known = dict(cases)
     parser = argparse.ArgumentParser(program, description=description)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--trials", type=int, default=30, help="for each case and kind (30)")
+    parser.add_argument("--trials", type=int, default=30, help="per case and server (default: 30)")
     parser.add_argument("--only", choices=list(known), nargs="+")
-    parser.add_argument("--results", type=Path, default=RESULTS, help="folder of the files")
+    parser.add_argument("--results", type=Path, default=RESULTS, help="folder for the result files")
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that servers are stopped
     facts = report.machine() | {"trials": str(options.trials)}

@@ -43,7 +43,7 @@ def digits(rng: random.Random, count: int) -> list[bytes]:
     return [b"%d" % rng.randrange(10**9) for _ in range(count)]
 
 
-def in_turn(first: list[bytes], second: list[bytes]) -> Iterator[bytes]:
+def interleaved(first: list[bytes], second: list[bytes]) -> Iterator[bytes]:
     return chain.from_iterable(zip(first, second, strict=True))
 
 
@@ -53,12 +53,12 @@ def numbers(rng: random.Random, size: int) -> Commands:
 
 def sorted_sets(rng: random.Random, size: int) -> Commands:
     """Yield commands that create two sorted sets that share half of their members."""
-    yield from filling("ZADD a", in_turn(digits(rng, size), names(0, size)))
-    yield from filling("ZADD b", in_turn(digits(rng, size), names(size // 2, size)))
+    yield from filling("ZADD a", interleaved(digits(rng, size), names(0, size)))
+    yield from filling("ZADD b", interleaved(digits(rng, size), names(size // 2, size)))
 
 
 def fields(rng: random.Random, size: int) -> Commands:
-    return filling("HSET hash", in_turn(names(0, size), digits(rng, size)))
+    return filling("HSET hash", interleaved(names(0, size), digits(rng, size)))
 
 
 def collections(rng: random.Random, size: int) -> Commands:
@@ -67,7 +67,7 @@ def collections(rng: random.Random, size: int) -> Commands:
 
 
 def keys(rng: random.Random, size: int) -> Commands:
-    return filling("MSET", in_turn(names(0, size), digits(rng, size)))
+    return filling("MSET", interleaved(names(0, size), digits(rng, size)))
 
 
 def texts(rng: random.Random, size: int) -> Commands:
@@ -84,7 +84,7 @@ def documents(rng: random.Random, size: int) -> Commands:
     """Return commands that store `size` JSON documents of about 300 bytes each."""
     item = b'{"product":%b,"state":"delivered","currency":"EUR"}'
     values = [b"[%b]" % b",".join(item % each for each in digits(rng, 5)) for _ in range(size)]
-    return filling("MSET", in_turn(names(0, size), values))
+    return filling("MSET", interleaved(names(0, size), values))
 
 
 class Case(NamedTuple):
@@ -116,14 +116,14 @@ def run(server: Server, command: str) -> tuple[float, float]:
     """Run a command; return (CPU time, longest PING latency) in ms. Raises RuntimeError."""
     with Connection(server.target, TIMEOUT_S) as client, server.connect() as other:
         before_s, wait_s, reply = server.cpu_s(), 0.0, bytearray()
-        give_up = time.perf_counter() + TIMEOUT_S
+        deadline_s = time.perf_counter() + TIMEOUT_S
         # The reply is not parsed, which would delay the PINGs; an ECHO marks its end.
         client.send(*command.split())
         client.send("ECHO", END)
         while not reply.endswith(END + b"\r\n"):
             asked = time.perf_counter()
-            if asked > give_up:
-                raise TimeoutError(f"{server.name}: {command} does not end")
+            if asked > deadline_s:
+                raise TimeoutError(f"{server.name}: {command} timed out")
             other.call("PING")
             wait_s = max(wait_s, time.perf_counter() - asked)
             if select.select([client.socket], [], [], PING_PERIOD_S)[0]:

@@ -38,8 +38,8 @@ def fill(server: Server, keys: int) -> None:
 def settled_kb(server: Server) -> int:
     """Return VmRSS once three readings agree, or the last reading when time is up."""
     readings = [server.memory_kb()]
-    give_up = time.monotonic() + SETTLE_LIMIT_S
-    while time.monotonic() < give_up:
+    deadline_s = time.monotonic() + SETTLE_LIMIT_S
+    while time.monotonic() < deadline_s:
         time.sleep(SETTLE_STEP_S)
         readings.append(server.memory_kb())
         if len(set(readings[-3:])) == 1 and len(readings) >= 3:

@@ -61,7 +61,7 @@ LRANGES = tuple(_lrange(count) for count in (100, 300, 500, 600))
 class Section:
     """A group of tests with the same pipeline depth and number of clients.
 
-    `floors` maps test names to floors; `floor_else` applies to all other tests.
+    `floors` maps test names to floors; `default_floor` applies to all other tests.
     """
 
     key: str
@@ -71,12 +71,12 @@ class Section:
     requests: int
     tests: tuple[Case, ...]
     floors: Mapping[str, float]
-    floor_else: float | None = None
+    default_floor: float | None = None
     random_keys: int = 0  # the size of the key space; 0 for one fixed key
 
     def bound(self, test: Case) -> Bound | None:
         """Return the floor of a test, or None if its result is only reported."""
-        floor = self.floors.get(test.name, self.floor_else)
+        floor = self.floors.get(test.name, self.default_floor)
         return None if floor is None else Bound(">=", floor)
 
     def arguments(self, test: Case, scale: float) -> list[str]:
@@ -107,7 +107,7 @@ PIPELINE_FLOORS = {
     "INCR": (0.40, 0.50),
     "ZADD": (0.45, 0.50),
 }
-PIPELINE_FLOORS_ELSE = (0.30, 0.50)
+PIPELINE_DEFAULT_FLOORS = (0.30, 0.50)
 
 EVERYTHING = (*PINGS, *COUNTERS, *LISTS, *OTHERS, *LRANGES, MSET)
 TYPES = (*COUNTERS, *LISTS, *OTHERS, MSET)
@@ -123,12 +123,12 @@ def _pair(
     requests: int,
     tests: tuple[Case, ...],
     floors: Mapping[str, float],
-    floor_else: float | None,
+    default_floor: float | None,
 ) -> tuple[Section, Section]:
-    fixed = Section(key, title, pipeline, clients, requests, tests, floors, floor_else)
+    fixed = Section(key, title, pipeline, clients, requests, tests, floors, default_floor)
     title = f"{title}, {KEYSPACE} random keys"
     twin = Section(
-        f"{key}-r", title, pipeline, clients, requests, KEYED, floors, floor_else, KEYSPACE
+        f"{key}-r", title, pipeline, clients, requests, KEYED, floors, default_floor, KEYSPACE
     )
     return fixed, twin
 
@@ -137,7 +137,7 @@ def sections(compiled: bool) -> tuple[Section, ...]:
     """Return all sections, with the floors of one build."""
     plain = {name: floors[compiled] for name, floors in PLAIN_FLOORS.items()}
     piped = {name: floors[compiled] for name, floors in PIPELINE_FLOORS.items()}
-    others = PIPELINE_FLOORS_ELSE[compiled]
+    others = PIPELINE_DEFAULT_FLOORS[compiled]
     return (
         *_pair("plain", "No pipelining, 50 clients", 1, 50, 50_000, EVERYTHING, plain, None),
         *_pair("p16", "16 a pipeline, 50 clients", 16, 50, 200_000, TYPES, piped, others),

@@ -87,7 +87,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.profile")
     parser.add_argument("command", nargs="*", default=DEFAULT, help="(SET key:__rand_int__ xxx)")
     parser.add_argument("--pipeline", type=int, default=16, help="commands a batch (16)")
-    parser.add_argument("--seconds", type=float, default=5.0, help="how long to sample (5)")
+    parser.add_argument("--seconds", type=float, default=5.0, help="seconds to sample (default: 5)")
     options = parser.parse_args()
     command = [arg.encode() for arg in options.command]
     engine, session = open_engine()
@@ -98,8 +98,8 @@ def main() -> None:
     gc.freeze()
     sampler = Sampler()
     passes_s: list[float] = []
-    give_up = time.monotonic() + options.seconds
-    while time.monotonic() < give_up or not passes_s:
+    deadline_s = time.monotonic() + options.seconds
+    while time.monotonic() < deadline_s or not passes_s:
         feed_all(engine, session, fill)
         start = time.process_time()
         with sampler:

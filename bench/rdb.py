@@ -18,25 +18,25 @@ TIMEOUT_S = 60.0
 
 def timed(server: Server, *command: bytes) -> float:
     """Send a command and return the seconds until its reply."""
-    began = time.perf_counter()
+    started_s = time.perf_counter()
     server.call(*command)
-    return time.perf_counter() - began
+    return time.perf_counter() - started_s
 
 
 def worst_ping_ms(server: Server) -> float:
     """Run BGSAVE and return the longest PING latency until it ends, in ms."""
     server.call("BGSAVE")
     worst_ms = 0.0
-    began = time.perf_counter()
+    started_s = time.perf_counter()
     with server.connect() as client:
-        while time.perf_counter() - began < TIMEOUT_S:
+        while time.perf_counter() - started_s < TIMEOUT_S:
             for _ in range(200):
                 asked = time.perf_counter()
                 client.call("PING")
                 worst_ms = max(worst_ms, (time.perf_counter() - asked) * 1000)
             if server.info("persistence")["rdb_bgsave_in_progress"] == "0":
                 return worst_ms
-    raise TimeoutError(f"{server.name}: BGSAVE does not end")
+    raise TimeoutError(f"{server.name}: BGSAVE timed out")
 
 
 def tables(

@@ -53,7 +53,7 @@ def await_field(server: Server, name: str, value: str) -> None:
     wait_until(lambda: server.info("replication").get(name) == value, SYNC_TIMEOUT_S, what)
 
 
-def caught_up(replica: Server, primary: Server) -> None:
+def wait_for_offset(replica: Server, primary: Server) -> None:
     """Wait until the replica has applied the whole replication stream."""
     primary.call("WAIT", "1", "60000")
     await_field(replica, "slave_repl_offset", primary.info("replication")["master_repl_offset"])
@@ -73,7 +73,7 @@ def cost(target: Target, rounds: int, requests: int, core: int, load_core: int) 
         for _ in range(rounds):
             samples.append((*load(alone, requests), *load(primary, requests)))
             for replica in (first, second):
-                caught_up(replica, primary)
+                wait_for_offset(replica, primary)
     figures = {
         "alone req/s": median(sample[0] for sample in samples),
         "2 replicas req/s": median(sample[2] for sample in samples),
@@ -85,13 +85,13 @@ def cost(target: Target, rounds: int, requests: int, core: int, load_core: int) 
     return Line(target.name, figures, COST_FLOOR)
 
 
-def keeping_up(target: Target, requests: int, core: int, load_core: int) -> Line:
+def apply_cost(target: Target, requests: int, core: int, load_core: int) -> Line:
     """Return the CPU time per request of a primary and of its replica."""
     with Server(target, core) as primary, Server(target, load_core) as replica:
         attach(replica, primary)
         before_s = replica.cpu_s()
         _, primary_us = load(primary, requests)
-        caught_up(replica, primary)
+        wait_for_offset(replica, primary)
         replica_us = (replica.cpu_s() - before_s) * 1e6 / requests
     figures = {
         "primary CPU µs": primary_us,
@@ -109,20 +109,20 @@ def full_sync(target: Target, diskless: bool, keys: int, core: int, load_core: i
         primary.call("DEBUG", "POPULATE", keys, "key", "64")
         replica.call("REPLICAOF", "127.0.0.1", primary.port)
         worst_ms = 0.0
-        began = time.perf_counter()
+        started_s = time.perf_counter()
         with primary.connect() as client:
             while True:
                 asked = time.perf_counter()
                 client.call("PING")
                 now = time.perf_counter()
                 worst_ms = max(worst_ms, (now - asked) * 1000)
-                if now - began > SYNC_TIMEOUT_S:
+                if now - started_s > SYNC_TIMEOUT_S:
                     raise TimeoutError(f"{target.name}: no full sync")
-                if int((now - began) * 100) != int((asked - began) * 100) and (
+                if int((now - started_s) * 100) != int((asked - started_s) * 100) and (
                     replica.info("replication").get("master_link_status") == "up"
                 ):
                     break
-        took_s = time.perf_counter() - began
+        took_s = time.perf_counter() - started_s
     figures = {"keys": keys, "seconds": took_s, "worst PING ms": worst_ms}
     way = "without a disk" if diskless else "to disk"
     return Line(f"{target.name}, {way}", figures, PAUSE_CEILING, judged="worst PING ms")
@@ -143,7 +143,7 @@ def tables(
         ),
         Table(
             "A replica's work with the stream",
-            [keeping_up(each, requests, core, load_core) for each in targets],
+            [apply_cost(each, requests, core, load_core) for each in targets],
         ),
         Table(
             "A full sync, seen from the primary's clients",

@@ -21,7 +21,7 @@ from compat.generate import Generator
 from compat.judge import Difference, Judge
 from compat.replies import show
 from compat.sequences import Step, corpus, text
-from compat.servers import Follower, Silence
+from compat.servers import Follower, NoReplyError
 from compat.shrink import shrink
 from compat.workshop import redis_server
 from pyredis.commands.table import command_table
@@ -32,7 +32,7 @@ _WIRE_EVERY = 4
 """Every nth sequence also runs on a pyredis process."""
 _NO_FEED_EVERY = 5
 """Every nth sequence runs without replicas, like most servers."""
-_LATE_SHARE = 0.0005
+_TRANSIENT_SHARE = 0.0005
 """The tolerated fraction of sequences with a non-reproducible (timing) difference."""
 _SHOWN = 10
 
@@ -41,15 +41,19 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the command-line interface and return the exit status."""
     as_written = argparse.RawDescriptionHelpFormatter
     parser = argparse.ArgumentParser("python -m compat", None, __doc__, formatter_class=as_written)
-    parser.add_argument("--seconds", type=float, default=None, help="how long to go on (60)")
+    parser.add_argument("--seconds", type=float, default=None, help="duration (default: 60)")
     parser.add_argument("--commands", type=int, default=None, help="how many commands to compare")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--wire", action="store_true", help="ask our process in each sequence")
-    parser.add_argument("--no-wire", action="store_true", help="never start our process")
+    parser.add_argument(
+        "--wire", action="store_true", help="compare a pyredis process in every sequence"
+    )
+    parser.add_argument("--no-wire", action="store_true", help="use only the in-process engine")
     parser.add_argument("--only", action="append", default=[], help="a command; may be repeated")
     parser.add_argument("--skip", action="append", default=[], help="a group of commands")
     parser.add_argument("--reference", default="redis-server", help="a program, or a version")
-    parser.add_argument("--failures", type=int, default=5, help="stop after so many bugs (5)")
+    parser.add_argument(
+        "--failures", type=int, default=5, help="stop after this many bugs (default: 5)"
+    )
     parser.add_argument("--no-corpus", action="store_true")
     options = parser.parse_args(arguments)
     run = Run(options)
@@ -77,7 +81,7 @@ class Run:
             self.close()
             raise
         self.failures: dict[str, int] = {}
-        self.passing: list[str] = []  # differences that the same sequence did not show again
+        self.transient: list[str] = []  # differences that could not be reproduced
         self.started = time.monotonic()
         self.sequences = 0
         self.streams = True
@@ -108,8 +112,8 @@ class Run:
             self.streams = bool(number % _NO_FEED_EVERY)
             self.one(generator.sequence(rng), small, f"seed {seed}", wire)
         self.report()
-        too_late = len(self.passing) > 2 + self.sequences * _LATE_SHARE
-        return 1 if self.failures or too_late else 0
+        too_many_transient = len(self.transient) > 2 + self.sequences * _TRANSIENT_SHARE
+        return 1 if self.failures or too_many_transient else 0
 
     def done(self) -> bool:
         """Return whether the limit on time, commands or failures has been reached."""
@@ -131,7 +135,7 @@ class Run:
             return
         again = self.attempt(steps, small)
         if again is None:
-            self.passing.append(f"{origin}: {difference.signature}")
+            self.transient.append(f"{origin}: {difference.signature}")
             return
         signature = again.signature
         seen = self.failures.get(signature, 0)
@@ -158,7 +162,7 @@ class Run:
         except Difference as difference:
             self.judge.reconnect()
             return difference
-        except Silence as silence:
+        except NoReplyError as silence:
             self.judge.reconnect()
             return Difference("a follower", 0, [b"?"], f"no {silence}", "", "silence")
         return None
@@ -168,14 +172,14 @@ class Run:
         judge = self.judge
         spent_s = time.monotonic() - self.started
         print(f"\n{judge.commands:,} commands compared in {self.sequences:,} sequences, and "
-              f"{judge.checks:,} looks at the data; {spent_s:.0f} s, "
+              f"{judge.checks:,} state comparisons; {spent_s:.0f} s, "
               f"{judge.commands / spent_s:,.0f} a second, seed {self.options.seed}")  # fmt: skip
         print("explained differences:")
         for title, count in judge.explained.most_common():
             print(f"  {count:>8,}  {title}")
-        if self.passing:
-            print(f"differences that the same sequence did not show again: {len(self.passing)}")
-            for origin in self.passing[:_SHOWN]:
+        if self.transient:
+            print(f"differences that could not be reproduced: {len(self.transient)}")
+            for origin in self.transient[:_SHOWN]:
                 print(f"  {origin}")
         print("unexplained differences:" if self.failures else "no unexplained differences")
         for signature, count in sorted(self.failures.items()):

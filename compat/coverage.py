@@ -7,7 +7,7 @@ The command names come from ``redis-commands.txt``. Each status is computed:
 
 1. *not yet*: neither the standalone nor the cluster command table has the command.
 2. *differs*: a row of ``differences.py`` names it (all HELP subcommands share one row), or
-   ``LACKS`` lists functionality that it lacks.
+   ``MISSING_REASONS`` lists functionality that it lacks.
 3. *done*: everything else.
 
 The third column says how the command is tested: by the harness, if the generator produces it (or
@@ -35,7 +35,7 @@ FILE: Final = Path(__file__).parent / "COVERAGE.md"
 TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 """The commands that the harness itself sends around the generated ones."""
 
-LACKS: Final = {
+MISSING_REASONS: Final = {
     "CLUSTER MIGRATION": "between pyredis nodes only",
     "CLUSTER SYNCSLOTS": "its subcommands are those of our own protocol between nodes",
     "MODULE LOAD": "modules are native code and cannot be loaded here",
@@ -96,7 +96,9 @@ def matrix() -> list[Command]:
 
 def _state(name: str) -> str:
     container = name.partition(" ")[0]
-    reasons = [LACKS[lacking] for lacking in (name, container) if lacking in LACKS][:1]
+    reasons = [
+        MISSING_REASONS[lacking] for lacking in (name, container) if lacking in MISSING_REASONS
+    ][:1]
     for row in ROWS:
         words = re.findall(r"[A-Z]{2,}(?: [A-Z]{2,})?", row.title)
         if name in words or ("HELP" in words and name.endswith(" HELP")):

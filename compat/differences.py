@@ -76,7 +76,7 @@ def _far_timeout(argv: list[bytes], expected: Any, got: Any) -> bool:
     return is_error(expected) and is_error(got) and (expected[1], got[1]) == texts
 
 
-def _misled(argv: list[bytes], expected: Any, got: Any) -> bool:
+def _has_misidentified_keys(argv: list[bytes], expected: Any, got: Any) -> bool:
     if name(argv) in (b"XREAD", b"XREADGROUP") and is_error(expected) and is_error(got):
         return expected[1].startswith(b"NOPERM ") and got[1].startswith(b"ERR Unbalanced ")
     if name(argv) == b"COMMAND GETKEYSANDFLAGS" and _lacks_flags(expected, got):
@@ -252,7 +252,7 @@ def _error_text(argv: list[bytes], reply: Any) -> bytes:
     return reply if type(reply) is bytes and name(argv) in _SCRIPTS else b""
 
 
-def _lost_right(argv: list[bytes], expected: Any, got: Any) -> bool:
+def _revoked_permission(argv: list[bytes], expected: Any, got: Any) -> bool:
     return (
         name(argv) in _WAITING
         and is_error(got)
@@ -426,13 +426,13 @@ def _help(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 MESSAGES_LAST: Final = Row(
     "order of a reply and of messages to the same client",
-    "7.2 sends pushes that a command causes for its own client behind the reply, 7.0 before "
+    "7.2 sends pushes that a command causes for its own client after the reply, 7.0 before "
     "or inside it; the judge sorts them",
     lambda argv, expected, got: False,
     before=(7, 2),
 )
 SERVED_CHANGES: Final = Row(
-    "counters and misses of clients that waited",
+    "counters and misses of blocked clients",
     "7.2 runs the command of a served client again, with its look-ups and changes; 7.0 did not",
     lambda argv, expected, got: False,
     before=(7, 2),
@@ -446,9 +446,9 @@ POPS_PROPAGATED: Final = Row(
     lambda argv, expected, got: False,
     before=(7, 2),
 )
-PLACES_PROPAGATED: Final = Row(
+GROUP_POSITION_PROPAGATED: Final = Row(
     "propagation of XREADGROUP",
-    "7.4 adds where the group stands and how much it has read, which 7.0 leaves out",
+    "7.4 adds the group's last ID and its entries-read counter, which 7.0 omits",
     lambda argv, expected, got: False,
     before=(7, 4),
 )
@@ -458,8 +458,8 @@ ROWS: Final = (
     MESSAGES_LAST,
     SERVED_CHANGES,
     POPS_PROPAGATED,
-    PLACES_PROPAGATED,
-    Row("HELP", "the lines of help are our own words", _help),
+    GROUP_POSITION_PROPAGATED,
+    Row("HELP", "pyredis has its own help texts", _help),
     Row(
         "encodings of lists, sets and sorted sets",
         "7.2 stores short lists and short sets of strings as listpacks, and makes a skip list of a "
@@ -471,18 +471,18 @@ ROWS: Final = (
         "keys of requests with the word STREAMS or STORE where it is no option",
         "Redis searches for the first one, so it finds keys that the command does not use; and it "
         "forgets the destination of a PFMERGE without sources, and all flags if numkeys is like 01",
-        _misled,
+        _has_misidentified_keys,
     ),
     Row(
-        "rights to the destination of a PFMERGE without sources, and to one of several",
-        "Redis finds no key in such a request, so it does not check the rights; of several STORE "
+        "permissions for the destination of a PFMERGE without sources, and to one of several",
+        "Redis finds no key in such a request, so it does not check permissions; of several STORE "
         "options it checks the first and uses the last",
         _unchecked_key,
         ends=True,
     ),
     Row(
-        "SORT behind a number that was out of range",
-        "Redis takes the error number that an earlier command left for one of its own",
+        "SORT after a number that was out of range",
+        "Redis reads a stale errno that an earlier command has set",
         _stale_range,
         ends=True,
     ),
@@ -512,7 +512,7 @@ ROWS: Final = (
     ),
     Row(
         "lag in XINFO GROUPS and XINFO STREAM",
-        "later versions count what was deleted or trimmed behind a group's place",
+        "later versions count what was deleted or trimmed after a group's last delivered ID",
         _lag,
         before=(8, 0),
     ),
@@ -529,9 +529,9 @@ ROWS: Final = (
         before=(7, 2),
     ),
     Row(
-        "a client that waits while its user loses the right to the command or the key",
-        "7.2 runs the command again when the key is there, and so looks at the rights again",
-        _lost_right,
+        "a blocked client whose user loses permission for the command or the key",
+        "7.2 runs the command again when the key is ready, and so checks permissions again",
+        _revoked_permission,
         ends=True,
         before=(7, 2),
     ),
@@ -544,7 +544,7 @@ ROWS: Final = (
     ),
     Row(
         "encoding of short strings",
-        "8.2 keeps the key and its time in one allocation with the value, which leaves less room",
+        "8.2 keeps the key and its expiry in one allocation with the value, which leaves less room",
         _embedded,
         since=(8, 2),
     ),

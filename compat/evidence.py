@@ -56,7 +56,7 @@ def _facts(value: Any) -> Facts:
     return dict.fromkeys(value) if isinstance(value, List) else {}
 
 
-def _true(pair: tuple[Any, Any], facts: Facts) -> bool:
+def _has_pair(pair: tuple[Any, Any], facts: Facts) -> bool:
     """Return whether a (member, value or score) pair exists in the collection."""
     member, given = pair
     if member not in facts:
@@ -85,7 +85,9 @@ def _drawn(argv: list[bytes], db: Database, config: Config) -> Check | None:
         wanted = -count if count < 0 else min(count, len(facts))
         if len(argv) > 3:
             pairs = _pairs(elements)
-            return len(pairs) == wanted * bool(facts) and all(_true(pair, facts) for pair in pairs)
+            return len(pairs) == wanted * bool(facts) and all(
+                _has_pair(pair, facts) for pair in pairs
+            )
         return len(elements) == wanted * bool(facts) and all(each in facts for each in elements)
 
     return check
@@ -125,7 +127,7 @@ def _scanned(argv: list[bytes], db: Database, config: Config) -> Check | None:
         elements = reply[1]
         if in_pairs:
             pairs = _pairs(elements)
-            return all(matches(pair[0]) and _true(pair, facts) for pair in pairs)
+            return all(matches(pair[0]) and _has_pair(pair, facts) for pair in pairs)
         return all(each in facts and matches(each) for each in elements)
 
     return check

@@ -24,9 +24,9 @@ from random import Random
 from typing import Final
 
 from compat.differences import OLDEST, Version
-from compat.recipes import OPENINGS, Recipe, all_recipes
+from compat.recipes import SETUP_COMMANDS, Recipe, all_recipes
 from compat.sequences import CLIENTS_MAX, Argv, Step
-from compat.undefined import SCATTERING
+from compat.undefined import RANDOM_WRITES
 from compat.values import (
     ALL_KEYS,
     BY_NAME,
@@ -55,7 +55,7 @@ from pyredis.specs.synopsis import Argument, arguments
 
 Maker = Callable[[Random, Argv], None]
 
-_UNDATED: Final = {("HSCAN", "NOVALUES"): "7.4.0"}
+_ARGUMENT_VERSIONS: Final = {("HSCAN", "NOVALUES"): "7.4.0"}
 """The versions of arguments that the history of their command does not mention."""
 LENGTH: Final = (20, 90)
 _SOON_MS: Final = b"2"
@@ -73,7 +73,7 @@ _CREATORS: Final = """
     SET APPEND SETRANGE SETBIT MSET INCR INCRBY INCRBYFLOAT BITFIELD LPUSH RPUSH SADD HSET ZADD
     ZINCRBY HINCRBY SUNIONSTORE ZUNIONSTORE XADD PFADD GEOADD
 """
-_SELDOM: Final = {"FLUSHALL": 0.1, "FLUSHDB": 0.1, "SWAPDB": 0.2, "SELECT": 0.3}
+_LOW_WEIGHTS: Final = {"FLUSHALL": 0.1, "FLUSHDB": 0.1, "SWAPDB": 0.2, "SELECT": 0.3}
 _RARE: Final = ("RESET", "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "HELP", "AUTH", "HELLO")
 _GENERIC: Final = ("generic", "connection", "server")
 _TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
@@ -93,7 +93,7 @@ class Generator:
         version: Version = OLDEST,
     ) -> None:
         banned = _BANNED.split()
-        self.weights = dict.fromkeys(_CREATORS.split(), 6.0) | _SELDOM
+        self.weights = dict.fromkeys(_CREATORS.split(), 6.0) | _LOW_WEIGHTS
         self.near: list[bytes] = []  # keys of the focus groups, also used by generic commands
         self.has_users = False
         self.inner: list[Template] = []  # commands for scripts, ACL DRYRUN and COMMAND GETKEYS
@@ -137,7 +137,7 @@ class Generator:
             template
             for group in chosen
             for _name, template in self.templates.get(group, [])
-            if type(template) is Template and not (template.blocks or template.scatters)
+            if type(template) is Template and not (template.blocks or template.has_random_writes)
         ]
 
     def _table(self, focus: tuple[str, ...]) -> tuple[list[Template | Recipe], list[float]]:
@@ -168,7 +168,7 @@ class Generator:
         templates, sums = self._table(focus)
         self._choose_inner(rng, focus)
         self.near[:] = [
-            key for group in focus for home in _homes(group) for key in KEYS.get(home, ())
+            key for group in focus for home in _types_of_group(group) for key in KEYS.get(home, ())
         ]
         self.near[:] = self.near or ALL_KEYS
         clients = rng.choice((1, 1, 1, 2, 3)) if CLIENTS_MAX > 2 else 1
@@ -181,9 +181,9 @@ class Generator:
             steps.append(Step(0, [MAKE_GROUP]))
             steps.append(Step(0, [MAKE_CONSUMER]))
         steps += [
-            Step(0, [[*OPENINGS[group]]])
+            Step(0, [[*SETUP_COMMANDS[group]]])
             for group in focus
-            if group in OPENINGS and rng.random() < 0.7
+            if group in SETUP_COMMANDS and rng.random() < 0.7
         ]
         for _ in range(rng.randint(*LENGTH)):
             if clients > 1 and rng.random() < 0.2:
@@ -245,7 +245,7 @@ class Generator:
         if clients > 1 and template.name == "XADD" and len(argv) > 1:
             # 7.0 wakes readers even if the entry itself is trimmed away.
             return [[*argv[:2], rng.choice(RISING), b"a", rng.choice(WORDS)]]
-        if template.scatters and argv:
+        if template.has_random_writes and argv:
             return [argv, [b"DEL", *argv[1:2]]]
         return [argv]
 
@@ -271,7 +271,7 @@ def _with_one_key(argv: Argv) -> Argv:
     return argv
 
 
-def _homes(group: str) -> Sequence[str]:
+def _types_of_group(group: str) -> Sequence[str]:
     """Return the data types that the commands of a group operate on."""
     return SOURCES.get(group, [group])
 
@@ -300,7 +300,7 @@ class Template:
         self.group = spec.group
         self.name = spec.name
         self.blocks = "blocking" in spec.flags
-        self.scatters = self.words[0] in SCATTERING
+        self.has_random_writes = self.words[0] in RANDOM_WRITES
         self.makers: list[tuple[Maker, bool]] = [
             (self._maker(argument), argument.optional)
             for argument in arguments(spec)
@@ -332,10 +332,10 @@ class Template:
             self._fit_bounds(rng, argv)
         draw = rng.random()
         if draw < 0.06:
-            self._spoil(rng, argv, draw)
+            self._corrupt(rng, argv, draw)
         return argv
 
-    def _spoil(self, rng: Random, argv: Argv, draw: float) -> None:
+    def _corrupt(self, rng: Random, argv: Argv, draw: float) -> None:
         """Corrupt the request by replacing, removing or inserting arguments."""
         first = len(self.words)
         if draw < 0.03 and len(argv) > first:
@@ -366,13 +366,13 @@ class Template:
         if argument.multiple:
             once = _repeated(once, b"" if argument.multiple_token else token, token)
         elif token and argument.type != "pure-token":
-            once = _behind(token, once)
+            once = _after_token(token, once)
         if argument.optional:
             return _sometimes(once, 0.35 if argument.type != "pure-token" else 0.3)
         return once
 
     def _is_newer(self, argument: Argument) -> bool:
-        since = argument.since or _UNDATED.get((self.name, argument.token or ""), "")
+        since = argument.since or _ARGUMENT_VERSIONS.get((self.name, argument.token or ""), "")
         return _newer(since, self.version)
 
     def _counted(self, key: Maker) -> Maker:
@@ -403,7 +403,7 @@ class Template:
         return self._value(argument)
 
     def _key(self) -> Maker:
-        near = [key for home in _homes(self.group) for key in KEYS.get(home, ())]
+        near = [key for home in _types_of_group(self.group) for key in KEYS.get(home, ())]
         near = near or self.focus_keys
 
         def make(rng: Random, argv: Argv) -> None:
@@ -489,7 +489,7 @@ def _token(token: bytes) -> Maker:
     return make
 
 
-def _behind(token: bytes, value: Maker) -> Maker:
+def _after_token(token: bytes, value: Maker) -> Maker:
     def make(rng: Random, argv: Argv) -> None:
         argv.append(token)
         value(rng, argv)

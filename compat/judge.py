@@ -22,24 +22,24 @@ from itertools import groupby
 from typing import Any, Final
 
 from compat import differences, propagation, undefined
-from compat.recipes import CLEANING, CLEANING_WIRE, DEFAULTS, inside, lasts
+from compat.recipes import CLEANUP, CLEANUP_WIRE, DEFAULTS, inside, survives_flush
 from compat.replies import is_error, is_message, parse_all
 from compat.sequences import CLIENTS_MAX, Argv, Step
 from compat.servers import (
-    ENOUGH,
+    END_CHANNEL,
     INFO,
     STATISTICS,
     Follower,
     Leader,
-    Silence,
+    NoReplyError,
     Wire,
     read_statistics,
 )
 from pyredis.protocol.resp import encode_command
 
 RESET: Final = [b"RESET"]
-_END: Final = [b"PUBLISH", ENOUGH, b""]
-_AFRESH: Final = [b"PUBLISH", b"__afresh", b""]  # a channel without subscribers
+_END: Final = [b"PUBLISH", END_CHANNEL, b""]
+_START_MARK: Final = [b"PUBLISH", b"__afresh", b""]  # a channel without subscribers
 _SLEEP: Final = [b"DEBUG", b"SLEEP"]
 _SCRIPT_AT: Final = re.compile(rb" script: [^ ,]+, on @user_\w+:\d+\.$")
 _CONTENT: Final[dict[bytes, Argv]] = {
@@ -88,7 +88,7 @@ class Difference(Exception):
         return f"{self.where} {word}"
 
 
-class _Over(Exception):
+class _EndSequence(Exception):
     """Raised to end a sequence after an explained difference that would cause further ones."""
 
 
@@ -117,9 +117,9 @@ class Judge:
     @staticmethod
     def _skip_propagated(follower: Follower) -> None:
         """Skip the commands that were propagated so far."""
-        follower.control.ask(*_AFRESH)
+        follower.control.ask(*_START_MARK)
         if follower.stream is not None:
-            follower.stream.until(_AFRESH)
+            follower.stream.until(_START_MARK)
 
     def run(self, steps: list[Step], small: bool, streams: bool = True) -> None:
         """Run one sequence, starting from empty databases.
@@ -128,7 +128,7 @@ class Judge:
         too; otherwise the leader has no replication feed, like most servers. Raises Difference, or
         Silence if a follower does not reply.
         """
-        self._clean(any(lasts(argv) for step in steps for argv in step.commands))
+        self._clean(any(survives_flush(argv) for step in steps for argv in step.commands))
         self.leader.feed(streams)
         self.streams = streams
         before = self._prepare(SMALL if small else NORMAL)
@@ -136,25 +136,25 @@ class Judge:
             for client, group in groupby(steps, key=lambda step: step.client):
                 self._turn(client, list(group))
             self._finish({step.client for step in steps})
-            self._look(before, steps)
-        except _Over:
+            self._compare_state(before, steps)
+        except _EndSequence:
             self.reconnect()
         if any(session.closing for session in self.leader.clients):
             self.reconnect()
 
-    def _clean(self, unclean_after: bool) -> None:
+    def _clean(self, is_dirty_after: bool) -> None:
         """Reset the state that FLUSHALL does not: scripts, functions, users and settings."""
-        if self.leader.unclean:
-            for argv in CLEANING:
+        if self.leader.is_dirty:
+            for argv in CLEANUP:
                 reply = self.leader.ask(argv)
             for user in parse_all(reply)[0]:
                 self.leader.ask([b"ACL", b"DELUSER", user])
             self.leader.engine.config.set(list(DEFAULTS.items()))
             self.limits = {}
         for follower in self.followers:
-            if follower.unclean:
-                follower.control.send_bytes(CLEANING_WIRE)
-                for _ in CLEANING:
+            if follower.is_dirty:
+                follower.control.send_bytes(CLEANUP_WIRE)
+                for _ in CLEANUP:
                     users = follower.control.value()
                 for user in users:
                     follower.control.ask(b"ACL", b"DELUSER", user)
@@ -162,8 +162,8 @@ class Judge:
                 follower.control.ask(b"CONFIG", b"SET", *settings)
                 follower.limits = {}
                 self._skip_propagated(follower)
-            follower.unclean = unclean_after
-        self.leader.unclean = unclean_after
+            follower.is_dirty = is_dirty_after
+        self.leader.is_dirty = is_dirty_after
 
     def _prepare(self, limits: dict[str, str]) -> list[list[int]]:
         """Set the limits and empty the databases. Return each server's initial statistics."""
@@ -201,12 +201,12 @@ class Judge:
                 return
             part += step.commands
             if part[-1][:2] == _SLEEP or "blocking" in _flags(leader, step.commands[0]):
-                self._part(client, part)
+                self._run_client(client, part)
                 part = []
         if part and session.blocked is None and not session.closing:
-            self._part(client, part)
+            self._run_client(client, part)
 
-    def _part(self, client: int, commands: list[Argv]) -> None:
+    def _run_client(self, client: int, commands: list[Argv]) -> None:
         """Run one client's commands on all servers and compare the replies."""
         leader = self.leader
         now_ms = leader.clock.time_ms
@@ -214,7 +214,7 @@ class Judge:
         leader.clock.time_ms = max(leader.clock.time_ms, now_ms)
         session = leader.clients[client]
         chunks = leader.run(session, commands)
-        self._check_truth(client)
+        self._check_consistency(client)
         commands = commands[: len(chunks)]
         self.commands += len(commands)
         blocked = session.blocked is not None
@@ -233,7 +233,7 @@ class Judge:
             wire.send_bytes(wire_bytes)
             self._expect(follower, wire, client, commands, chunks, answer)
             if not chunks[-1] and not blocked:
-                follower.turn()
+                follower.barrier()
             if blocked and not follower.await_blocked(wire):
                 raise Difference(follower.name, client, commands[-1], "no wait", "wait")
             for number, _other, chunk in others:
@@ -241,10 +241,10 @@ class Judge:
                 self._expect(follower, other, number, [self.waiting[number]], [chunk], chunk)
         self._follow_queue(client, commands, chunks)
 
-    def _check_truth(self, client: int) -> None:
+    def _check_consistency(self, client: int) -> None:
         """Raise Difference if a reply of the leader contradicted its own data."""
-        untrue, self.leader.untrue = self.leader.untrue, []
-        for argv, reply in untrue:
+        contradictions, self.leader.contradictions = self.leader.contradictions, []
+        for argv, reply in contradictions:
             raise Difference("the leader's data", client, argv, "(not so)", reply, "truth")
 
     def _expect(
@@ -260,7 +260,7 @@ class Judge:
         try:
             if wire.match(answer):
                 return
-        except Silence:
+        except NoReplyError:
             pass  # the comparison below finds out which reply is missing
         queue = list(self.queues[client])
         for argv, chunk in zip(commands, chunks, strict=True):
@@ -269,7 +269,7 @@ class Judge:
             for got in replies:
                 try:
                     seen.append(wire.value())
-                except Silence as silence:
+                except NoReplyError as silence:
                     raise Difference(follower.name, client, argv, f"(no {silence})", got) from None
             if seen != replies and len(seen) > 1:
                 if not follower.ours and is_message(seen[0]) and not is_message(replies[0]):
@@ -330,7 +330,7 @@ class Judge:
             raise Difference(follower.name, client, argv, expected, got, where)
         self.explained[row.title] += 1
         if row.ends:
-            raise _Over
+            raise _EndSequence
 
     def _follow_queue(self, client: int, commands: list[Argv], chunks: list[bytes]) -> None:
         queue = self.queues[client]
@@ -374,13 +374,13 @@ class Judge:
             self._expect(follower, follower.control, number, [unblock], [chunk], chunk)
             self._expect(follower, wire, number, [self.waiting[number]], [answer], answer)
 
-    def _look(self, before: list[list[int]], steps: list[Step]) -> None:
+    def _compare_state(self, before: list[list[int]], steps: list[Step]) -> None:
         """Compare keyspace events, statistics, propagation, and all keys with their metadata."""
         leader = self.leader
         statistics = leader.statistics()
         commands = self._dump()
         chunks = leader.run(leader.control, commands)
-        self._check_truth(0)
+        self._check_consistency(0)
         self.checks += len(commands)
         leader.ask(_END)  # after reading the data, which can expire keys
         events = leader.take(leader.listener)
@@ -394,7 +394,7 @@ class Judge:
             info = read_statistics(wire.value())
             try:
                 same = follower.listener.match(events)
-            except Silence:
+            except NoReplyError:
                 same = False
             if not same:
                 self._events(follower, parse_all(events))
@@ -410,7 +410,7 @@ class Judge:
         """Return the commands that the leader has propagated, without the end marker."""
         propagated = self.leader.tap.commands()
         assert propagated, "the mark was not propagated"
-        assert propagated[-1].argv == _END, f"propagated behind the mark: {propagated[-1]}"
+        assert propagated[-1].argv == _END, f"propagated after the mark: {propagated[-1]}"
         return propagated[:-1]
 
     def _stream(
@@ -424,7 +424,11 @@ class Judge:
         allowed = _allowed(steps)
         found = propagation.difference(expected, got, allowed.at(follower.version))
         if found is None and len(expected) != len(got) and not follower.ours:
-            row = differences.PLACES_PROPAGATED if allowed.groups else differences.POPS_PROPAGATED
+            row = (
+                differences.GROUP_POSITION_PROPAGATED
+                if allowed.groups
+                else differences.POPS_PROPAGATED
+            )
             self.explained[row.title] += 1
         if found is not None:
             one, other = found
@@ -433,7 +437,7 @@ class Judge:
 
     def _events(self, follower: Follower, events: list[Any]) -> None:
         seen: list[Any] = []
-        while not seen or seen[-1][2] != ENOUGH:
+        while not seen or seen[-1][2] != END_CHANNEL:
             seen.append(follower.listener.value())
         expected = [_event(message) for message in seen]
         got = [_event(message) for message in events]

@@ -21,24 +21,24 @@ from pyredis.client.blocking import Connection, Target
 
 _LARGE: Final = 10**11
 _FRAME: Final = (b"MULTI", b"EXEC")
-_ENTERING: Final = b"SELECT"
-NOWHERE: Final = -1
+_SELECT: Final = b"SELECT"
+NO_DATABASE: Final = -1
 
 
 class Propagated(NamedTuple):
-    """A propagated command and its database index, which is ``NOWHERE`` for MULTI and EXEC."""
+    """A propagated command and its database index, which is ``NO_DATABASE`` for MULTI and EXEC."""
 
     db: int
     argv: Argv
 
     def __str__(self) -> str:
         words = b" ".join(self.argv).decode("latin-1")
-        return words if self.db == NOWHERE else f"{self.db}: {words}"
+        return words if self.db == NO_DATABASE else f"{self.db}: {words}"
 
 
 def propagated(db: int, argv: Argv) -> Propagated:
     """Return the record of a propagated command. MULTI and EXEC get no database."""
-    return Propagated(NOWHERE if argv[0].upper() in _FRAME else db, argv)
+    return Propagated(NO_DATABASE if argv[0].upper() in _FRAME else db, argv)
 
 
 class FeedTap:
@@ -84,7 +84,7 @@ class ReplicaTap(Connection):
                 self.buffer = self.buffer[at:]
                 return found
             word = argv[0].upper()
-            if word == _ENTERING:
+            if word == _SELECT:
                 self._db = int(argv[1])
             elif word not in (b"PING", b"REPLCONF"):
                 found.append(propagated(self._db, argv))
@@ -131,17 +131,17 @@ def difference(
     if allowed.bare:
         expected, got = _bare(expected), _bare(got)
     if allowed.groups:
-        expected, got = _placeless(expected), _placeless(got)
+        expected, got = _without_group_position(expected), _without_group_position(got)
     for one, other in zip_longest(expected, got):
         if allowed.keeps_ttl and one is not None and _as_hset(one) == other:
             continue
-        if one != other and (one is None or other is None or not _alike(one, other)):
+        if one != other and (one is None or other is None or not _equivalent(one, other)):
             return one, other
     return None
 
 
 def _unframed(stream: list[Propagated]) -> list[Propagated]:
-    return [each for each in stream if each.db != NOWHERE]
+    return [each for each in stream if each.db != NO_DATABASE]
 
 
 def _merged(stream: list[Propagated]) -> list[Propagated]:
@@ -189,7 +189,7 @@ def _as_hset(each: Propagated) -> Propagated:
     return each
 
 
-def _placeless(stream: list[Propagated]) -> list[Propagated]:
+def _without_group_position(stream: list[Propagated]) -> list[Propagated]:
     return [
         each
         for each in _unframed(stream)
@@ -197,7 +197,7 @@ def _placeless(stream: list[Propagated]) -> list[Propagated]:
     ]
 
 
-def _alike(one: Propagated, other: Propagated) -> bool:
+def _equivalent(one: Propagated, other: Propagated) -> bool:
     """Return whether two commands are equal apart from timestamps and the case of LMOVE options.
 
     Trimming thresholds may differ too, because Redis may name an entry that was already deleted.

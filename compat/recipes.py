@@ -7,7 +7,7 @@ payloads of a few values.
 Most scripts call a command that is passed in their arguments. ``inside`` extracts that command, so
 that the reply can be compared by its rules.
 
-FLUSHALL does not undo the effects of these requests. ``CLEANING`` does so before the next sequence.
+FLUSHALL does not undo the effects of these requests. ``CLEANUP`` does so before the next sequence.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Recipe:
     name: str
     draw: Draw
     blocks: bool = False
-    scatters: bool = False
+    has_random_writes: bool = False
 
 
 # Scripts
@@ -146,7 +146,7 @@ _LIBRARIES: Final = (
     b"#!js name=lib\nreturn 1",
     b"return 1",
 )
-_CARRIERS: Final = (b"call", b"pcall", b"read")
+_FUNCTION_NAMES: Final = (b"call", b"pcall", b"read")
 _FCALLS: Final = (b"FCALL", b"FCALL_RO")
 
 
@@ -164,7 +164,7 @@ def inside(argv: Argv) -> tuple[list[Argv], bool]:
             text = _SHA.get(text.lower(), b"")
         carries, several = text in _CALLING_SET, text == SEVERAL
     else:
-        carries, several = word in _FCALLS and text in _CARRIERS, False
+        carries, several = word in _FCALLS and text in _FUNCTION_NAMES, False
     keys = argv[2]
     if not (carries or several) or not keys.isdigit():
         return [], False
@@ -227,7 +227,7 @@ class Scripts:
 
     def _call(self, word: bytes) -> Draw:
         def draw(rng: Random) -> Argv:
-            names = (*_CARRIERS, *_CARRIERS, b"echo", b"fail", b"other", b"nosuch")
+            names = (*_FUNCTION_NAMES, *_FUNCTION_NAMES, b"echo", b"fail", b"other", b"nosuch")
             return [word, rng.choice(names), *_keys(rng), *self.request(rng)]
 
         return draw
@@ -355,11 +355,11 @@ _RULES: Final = (
     *(b"(~list:* +@list)", b"(%R~str:* +get)", b"(bad", b"()"),
 )
 _USER: Final = b"alice"  # the user that clients authenticate as
-_SPARE: Final = b"bob"  # no client uses this name, so it can be deleted
+_UNUSED_USER: Final = b"bob"  # no client uses this name, so it can be deleted
 
 
 def _set_user(rng: Random) -> Argv:
-    name = rng.choice((_USER, _USER, _SPARE))
+    name = rng.choice((_USER, _USER, _UNUSED_USER))
     if rng.random() < 0.4:
         start = [b"on", b">pw", b"~str:*", b"&*", b"+@all", b"-@dangerous"]
         return [b"ACL", b"SETUSER", name, *start, *rng.choices(_RULES, k=rng.choice((0, 1)))]
@@ -377,9 +377,13 @@ def users(request: Draw) -> Iterator[tuple[str, Recipe, float]]:
     """Yield (group, recipe, weight) for the ACL and AUTH commands."""
     yield "acl", Recipe("ACL SETUSER", _set_user), 8
     yield "acl", Recipe("AUTH", _authentication), 5
-    names = (_USER, _SPARE, b"default", b"nosuch")
+    names = (_USER, _UNUSED_USER, b"default", b"nosuch")
     yield "acl", Recipe("ACL GETUSER", _one(b"ACL GETUSER", names)), 3
-    yield "acl", Recipe("ACL DELUSER", _one(b"ACL DELUSER", (_SPARE, b"nosuch", b"default"))), 1
+    yield (
+        "acl",
+        Recipe("ACL DELUSER", _one(b"ACL DELUSER", (_UNUSED_USER, b"nosuch", b"default"))),
+        1,
+    )
     for last in ("LIST", "USERS", "WHOAMI", "CAT"):
         yield "acl", _fixed(f"ACL {last}"), 1
     yield "acl", Recipe("ACL CAT", _one(b"ACL CAT", (b"nosuch",))), 0.3
@@ -390,7 +394,7 @@ def users(request: Draw) -> Iterator[tuple[str, Recipe, float]]:
         yield "acl", _fixed(f"ACL {last}"), 0.2
 
     def dry(rng: Random) -> Argv:
-        return [b"ACL", b"DRYRUN", rng.choice((_USER, _SPARE, b"default")), *request(rng)]
+        return [b"ACL", b"DRYRUN", rng.choice((_USER, _UNUSED_USER, b"default")), *request(rng)]
 
     yield "acl", Recipe("ACL DRYRUN", dry), 6
 
@@ -491,7 +495,7 @@ def _words(pool: list[list[bytes]]) -> Draw:
     return lambda rng: [b"CLIENT", *rng.choice(pool)]
 
 
-OPENINGS: Final = {
+SETUP_COMMANDS: Final = {
     "scripting": [b"FUNCTION", b"LOAD", _LIBRARY],
     "acl": [b"ACL", b"SETUSER", _USER, b"on", b">pw", b"~str:*", b"~[lhsz]*", b"&*", b"+@all"],
 }
@@ -512,18 +516,18 @@ def all_recipes(request: Draw, key: Draw) -> Iterator[tuple[str, Recipe, float]]
 
 # Cleanup between sequences
 
-_LASTING: Final = frozenset(
+_STATEFUL: Final = frozenset(
     b"EVAL EVAL_RO EVALSHA EVALSHA_RO FCALL FCALL_RO SCRIPT FUNCTION ACL AUTH HELLO CONFIG".split()
 )
-CLEANING: Final[tuple[Argv, ...]] = (
+CLEANUP: Final[tuple[Argv, ...]] = (
     [b"SCRIPT", b"FLUSH"],
     [b"FUNCTION", b"FLUSH"],
     [b"ACL", b"LOG", b"RESET"],
     [b"ACL", b"USERS"],  # lists the users to delete
 )
-CLEANING_WIRE: Final = b"".join(map(encode_command, CLEANING))
+CLEANUP_WIRE: Final = b"".join(map(encode_command, CLEANUP))
 
 
-def lasts(argv: Argv) -> bool:
+def survives_flush(argv: Argv) -> bool:
     """Return whether a request may change state that FLUSHALL does not reset."""
-    return bool(argv) and argv[0].upper() in _LASTING
+    return bool(argv) and argv[0].upper() in _STATEFUL

@@ -24,7 +24,7 @@ from compat.propagation import FeedTap, ReplicaTap
 from compat.recipes import inside
 from compat.replies import Incomplete, parse
 from compat.sequences import CLIENTS_MAX
-from compat.undefined import specified
+from compat.undefined import is_defined
 from compat.workshop import new_server
 from pyredis import local
 from pyredis.client.blocking import Connection, Target
@@ -39,11 +39,11 @@ from pyredis.ports.machine import Address
 from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
 
-PATIENCE_S = 1.0
+REPLY_TIMEOUT_S = 1.0
 """How long to wait for a reply of a follower."""
 
-LISTEN = [b"PSUBSCRIBE", b"__key*__:*", b"__end"]
-ENOUGH = b"__end"
+SUBSCRIBE_EVENTS = [b"PSUBSCRIBE", b"__key*__:*", b"__end"]
+END_CHANNEL = b"__end"
 STATISTICS = ("rdb_changes_since_last_save", "keyspace_hits", "keyspace_misses", "expired_keys")
 
 
@@ -56,11 +56,11 @@ def read_statistics(info: Any) -> list[int]:
     return [int(fields[name]) for name in STATISTICS]
 
 
-class Silence(Exception):
+class NoReplyError(Exception):
     """Raised when a follower does not reply or disconnects. ``args[0]`` is what was expected."""
 
 
-class _SleepyHost(Host):
+class _VirtualSleepHost(Host):
     """A host whose ``sleep`` advances the manual clock instead of waiting."""
 
     def __init__(self, clock: ManualClock) -> None:
@@ -80,11 +80,11 @@ class Leader:
         config.enable_debug_command = "yes"
         self.engine = Engine(config, self.clock, random.Random(seed), command_table())
         self.node = DataNode(self.engine)
-        self.engine.host = _SleepyHost(self.clock)
+        self.engine.host = _VirtualSleepHost(self.clock)
         self.tap = FeedTap()
-        self.unclean = False  # the last sequence may have left scripts, users or settings
+        self.is_dirty = False  # the last sequence may have left scripts, users or settings
         self.reference_version = OLDEST
-        self.untrue: list[tuple[list[bytes], Any]] = []  # replies that contradict the data
+        self.contradictions: list[tuple[list[bytes], Any]] = []  # replies that contradict the data
         self.connect()
 
     def connect(self) -> None:
@@ -99,7 +99,7 @@ class Leader:
             for n, _ in enumerate(names)
         )
         engine.end_batch()
-        self.ask(LISTEN, self.listener)
+        self.ask(SUBSCRIBE_EVENTS, self.listener)
 
     def feed(self, wanted: bool) -> None:
         """Record the commands that would be propagated to replicas, or stop that."""
@@ -126,14 +126,14 @@ class Leader:
         for at, argv in enumerate(commands):
             db, queued = session.db, session.multi is not None
             gone = bool(db.expires) and min(db.expires.values()) <= self.clock.time_ms
-            fit = _is_fit(argv, db.data, gone, queued, self.reference_version)
+            fit = _is_comparable(argv, db.data, gone, queued, self.reference_version)
             if not fit or (db.waiting and serves(argv, db.waiting)):
                 commands[at] = argv = [b"PING"]
-            check = None if queued else claim(argv, db, engine.config, not self.unclean)
+            check = None if queued else claim(argv, db, engine.config, not self.is_dirty)
             engine.feed(session, encode_command(argv))
             chunks.append(b"".join(out))
             if check is not None and chunks[-1] and not check(parse(chunks[-1])[0]):
-                self.untrue.append((argv, parse(chunks[-1])[0]))
+                self.contradictions.append((argv, parse(chunks[-1])[0]))
             out.clear()
             if session.blocked is not None:
                 break
@@ -149,10 +149,10 @@ class Leader:
         return chunks
 
     def _ends_soon(self, session: Session) -> bool:
-        """Return whether a blocked client will time out well within ``PATIENCE_S``."""
+        """Return whether a blocked client will time out well within ``REPLY_TIMEOUT_S``."""
         assert session.blocked is not None
         left_ms = session.blocked.block.deadline_ms - self.clock.monotonic_ms
-        return 0 < left_ms < PATIENCE_S * 800
+        return 0 < left_ms < REPLY_TIMEOUT_S * 800
 
     def ask(self, argv: list[bytes], session: Session | None = None) -> bytes:
         """Run one command and return its encoded reply."""
@@ -171,16 +171,17 @@ class Leader:
         return [ks.dirty, ks.hits, ks.misses, ks.expired]
 
 
-def _is_fit(
+def _is_comparable(
     argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool, version: tuple[int, int]
 ) -> bool:
     """Return whether a request, with any commands its script calls, is defined on both servers."""
     called, _several = inside(argv)
     return (
-        specified(argv, data, gone, queued)
+        is_defined(argv, data, gone, queued)
         and sent(argv, data, queued, version)
         and all(
-            specified(each, data, gone, True) and sent(each, data, True, version) for each in called
+            is_defined(each, data, gone, True) and sent(each, data, True, version)
+            for each in called
         )
     )
 
@@ -189,7 +190,7 @@ class Wire(Connection):
     """One connection to a follower. Its methods raise Silence instead of OSError."""
 
     def __init__(self, port: int) -> None:
-        super().__init__(Target(port=port), PATIENCE_S)
+        super().__init__(Target(port=port), REPLY_TIMEOUT_S)
         self.aside: list[Any] = []
         self.id = self.ask(b"CLIENT", b"ID")
 
@@ -202,16 +203,16 @@ class Wire(Connection):
         try:
             self.socket.sendall(data)
         except OSError:
-            raise Silence("an open connection") from None
+            raise NoReplyError("an open connection") from None
 
     def fill(self) -> None:
         """Wait for more bytes."""
         try:
             super().fill()
         except TimeoutError:
-            raise Silence("a reply") from None
+            raise NoReplyError("a reply") from None
         except OSError:
-            raise Silence("an open connection") from None
+            raise NoReplyError("an open connection") from None
 
     def match(self, expected: bytes) -> bool:
         """Return whether exactly these bytes arrive next, and consume them only if so.
@@ -273,7 +274,7 @@ class Follower:
         self.wires: list[Wire] = []
         self.stream: ReplicaTap | None = None  # the commands that it propagates
         self.limits: dict[str, str] = {}  # the encoding limits last set
-        self.unclean = False  # see Leader.unclean
+        self.is_dirty = False  # see Leader.unclean
         try:
             self.server.start()
             self.connect()
@@ -309,11 +310,11 @@ class Follower:
             wire.close()
         self.wires = [Wire(self.port) for _ in range(CLIENTS_MAX + 2)]
         self.control, self.listener, *self.clients = self.wires
-        self.listener.send_argv(LISTEN)
-        for _ in LISTEN[1:]:
+        self.listener.send_argv(SUBSCRIBE_EVENTS)
+        for _ in SUBSCRIBE_EVENTS[1:]:
             self.listener.value()
 
-    def turn(self) -> None:
+    def barrier(self) -> None:
         """Wait until the server has processed earlier requests, including those without a reply.
 
         Two PINGs are sent. Anything sent before the first is read in the same event loop iteration
@@ -324,7 +325,7 @@ class Follower:
 
     def await_blocked(self, wire: Wire) -> bool:
         """Wait until CLIENT LIST shows the client as blocked; return False on timeout."""
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = time.monotonic() + REPLY_TIMEOUT_S
         while time.monotonic() < deadline:
             lines = self.control.ask(b"CLIENT", b"LIST", b"ID", b"%d" % wire.id)
             if re.search(rb" flags=\w*b", lines if isinstance(lines, bytes) else lines[1]):

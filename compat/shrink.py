@@ -18,7 +18,7 @@ _SIMPLER: Final = (b"1", b"a")
 _TRIES_MAX: Final = 1500
 
 
-class _Enough(Exception):
+class _AttemptsExhausted(Exception):
     """Raised when the maximum number of attempts has been reached."""
 
 
@@ -30,7 +30,7 @@ def shrink(steps: list[Step], fails: Fails) -> list[Step]:
         nonlocal tries, steps
         tries += 1
         if tries > _TRIES_MAX:
-            raise _Enough
+            raise _AttemptsExhausted
         if candidate and fails(candidate):
             steps = candidate
             return True
@@ -44,7 +44,7 @@ def shrink(steps: list[Step], fails: Fails) -> list[Step]:
             _one_client(lambda: steps, still)
             _remove_arguments(lambda: steps, still)
             _simplify(lambda: steps, still)
-    except _Enough:
+    except _AttemptsExhausted:
         pass
     return steps
 

@@ -9,7 +9,7 @@ The tests come from redis-py's source distribution, which is downloaded at the v
 project pins and run in its own virtual environment. Each combination of protocol and kind runs
 against a fresh redis-server (once; the outcomes are cached) and a fresh pyredis process. The rule:
 **a test that passes on redis-server must pass on pyredis.** Some tests depend on timing, so those
-that break the rule are run again, and listed as unsteady (flaky) if they then pass.
+that break the rule are run again, and listed as flaky if they then pass.
 
 Two groups of tests are counted separately: those that redis-py skips on pyredis because of its
 ``redis_version`` (they expect an older server), and those that run only on pyredis because it is
@@ -54,7 +54,7 @@ PROTOCOLS: Final = ("2", "3")
 TEST_S: Final = 20
 RUN_S: Final = 3600
 MARKS: Final = "not redismod and not ssl and not cp_integration and not"
-ALONE: Final = f"{MARKS} onlycluster and not replica"
+STANDALONE: Final = f"{MARKS} onlycluster and not replica"
 CLUSTERED: Final = f"{MARKS} onlynoncluster"
 OTHER_SERVERS: Final = (
     "tests/test_cache.py::TestSentinelCache",
@@ -77,7 +77,7 @@ class Verdict:
 
     same: int = 0
     broken: list[tuple[str, str]] = field(default_factory=list)
-    unsteady: list[tuple[str, str]] = field(default_factory=list)
+    flaky: list[tuple[str, str]] = field(default_factory=list)
     skipped_here: list[tuple[str, str]] = field(default_factory=list)
     passed_here_only: int = 0
     failed_here_only: list[tuple[str, str]] = field(default_factory=list)
@@ -89,18 +89,18 @@ def compare(reference: Mapping[str, tuple[str, str]], ours: Outcomes) -> Verdict
     for test in {**reference, **ours}:
         if test.startswith(OTHER_SERVERS):
             continue
-        there, _ = reference.get(test, ("skipped", ""))
-        here, reason = ours.get(test, ("failed", "did not run"))
-        if there == "passed":
-            if here == "passed":
+        on_reference, _ = reference.get(test, ("skipped", ""))
+        on_ours, reason = ours.get(test, ("failed", "did not run"))
+        if on_reference == "passed":
+            if on_ours == "passed":
                 verdict.same += 1
-            elif here == "skipped" and "version" in reason.lower():
+            elif on_ours == "skipped" and "version" in reason.lower():
                 verdict.skipped_here.append((test, reason))
             else:
                 verdict.broken.append((test, reason))
-        elif here == "passed":
+        elif on_ours == "passed":
             verdict.passed_here_only += 1
-        elif here == "failed" and there == "skipped":
+        elif on_ours == "failed" and on_reference == "skipped":
             verdict.failed_here_only.append((test, reason))
     return verdict
 
@@ -148,10 +148,13 @@ class Suite:
                 )  # fmt: skip
             except subprocess.TimeoutExpired:
                 record.unlink(missing_ok=True)  # partial results must not be cached
-                raise SystemExit(f"cut off after {RUN_S} s, see {output.name}") from None
+                raise SystemExit(f"timed out after {RUN_S} s, see {output.name}") from None
             else:
                 if ended.returncode not in (0, 1):
-                    print(f"  pytest ended with {ended.returncode}, see {output.name}", flush=True)
+                    print(
+                        f"  pytest exited with status {ended.returncode}, see {output.name}",
+                        flush=True,
+                    )
         lines = record.read_text().splitlines() if record.exists() else []
         record.unlink(missing_ok=True)
         return {name: (outcome, reason) for name, outcome, reason in map(json.loads, lines)}
@@ -165,7 +168,7 @@ def tests_of(kind: str) -> list[str]:
         return ["-m", CLUSTERED, *(f"{folder}/{name}" for name in names)]
     left_out = [f"--ignore={folder}/{name}" for name in ABSENT.split()]
     left_out += ["--ignore=tests/test_asyncio"] if kind == "sync" else []
-    return ["-m", ALONE, folder, *left_out]
+    return ["-m", STANDALONE, folder, *left_out]
 
 
 @contextlib.contextmanager
@@ -185,15 +188,19 @@ def reference_outcomes(
 ) -> Outcomes:
     """Return the outcomes on redis-server. Full runs are cached per server version."""
     command = reference_command()
-    said = subprocess.run([*command, "--version"], capture_output=True, text=True, check=True)
-    found = re.search(r"v=(\S+)", said.stdout)
-    kept = cache() / f"redis-py-{suite.version}-on-{found[1] if found else '?'}-{protocol}-{kind}"
-    if kept.exists() and not fresh:
-        return {name: (outcome, reason) for name, outcome, reason in json.loads(kept.read_text())}
+    banner = subprocess.run([*command, "--version"], capture_output=True, text=True, check=True)
+    found = re.search(r"v=(\S+)", banner.stdout)
+    cache_path = (
+        cache() / f"redis-py-{suite.version}-on-{found[1] if found else '?'}-{protocol}-{kind}"
+    )
+    if cache_path.exists() and not fresh:
+        return {
+            name: (outcome, reason) for name, outcome, reason in json.loads(cache_path.read_text())
+        }
     with serving(kind, reference_command()) as url:
         outcomes = suite.outcomes(url, protocol, [*tests_of(kind), *select])
     if not select:
-        kept.write_text(json.dumps([[name, *rest] for name, rest in outcomes.items()]))
+        cache_path.write_text(json.dumps([[name, *rest] for name, rest in outcomes.items()]))
     return outcomes
 
 
@@ -215,7 +222,7 @@ def judge(suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: 
         for test, reason in list(verdict.broken):
             if again.get(test, ("", ""))[0] == "passed":
                 verdict.broken.remove((test, reason))
-                verdict.unsteady.append((test, reason))
+                verdict.flaky.append((test, reason))
     return verdict
 
 
@@ -225,7 +232,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--protocol", choices=PROTOCOLS, action="append", help="both by default")
     parser.add_argument("--kind", choices=KINDS, action="append", help="both by default")
-    parser.add_argument("--select", help="an expression on names, as for pytest -k")
+    parser.add_argument("--select", help="a pytest -k expression")
     parser.add_argument("--fresh", action="store_true", help="run the reference again")
     options = parser.parse_args(arguments)
     suite = Suite.fetch()
@@ -240,7 +247,7 @@ def main(arguments: list[str] | None = None) -> int:
             verdicts[title] = verdict
             for mark, tests in (
                 ("BROKEN", verdict.broken),
-                ("unsteady", verdict.unsteady),
+                ("flaky", verdict.flaky),
                 ("fails, not run on the reference:", verdict.failed_here_only),
             ):
                 for test, reason in sorted(tests):
@@ -253,13 +260,13 @@ def main(arguments: list[str] | None = None) -> int:
 def table(verdicts: Mapping[str, Verdict]) -> str:
     """Format the counts as a Markdown table."""
     lines = [
-        "| | on both | broken here | unsteady | left out by version | passes here only "
+        "| | on both | broken here | flaky | left out by version | passes here only "
         "| fails, not run on the reference |",
         "|---|---:|---:|---:|---:|---:|---:|",
     ]
     for title, verdict in verdicts.items():
         counts = (
-            verdict.same, len(verdict.broken), len(verdict.unsteady), len(verdict.skipped_here),
+            verdict.same, len(verdict.broken), len(verdict.flaky), len(verdict.skipped_here),
             verdict.passed_here_only, len(verdict.failed_here_only),
         )  # fmt: skip
         lines.append("| " + " | ".join([title, *map(str, counts)]) + " |")

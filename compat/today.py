@@ -5,7 +5,8 @@
 
 Each section runs in a copy of the examples folder, with its ports replaced by free ones. A line
 that ends with ``&`` starts a server. Servers take time to start, so any other line is retried until
-it prints the expected output given in its ``#`` comment, and fails after ``PATIENCE_S`` seconds.
+it prints the expected output given in its ``#`` comment, and fails after ``TIMEOUT_S``
+seconds.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from compat.workshop import ROOT, python_environment
 from pyredis.local import free_port
 
 EXAMPLES: Final = ROOT / "examples"
-PATIENCE_S: Final = 60.0
+TIMEOUT_S: Final = 60.0
 _PORT: Final = re.compile(r"\b70\d\d\b")
 _AFTER: Final = {"Sentinels of both kinds": "A primary and two replicas, with TLS and passwords"}
 """Maps a section to the earlier section whose servers it uses."""
@@ -143,7 +144,7 @@ class _Shell:
             self._until(command, expected)
 
     def _until(self, command: str, expected: str) -> None:
-        deadline_s = time.monotonic() + PATIENCE_S
+        deadline_s = time.monotonic() + TIMEOUT_S
         while True:
             done = subprocess.run(
                 ["sh", "-c", command], cwd=self.folder, env=self._settings, capture_output=True,

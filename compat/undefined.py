@@ -6,11 +6,11 @@
     time         values that depend on the time of a command: equal within ``SLACK_MS``
     identity     IDs, addresses, memory: only the type
 
-Some requests have undefined effects on the data and are not sent: see ``specified``.
+Some requests have undefined effects on the data and are not sent: see ``is_defined``.
 
 Some encodings have a defined order: a listpack keeps insertion order, and an intset is sorted.
-``exact`` identifies them, and their data is compared exactly. The commands in ``SCATTERING`` leave
-random data behind, so the generator deletes their key immediately.
+``exact`` identifies them, and their data is compared exactly. The commands in ``RANDOM_WRITES``
+leave random data behind, so the generator deletes their key immediately.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from pyredis.types.sets import Set
 from pyredis.types.streams import Stream
 
 SLACK_MS: Final = 2500
-_LEAVING: Final = (b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE")
-_JOINING: Final = (b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE")
-SCATTERING: Final = frozenset((b"SPOP",))
+_UNSUBSCRIBES: Final = (b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE")
+_SUBSCRIBES: Final = (b"SUBSCRIBE", b"PSUBSCRIBE", b"SSUBSCRIBE")
+RANDOM_WRITES: Final = frozenset((b"SPOP",))
 
 Same = Callable[[list[bytes], Any, Any], bool]
 
@@ -49,7 +49,7 @@ def name(argv: list[bytes]) -> bytes:
     return word
 
 
-def specified(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool) -> bool:
+def is_defined(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool) -> bool:
     """Return whether a command's effect on this data is defined. Other commands are not sent.
 
     The following are undefined:
@@ -73,11 +73,11 @@ def specified(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: boo
             return not queued and getattr(data.get(argv[1]), "type_name", b"") != b"set"
     if word == b"XADD" and b"*" in argv[2:]:  # a time-based ID
         return False
-    if word in _LEAVING or (
+    if word in _UNSUBSCRIBES or (
         word == b"CLIENT" and [each.upper() for each in argv[1:2]] == [b"REPLY"]
     ):
         return not queued  # a missing reply would break the framing of EXEC's reply
-    if word in _JOINING:  # multiple replies would break the framing of EXEC's reply
+    if word in _SUBSCRIBES:  # multiple replies would break the framing of EXEC's reply
         return not queued or len(argv) <= 2
     key = _lex_key(word, argv)
     if key is None:
@@ -118,7 +118,7 @@ def in_order(argv: list[bytes], replies: list[Any]) -> list[Any]:
     Unsubscribing from all channels lists them in any order, and the copies of a message that
     matches several patterns arrive in any order too.
     """
-    if argv[0].upper() in _LEAVING and len(argv) == 1:
+    if argv[0].upper() in _UNSUBSCRIBES and len(argv) == 1:
         parts = [items(reply) or [reply, None, None] for reply in replies]
         names = sorted((part[1] for part in parts), key=repr)
         return [[part[0], each, *part[2:]] for part, each in zip(parts, names, strict=True)]
@@ -340,7 +340,7 @@ def _restored(payload: bytes) -> Any:
     return dump(value, 10, False)
 
 
-def _greeting(argv: list[bytes], expected: Any, got: Any) -> bool:
+def _hello(argv: list[bytes], expected: Any, got: Any) -> bool:
     """Compare HELLO replies, ignoring the server name, version, client ID and modules."""
     first, second = items(expected), items(got)
     if not first or not second or is_error(got) or _sign(expected) != _sign(got):
@@ -401,6 +401,6 @@ _RULES: Final[dict[bytes, Same]] = {
     b"FUNCTION LIST": _unordered_deep,
     b"ACL CAT": _unordered,
     b"ACL LOG": _log,
-    b"HELLO": _greeting,
+    b"HELLO": _hello,
     b"COMMAND COUNT": _type_only,
 }

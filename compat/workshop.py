@@ -50,11 +50,11 @@ def python_environment(name: str, packages: Sequence[str]) -> Path:
     """
     folder = cache() / name
     python = folder / "bin" / "python"
-    if _is_made(folder, packages):
+    if _is_installed(folder, packages):
         return python
     run([sys.executable, "-m", "venv", "--clear", str(folder)])
     run([str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages])
-    _mark_made(folder, packages)
+    _mark_installed(folder, packages)
     return python
 
 
@@ -64,11 +64,11 @@ def redis_server(version: str) -> str:
     Raises subprocess.CalledProcessError, or FileNotFoundError without micromamba.
     """
     folder, packages = cache() / f"redis-server-{version}", [f"redis-server={version}"]
-    if not _is_made(folder, packages):
+    if not _is_installed(folder, packages):
         shutil.rmtree(folder, ignore_errors=True)
         channel = "--override-channels", "--channel", "conda-forge"
         run(["micromamba", "create", "--quiet", "--yes", "-p", str(folder), *channel, *packages])
-        _mark_made(folder, packages)
+        _mark_installed(folder, packages)
     return str(folder / "bin" / "redis-server")
 
 
@@ -79,13 +79,13 @@ def node_environment(name: str, packages: Sequence[str]) -> Path:
     FileNotFoundError without npm.
     """
     folder = cache() / name
-    if _is_made(folder, packages):
+    if _is_installed(folder, packages):
         return folder
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     (folder / "package.json").write_text('{"private": true}\n')
     run(["npm", "install", "--silent", "--no-audit", "--no-fund", *packages], folder)
-    _mark_made(folder, packages)
+    _mark_installed(folder, packages)
     return folder
 
 
@@ -94,10 +94,10 @@ def run(command: Sequence[str], folder: Path | None = None) -> None:
     subprocess.run(command, cwd=folder, check=True, timeout=INSTALL_S, stdout=sys.stderr)
 
 
-def _is_made(folder: Path, packages: Sequence[str]) -> bool:
+def _is_installed(folder: Path, packages: Sequence[str]) -> bool:
     mark = folder / "made-of"
     return mark.exists() and mark.read_text().splitlines() == list(packages)
 
 
-def _mark_made(folder: Path, packages: Sequence[str]) -> None:
+def _mark_installed(folder: Path, packages: Sequence[str]) -> None:
     (folder / "made-of").write_text("\n".join(packages))

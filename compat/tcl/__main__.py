@@ -125,10 +125,10 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     )
     add = parser.add_argument
     add("--suite", action="append", choices=SUITES, help="only this suite; may be repeated")
-    add("--file", action="append", help="only files whose name ends so; may be repeated")
+    add("--file", action="append", help="only files with this name suffix; may be repeated")
     add("--quick", action="store_true", help="only the subset for continuous integration")
     add("--list", action="store_true", help="print the names of the files and exit")
-    add("--jobs", type=int, default=2, help="files that run side by side (default: 2)")
+    add("--jobs", type=int, default=2, help="files to run in parallel (default: 2)")
     add("--timeout", type=float, default=1800, help="seconds for one file (default: 1800)")
     add("--attempts", type=int, default=2, help="runs of a file that fails (default: 2)")
     add("--fresh", action="store_true", help="discard the cached results of redis-server")

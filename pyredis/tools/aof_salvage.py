@@ -27,7 +27,9 @@ _HEAD: Final = re.compile(rb"\*([1-9][0-9]{0,6})\r\n\$[1-9][0-9]?\r\n([A-Za-z_-]
 _HEAD_MAX_BYTES: Final = 128
 
 
-def stretches(file: BinaryIO, size: int, start: int, table: Table) -> Iterator[tuple[int, int]]:
+def readable_ranges(
+    file: BinaryIO, size: int, start: int, table: Table
+) -> Iterator[tuple[int, int]]:
     """Yield the (begin, end) offsets of the readable parts of the file, from ``start`` on."""
     at: int | None = start
     while at is not None and at < size:

@@ -86,7 +86,7 @@ class AofSurvey:
                 self._damaged(error, b"")
                 state = ""
             if state == "cut":
-                self.problem = "the last command is cut"
+                self.problem = "the last command is truncated"
                 self.problem_offset = self._reader.offset
             elif state == "open":
                 self.problem = "Reached EOF before reading EXEC for MULTI"

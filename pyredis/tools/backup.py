@@ -47,7 +47,7 @@ FORMAT: Final = 1
 _TEMPORARY: Final = ".unfinished-"
 _POLL_S: Final = 0.1
 
-Say = Callable[[str], None]
+Emit = Callable[[str], None]
 
 
 class File(NamedTuple):
@@ -114,10 +114,10 @@ def open_backup(path: str) -> Backup:
             listing = json.load(file)
         backup = Backup(os.path.abspath(path), listing)
         if listing["format"] != FORMAT or not backup.files or not listing["names"]:
-            raise ToolError(f"{path}: a backup of another format")
+            raise ToolError(f"{path}: unsupported backup format")
         _check_names(backup)
     except FileNotFoundError as error:
-        raise ToolError(f"{path} is no backup: {reason(error)}") from error
+        raise ToolError(f"{path} is not a backup: {reason(error)}") from error
     except OSError as error:
         raise ToolError(cause(error, path)) from error
     except (ValueError, KeyError, TypeError) as error:
@@ -139,19 +139,19 @@ def _check_names(backup: Backup) -> None:
             parts.append(base if folder == AOF_FOLDER else file.name + "/")
     for part in parts:
         if part in ("", ".", "..") or any(char in part for char in "/\\\0"):
-            raise ToolError(f"{backup.path}: {LISTING} has a wrong file name: {part!r}")
+            raise ToolError(f"{backup.path}: {LISTING} has an invalid file name: {part!r}")
 
 
 # Creating
 
 
-class Maker:
+class BackupCreator:
     """The creation of one backup of the node that ``client`` is connected to."""
 
     def __init__(
-        self, client: Client, folder: str, data_folder: str, timeout_s: float, say: Say
+        self, client: Client, folder: str, data_folder: str, timeout_s: float, emit: Emit
     ) -> None:
-        """Prepare a backup inside ``folder``. ``say`` receives progress messages.
+        """Prepare a backup inside ``folder``. ``emit`` receives progress messages.
 
         ``data_folder`` is the local path of the node's directory, or "" to use its ``dir`` setting.
         """
@@ -159,7 +159,7 @@ class Maker:
         self._folder = folder
         self._data_folder = data_folder
         self._timeout_s = timeout_s
-        self._say = say
+        self._emit = emit
         self._names = {RDB: RDB, AOF_FOLDER: AOF_FOLDER, AOF_NAME: AOF_NAME}
 
     def make(self, over_wire: bool) -> Backup:
@@ -192,7 +192,7 @@ class Maker:
             }
             data = json.dumps(listing, indent=2) + "\n"
             _write(os.path.join(temporary, LISTING), (data.encode(),))
-            verify(Backup(temporary, listing), self._say)
+            verify(Backup(temporary, listing), self._emit)
             _sync_folder(temporary)
             os.rename(temporary, path)
             _sync_folder(self._folder)
@@ -203,7 +203,7 @@ class Maker:
         return open_backup(path)
 
     def _dump(self, folder: str) -> File:
-        self._say("The node sends its data, as to a replica ...")
+        self._emit("Fetching a snapshot with SYNC ...")
         return _write_file(folder, RDB, self._client.dump())
 
     def _snapshot(self, folder: str) -> File:
@@ -222,10 +222,10 @@ class Maker:
                 if not busy or time.monotonic() > deadline_s:
                     raise
                 time.sleep(_POLL_S)
-        self._say("The node saves its data (BGSAVE) ...")
+        self._emit("Saving a snapshot with BGSAVE ...")
         self._wait("the end of BGSAVE", self._is_idle)
         if client.info("persistence").get("rdb_last_bgsave_status") != "ok":
-            raise ToolError("BGSAVE failed: the node's log says why")
+            raise ToolError("BGSAVE failed; see the node's log")
         if _stamp(source) in (None, before):
             raise ToolError(
                 f"{source} is not what the node has just saved. If the node's folder has another "
@@ -239,7 +239,7 @@ class Maker:
         client = self._client
         if client.config("appendonly") != "yes":
             return []
-        self._say("Copying the append-only file ...")
+        self._emit("Copying the append-only file ...")
         folder_name = client.config("appenddirname")
         if not folder_name:
             raise ToolError(
@@ -263,7 +263,7 @@ class Maker:
                 with open(os.path.join(self._node_folder(), path), "rb") as file:
                     yield _write_file(folder, name, chunks(file), mode=0o600)
             except OSError as error:
-                self._say(f"The backup is without {cause(error, path)}")
+                self._emit(f"The backup omits {cause(error, path)}")
             else:
                 self._names[name] = os.path.basename(path)
 
@@ -372,8 +372,8 @@ def node_name(target: Target) -> str:
     """Return a name that identifies a node across hosts: a local address gets the host name."""
     if target.unix_path:
         return f"{socket.gethostname()}:{target.unix_path}"
-    is_here = target.host == "localhost" or target.host.startswith("127.") or target.host == "::1"
-    return f"{socket.gethostname() if is_here else target.host}:{target.port}"
+    is_local = target.host == "localhost" or target.host.startswith("127.") or target.host == "::1"
+    return f"{socket.gethostname() if is_local else target.host}:{target.port}"
 
 
 def rotate(folder: str, name: str, keep: int) -> list[str]:
@@ -394,7 +394,7 @@ def rotate(folder: str, name: str, keep: int) -> list[str]:
 # Verifying
 
 
-def verify(backup: Backup, say: Say) -> None:
+def verify(backup: Backup, emit: Emit) -> None:
     """Check a backup's sizes and checksums, and parse its RDB and AOF. Raises ToolError."""
     for file in backup.files:
         path = os.path.join(backup.path, file.name)
@@ -410,11 +410,11 @@ def verify(backup: Backup, say: Say) -> None:
         except OSError as error:
             raise ToolError(cause(error, path)) from error
         if size != file.size or digest.hexdigest() != file.sha256:
-            raise ToolError(f"{path} is not what was backed up: its size or checksum differs")
+            raise ToolError(f"{path} does not match the backup's size or checksum")
         if check_rdb is not None:
             if not check_rdb.finish():
                 raise ToolError(f"{path}: {check_rdb.error}")
-            say(f"{RDB}: {check_rdb.survey.keys} keys, {size} bytes, valid")
+            emit(f"{RDB}: {check_rdb.survey.keys} keys, {size} bytes, valid")
     if backup.has_aof:
         folder = os.path.join(backup.path, AOF_FOLDER)
         try:
@@ -422,13 +422,13 @@ def verify(backup: Backup, say: Say) -> None:
                 check(folder, Options(quiet=True))
         except Failed as error:
             raise ToolError(f"{folder} is damaged: see pyredis check-aof") from error
-        say(f"{AOF_FOLDER}: valid")
+        emit(f"{AOF_FOLDER}: valid")
 
 
 # Restoring
 
 
-def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, say: Say) -> None:
+def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, emit: Emit) -> None:
     """Verify a backup, and copy its files into the directory ``folder``. Raises ToolError.
 
     All files are first copied to a temporary directory, so a failed check or copy changes nothing.
@@ -436,14 +436,14 @@ def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, say: Say) 
     the data into a new subdirectory. ``from_rdb`` creates an append-only file from the snapshot,
     for a node with ``appendonly yes``. An existing configuration or ACL file is kept.
     """
-    verify(backup, say)
+    verify(backup, emit)
     names = [backup.name_at_node(RDB), str(backup.listing["names"][AOF_FOLDER])]
     try:
         os.makedirs(folder, exist_ok=True)
-        there = [name for name in names if os.path.exists(os.path.join(folder, name))]
-        if there and not force:
+        existing = [name for name in names if os.path.exists(os.path.join(folder, name))]
+        if existing and not force:
             raise ToolError(
-                f"{folder} holds data already ({', '.join(there)}): nothing was changed. "
+                f"{folder} already contains data ({', '.join(existing)}): nothing was changed. "
                 "With --force they are moved into another folder."
             )
         temporary = free_path(os.path.join(folder, ".restoring"))
@@ -454,16 +454,18 @@ def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, say: Say) 
             if from_rdb and not backup.has_aof:
                 _make_aof(backup, temporary)
             _sync_folder(temporary)
-            if there:
-                aside = free_path(os.path.join(folder, f"before-restore-{int(time.time())}"))
-                os.mkdir(aside)
-                for name in there:
-                    os.rename(os.path.join(folder, name), os.path.join(aside, name))
-                say(f"The old files are in {aside}")
+            if existing:
+                displaced_folder = free_path(
+                    os.path.join(folder, f"before-restore-{int(time.time())}")
+                )
+                os.mkdir(displaced_folder)
+                for name in existing:
+                    os.rename(os.path.join(folder, name), os.path.join(displaced_folder, name))
+                emit(f"The old files are in {displaced_folder}")
             settings = [backup.name_at_node(name) for name in SETTINGS]
             for name in os.listdir(temporary):
                 if name in settings and os.path.lexists(os.path.join(folder, name)):
-                    say(f"{name} was there and stays; the old one is in {backup.path}")
+                    emit(f"{name} exists and was kept; the backed-up copy is in {backup.path}")
                     continue
                 os.rename(os.path.join(temporary, name), os.path.join(folder, name))
             _sync_folder(folder)

@@ -10,7 +10,7 @@ import time
 from pyredis.client.blocking import Client, Target
 from pyredis.tools.backup import (
     Backup,
-    Maker,
+    BackupCreator,
     backups,
     node_name,
     open_backup,
@@ -18,8 +18,8 @@ from pyredis.tools.backup import (
     rotate,
     verify,
 )
-from pyredis.tools.console import ToolError, exit_on_signals, human
-from pyredis.tools.folder_users import user_of
+from pyredis.tools.console import ToolError, exit_on_signals, format_size, format_table
+from pyredis.tools.folder_users import find_folder_user
 from pyredis.tools.login import add_login, target_of
 
 _DESCRIPTION = """\
@@ -38,8 +38,8 @@ def _parser(program: str) -> argparse.ArgumentParser:
     )
     commands = parser.add_subparsers(dest="command", required=True)
 
-    create = commands.add_parser("create", help="make a backup of a running node")
-    create.add_argument("folder", help="the folder for all backups; each gets a folder inside")
+    create = commands.add_parser("create", help="back up a running node")
+    create.add_argument("folder", help="the parent folder of all backups")
     _add_connection(create)
     create.add_argument(
         "--over-wire",
@@ -53,17 +53,17 @@ def _parser(program: str) -> argparse.ArgumentParser:
         type=_positive,
         default=0,
         metavar="N",
-        help="then keep only N backups of the node",
+        help="afterwards keep only the newest N backups of the node",
     )
     create.add_argument(
         "--timeout",
         type=_positive,
         default=3600,
         metavar="SECONDS",
-        help="how long to wait for a save (3600)",
+        help="seconds to wait for a save (default: 3600)",
     )
 
-    listing = commands.add_parser("list", help="the backups in a folder")
+    listing = commands.add_parser("list", help="list the backups in a folder")
     listing.add_argument("folder")
 
     verifying = commands.add_parser("verify", help="check that a backup is complete and valid")
@@ -72,7 +72,9 @@ def _parser(program: str) -> argparse.ArgumentParser:
     restoring = commands.add_parser("restore", help="copy a backup into a node's folder")
     restoring.add_argument("backup")
     restoring.add_argument("--to", required=True, metavar="FOLDER", help="the node's folder (dir)")
-    restoring.add_argument("--force", action="store_true", help="move existing data away")
+    restoring.add_argument(
+        "--force", action="store_true", help="move existing data to another folder"
+    )
     restoring.add_argument(
         "--make-aof",
         action="store_true",
@@ -96,13 +98,13 @@ def _add_connection(parser: argparse.ArgumentParser) -> None:
 
 def _positive(text: str) -> int:
     if not text.isdecimal() or len(text) > 9 or not int(text):
-        raise argparse.ArgumentTypeError("expected a number from 1 on")
+        raise argparse.ArgumentTypeError("expected a positive integer")
     return int(text)
 
 
 def _port(text: str) -> int:
     if not text.isdecimal() or not 0 < int(text[:6]) < 1 << 16:
-        raise argparse.ArgumentTypeError("expected a port, 1 to 65535")
+        raise argparse.ArgumentTypeError("expected a port from 1 to 65535")
     return int(text)
 
 
@@ -119,8 +121,8 @@ def _create(options: argparse.Namespace) -> None:
     target = target_of(options, options.host, options.port, options.socket)
     client = Client(target)
     try:
-        maker = Maker(client, options.folder, options.data_dir, options.timeout, _say)
-        backup = maker.make(options.over_wire)
+        creator = BackupCreator(client, options.folder, options.data_dir, options.timeout, _emit)
+        backup = creator.make(options.over_wire)
     finally:
         client.close()
     print(f"Backup {backup.path}: {_size(backup)}")
@@ -133,17 +135,20 @@ def _list(options: argparse.Namespace) -> None:
     found = backups(options.folder)
     if not found:
         print(f"{options.folder} has no backups", file=sys.stderr)
+        return
+    rows = []
     for backup in found:
         listing = backup.listing
         made = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(listing["created_s"]))
         what = "RDB and AOF" if backup.has_aof else "RDB"
         node = listing["node"]
-        print(f"{backup.name}  {made}  {_size(backup):>8}  {what:<11}  {node['address']}")
+        rows.append((backup.name, made, _size(backup), what, node["address"]))
+    print(format_table(rows, "<<><<"))
 
 
 def _verify(options: argparse.Namespace) -> None:
     backup = open_backup(options.backup)
-    verify(backup, _say)
+    verify(backup, _emit)
     print(f"{backup.name} is complete and valid")
 
 
@@ -151,11 +156,11 @@ def _restore(options: argparse.Namespace) -> None:
     backup = open_backup(options.backup)
     port = options.port or backup.listing["node"]["port"]
     password = os.environ.get("REDISCLI_AUTH", "")
-    if user := user_of(options.to, Target(options.host, port, password=password)):
+    if user := find_folder_user(options.to, Target(options.host, port, password=password)):
         raise ToolError(
             f"{user} uses {options.to}. Stop it first, or it will overwrite the restored files."
         )
-    restore(backup, options.to, options.force, options.make_aof, _say)
+    restore(backup, options.to, options.force, options.make_aof, _emit)
     print(f"Restored {backup.name} to {os.path.abspath(options.to)}")
     if backup.has_aof or options.make_aof:
         print("Start the node with appendonly yes. With appendonly no it reads dump.rdb instead.")
@@ -167,8 +172,8 @@ def _restore(options: argparse.Namespace) -> None:
 
 
 def _size(backup: Backup) -> str:
-    return human(sum(file.size for file in backup.files))
+    return format_size(sum(file.size for file in backup.files))
 
 
-def _say(text: str) -> None:
+def _emit(text: str) -> None:
     print(text, flush=True)

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 from pyredis.commands.table import command_table
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError, decode
-from pyredis.tools.aof_salvage import keep_only, stretches
+from pyredis.tools.aof_salvage import keep_only, readable_ranges
 from pyredis.tools.aof_survey import AofSurvey
 from pyredis.tools.check_rdb import check_stream
 from pyredis.tools.console import (
@@ -154,7 +154,7 @@ def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -
         _truncate_to_time(path, name, survey, last, options)
         return
     if survey.problem:
-        _tell_problem(name, survey)
+        _print_problem(name, survey)
     if options.until_s is not None and not survey.problem:
         print(f"Truncate nothing in AOF {name} to timestamp {options.until_s}")
     else:
@@ -163,7 +163,7 @@ def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -
             f"ok_up_to_line={survey.good_line}, diff={size - survey.good}"
         )
     if not options.quiet:
-        _tell_contents(survey)
+        _print_contents(survey)
     if not survey.problem:
         print(f"{kind} {name} is valid")
     elif options.skip_damage:
@@ -200,7 +200,7 @@ def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey
     return survey
 
 
-def _tell_problem(name: str, survey: AofSurvey) -> None:
+def _print_problem(name: str, survey: AofSurvey) -> None:
     print(f"0x{survey.problem_offset:>16x}: {survey.problem}")
     if survey.malformed:
         print(f"AOF {name} format error")
@@ -210,10 +210,10 @@ def _tell_problem(name: str, survey: AofSurvey) -> None:
             "removed without losing a command."
         )
     elif survey.tail:
-        print(f"The bytes there are: {survey.tail!r}")
+        print(f"Bytes at that offset: {survey.tail!r}")
 
 
-def _tell_contents(survey: AofSurvey) -> None:
+def _print_contents(survey: AofSurvey) -> None:
     total = survey.commands.total()
     more = "at least " if survey.more_keys else ""
     print(f"[info] {total} commands, {more}{survey.keys} different keys")
@@ -231,7 +231,7 @@ def _time(time_s: int) -> str:
 def _fix(path: str, name: str, size: int, survey: AofSurvey, last: bool, options: Options) -> None:
     good = survey.good
     if not good and survey.malformed:
-        print(f"AOF {name} has no command at its beginning: is it an AOF? It was not changed.")
+        print(f"AOF {name} does not start with a command: is it an AOF? It was not changed.")
         raise Failed
     if not last:
         print(f"Failed to truncate AOF {name} because it is not the last file")
@@ -250,7 +250,7 @@ def _fix(path: str, name: str, size: int, survey: AofSurvey, last: bool, options
 def _skip_damage(path: str, name: str, size: int, survey: AofSurvey, options: Options) -> None:
     start = survey.start
     with open_file(path)[0] as file:
-        kept = list(stretches(file, size, start, _table()))
+        kept = list(readable_ranges(file, size, start, _table()))
     if not kept:
         print(f"AOF {name} has no command: is it an AOF? It was not changed.")
         raise Failed
@@ -334,17 +334,17 @@ def main(arguments: list[str], program: str = "pyredis check-aof") -> int:
     )
     parser.add_argument("path", metavar="FILE|FOLDER|MANIFEST")
     action = parser.add_mutually_exclusive_group()
-    action.add_argument("--fix", action="store_true", help="cut off what is damaged")
+    action.add_argument("--fix", action="store_true", help="truncate the file at the first damage")
     action.add_argument(
         "--skip-damage",
         action="store_true",
-        help="cut out what is damaged, and keep the commands behind it",
+        help="remove damaged parts, and keep the commands after them",
     )
     action.add_argument(
-        "--truncate-to-timestamp", metavar="T", help="cut off all commands after this Unix time"
+        "--truncate-to-timestamp", metavar="T", help="remove all commands after this Unix time"
     )
-    parser.add_argument("--yes", action="store_true", help="do not ask before that")
-    parser.add_argument("--quiet", action="store_true", help="do not show what is in the files")
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--quiet", action="store_true", help="do not summarize the contents")
     options = parser.parse_args(arguments)
     until_s: int | None = None
     if options.truncate_to_timestamp is not None:

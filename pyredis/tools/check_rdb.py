@@ -16,8 +16,16 @@ from collections.abc import Callable, Iterable, Sequence
 from pyredis.config.config import Config
 from pyredis.persistence.rdb.format import Aux, End, Event, RdbError, SelectDb, module_name
 from pyredis.persistence.rdb.reader import Reader
-from pyredis.tools.console import Arguments, Progress, chunks, human, open_file, shown
-from pyredis.tools.survey import FORMS, Survey, first_release
+from pyredis.tools.console import (
+    Arguments,
+    Progress,
+    chunks,
+    format_size,
+    format_table,
+    open_file,
+    printable,
+)
+from pyredis.tools.survey import ENCODINGS, Survey, first_release
 from pyredis.version import REDIS_VERSION, VERSION
 
 Print = Callable[[str], None]
@@ -26,11 +34,11 @@ Print = Callable[[str], None]
 class RdbCheck:
     """An incremental check of one RDB file. ``error`` is the damage that was found, or None."""
 
-    def __init__(self, now_ms: int, say: Print) -> None:
+    def __init__(self, now_ms: int, emit: Print) -> None:
         self.survey = Survey(now_ms)
         self.reader = Reader(Config(), details=True, strict=True)
         self.error: RdbError | None = None
-        self._say = say
+        self._emit = emit
 
     def feed(self, chunk: bytes) -> bool:
         """Check the next bytes. Return False after an error or the end of the RDB data."""
@@ -51,16 +59,16 @@ class RdbCheck:
         self.survey.take(events)
         for event in events:
             if isinstance(event, Aux):
-                self._say(
-                    f"[offset {event.offset}] AUX FIELD {shown(event.name)} = "
-                    f"'{shown(event.value) if event.value else ''}'"
+                self._emit(
+                    f"[offset {event.offset}] AUX FIELD {printable(event.name)} = "
+                    f"'{printable(event.value) if event.value else ''}'"
                 )
             elif isinstance(event, SelectDb):
-                self._say(f"[offset {event.offset}] Selecting DB ID {event.number}")
+                self._emit(f"[offset {event.offset}] Selecting DB ID {event.number}")
             elif isinstance(event, End) and event.checksum:
-                self._say(f"[offset {self.reader.offset}] Checksum OK")
+                self._emit(f"[offset {self.reader.offset}] Checksum OK")
             elif isinstance(event, End):
-                self._say(f"[offset {self.reader.offset}] RDB file was saved without checksum")
+                self._emit(f"[offset {self.reader.offset}] RDB file was saved without checksum")
         return True
 
     # Results
@@ -70,45 +78,51 @@ class RdbCheck:
         survey = self.survey
         error = self.error
         if error is None:
-            self._say(f"[offset {self.reader.offset}] \\o/ RDB looks OK! \\o/")
+            self._emit(f"[offset {self.reader.offset}] \\o/ RDB looks OK! \\o/")
         else:
-            self._say("--- RDB ERROR DETECTED ---")
-            self._say(f"[offset {error.offset}] {_explain(error)}")
+            self._emit("--- RDB ERROR DETECTED ---")
+            self._emit(f"[offset {error.offset}] {_explain(error)}")
             if error.key is not None:
-                self._say(f"[additional info] Reading key '{shown(error.key)}'")
+                self._emit(f"[additional info] Reading key '{printable(error.key)}'")
             if survey.last_key is not None:
-                self._say(f"[additional info] Last good key '{shown(survey.last_key)}'")
-            self._say(f"[additional info] Good up to offset {self.reader.offset}")
-        self._say(f"[info] {survey.keys} keys read")
-        self._say(f"[info] {survey.expires} expires")
-        self._say(f"[info] {survey.expired} already expired")
+                self._emit(f"[additional info] Last good key '{printable(survey.last_key)}'")
+            self._emit(f"[additional info] Good up to offset {self.reader.offset}")
+        self._emit(f"[info] {survey.keys} keys read")
+        self._emit(f"[info] {survey.expires} expires")
+        self._emit(f"[info] {survey.expired} already expired")
 
     def contents(self) -> None:
         """Print a summary of the file's contents, as far as it was read."""
-        survey, say = self.survey, self._say
+        survey, emit = self.survey, self._emit
         if not survey.version:
             return
-        say(f"[info] RDB version {survey.version} (since {first_release(survey.version)})")
+        emit(f"[info] RDB version {survey.version} (since {first_release(survey.version)})")
         if survey.functions:
-            say(f"[info] {survey.functions} libraries of functions")
+            emit(f"[info] {survey.functions} function libraries")
         for module_id in survey.modules:
-            say(f"[info] data of module {module_name(module_id)}")
+            emit(f"[info] data of module {module_name(module_id)}")
         if survey.field_ttls:
-            say(f"[info] {survey.field_ttls} hashes with TTLs of fields")
+            emit(f"[info] {survey.field_ttls} hashes with field TTLs")
         for number, keys in sorted(survey.keys_by_db.items()):
-            say(f"[info] db{number}: {keys} keys, {survey.expires_by_db[number]} expires")
+            emit(f"[info] db{number}: {keys} keys, {survey.expires_by_db[number]} expires")
         rows = [("type", "keys", "elements", "bytes")]
         for name, keys in survey.keys_by_type.most_common():
-            size = human(survey.bytes_by_type[name])
+            size = format_size(survey.bytes_by_type[name])
             rows.append((name, str(keys), str(survey.elements_by_type[name]), size))
-        _table(say, rows)
-        forms = [("encoding in the file", "keys", "bytes")]
-        for kind, keys in survey.keys_by_form.most_common():
-            forms.append((FORMS.get(kind, str(kind)), str(keys), human(survey.bytes_by_form[kind])))
-        _table(say, forms)
+        _table(emit, rows)
+        encodings = [("RDB encoding", "keys", "bytes")]
+        for kind, keys in survey.keys_by_encoding.most_common():
+            encodings.append(
+                (
+                    ENCODINGS.get(kind, str(kind)),
+                    str(keys),
+                    format_size(survey.bytes_by_encoding[kind]),
+                )
+            )
+        _table(emit, encodings)
         if survey.keys:
             size_bytes, largest = survey.largest
-            say(f"[info] largest: {shown(largest)} with {size_bytes} bytes")
+            emit(f"[info] largest: {printable(largest)} with {size_bytes} bytes")
 
 
 def _explain(error: RdbError) -> str:
@@ -124,28 +138,25 @@ def _explain(error: RdbError) -> str:
     return error.reason
 
 
-def _table(say: Print, rows: Sequence[tuple[str, ...]]) -> None:
-    if len(rows) < 2:
-        return
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for first, *others in rows:
-        cells = (f"{cell:>{width}}" for cell, width in zip(others, widths[1:], strict=True))
-        say(f"  {first:<{widths[0]}}  {'  '.join(cells)}")
+def _table(emit: Print, rows: Sequence[tuple[str, ...]]) -> None:
+    if len(rows) > 1:
+        for line in format_table(rows, "<".ljust(len(rows[0]), ">")).splitlines():
+            emit(f"  {line}")
 
 
 def check_stream(
-    parts: Iterable[bytes], size: int, name: str, say: Print, full: bool = True
+    parts: Iterable[bytes], size: int, name: str, emit: Print, full: bool = True
 ) -> RdbCheck:
     """Check an RDB file given in chunks, and print the result; with ``full``, also a summary."""
-    say(f"[offset 0] Checking RDB file {name}")
+    emit(f"[offset 0] Checking RDB file {name}")
     progress = Progress(size)
     done_bytes = 0
 
-    def say_clear(text: str) -> None:
+    def emit_above_progress(text: str) -> None:
         progress.clear()
-        say(text)
+        emit(text)
 
-    check = RdbCheck(time.time_ns() // 1_000_000, say_clear)
+    check = RdbCheck(time.time_ns() // 1_000_000, emit_above_progress)
     for part in parts:
         done_bytes += len(part)
         if not check.feed(part):
@@ -163,7 +174,7 @@ def main(arguments: list[str], program: str = "pyredis check-rdb") -> int:
     """Run ``pyredis check-rdb``, and return the exit status."""
     parser = Arguments(
         program,
-        description="Check an RDB file and show what is in it. The exit status is 1 if it is "
+        description="Check an RDB file and summarize its contents. The exit status is 1 if it is "
         "damaged or cannot be read.",
     )
     parser.add_argument("file")

@@ -21,15 +21,15 @@ Main = Callable[[list[str], str], int]
 USAGE: Final = """\
 Usage: pyredis <command> [arguments]
 
-  up          start a node or a whole group here, and see it live
+  up          start a node or a whole deployment on this host, with a live status
   server      start a node; the same as pyredis-server
-  sentinel    watch groups of nodes; the same as pyredis-sentinel
+  sentinel    start a Sentinel; the same as pyredis-sentinel
   cli         send commands to a node, from a prompt or a script
-  check-rdb   check an RDB file and show what is in it
+  check-rdb   check an RDB file and summarize its contents
   check-aof   check append-only files, and repair them
-  rdb         print an RDB file: its keys, as JSON, or by memory
-  backup      copy the data of a running node to a folder, and restore them
-  cluster     find out what is wrong with a cluster, and finish moves of slots that were cut off
+  rdb         print an RDB file as a key list, as JSON, or as a memory report
+  backup      back up a running node, and verify and restore backups
+  cluster     diagnose a cluster, and repair interrupted slot migrations
   why         ask a cluster or Sentinels why there is no failover, and how the last one went
   lab         run scenarios with failing servers and networks in a simulator
 
@@ -145,7 +145,7 @@ def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int
             return 0 if words else 1
         program = COMMANDS.get(words[0])
         if program is None:
-            print(f"pyredis: there is no command {words[0]!r}\n\n{USAGE}", end="", file=sys.stderr)
+            print(f"pyredis: unknown command {words[0]!r}\n\n{USAGE}", end="", file=sys.stderr)
             return 2
         title = f"pyredis {words.pop(0)}"
     try:

@@ -25,8 +25,8 @@ MOVE_MS: Final = 60_000
 _FAILED: Final = frozenset(("fail", "fail?"))
 
 _DESCRIPTION: Final = """\
-Ask all nodes of a cluster, and explain what is wrong: slots whose move was cut off, slots without a
-node, nodes that fail or disagree, data with only one copy.
+Query all nodes of a cluster and report its problems: interrupted slot migrations, unassigned slots,
+nodes that are down or disagree, and single points of failure.
 
   pyredis cluster doctor 127.0.0.1:7000
   pyredis cluster doctor 127.0.0.1:7000 --repair
@@ -34,30 +34,30 @@ node, nodes that fail or disagree, data with only one copy.
 
 
 class Finding(NamedTuple):
-    """One item of the report: a problem, or with ``is_hint`` a note on a working cluster."""
+    """One item of the report: a problem, or with ``is_note`` a note on a working cluster."""
 
     text: str
-    is_hint: bool = False
+    is_note: bool = False
 
 
-class Patient:
+class Inspector:
     """The cluster being examined: connections to all reachable nodes, and their views of it."""
 
     def __init__(self, target: Target) -> None:
-        """Query ``target`` and all nodes that it knows. Raises ToolError if ``target`` fails."""
+        """Query ``target`` and all nodes that it knows. Raises ClientError if ``target`` fails."""
         self._target = target
         self._clients: dict[str, Client] = {}
         self.views: list[View] = []
-        self.silent: dict[str, str] = {}  # the error for each unreachable node, by address
-        first = self._ask(Client(target))
+        self.unreachable: dict[str, str] = {}  # the error for each unreachable node, by address
+        first = self._query(Client(target))
         for line in first.lines.values():
             if line is not first.myself and line.is_member:
                 try:
-                    self._ask(Client(target._replace(host=line.host, port=line.port), 5.0))
+                    self._query(Client(target._replace(host=line.host, port=line.port), 5.0))
                 except ClientError as error:
-                    self.silent[line.address] = str(error)
+                    self.unreachable[line.address] = str(error)
 
-    def _ask(self, client: Client) -> View:
+    def _query(self, client: Client) -> View:
         view = read_view(client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
         view.myself.host, view.myself.port = client.target.host, client.target.port
         self._clients[view.myself.id] = client
@@ -97,7 +97,7 @@ class Patient:
         return [dict(zip(task[::2], task[1::2], strict=True)) for task in found]
 
     def perform(self, step: Step) -> None:
-        """Execute one repair step. Raises ToolError."""
+        """Execute one repair step. Raises ClientError."""
         client = self._clients[step.node.id]
         if step.target is not None:
             self._move(client, step.slot, step.target)
@@ -113,11 +113,11 @@ class Patient:
 
         That is the value that clients have been using.
         """
-        is_homeward = bool(target.slots >> slot & 1)
+        is_owner = bool(target.slots >> slot & 1)
         user, password = self._target.user, self._target.password
         login = ("AUTH2", user, password) if user else ("AUTH", password)
         place = target.host, str(target.port), "", "0", str(MOVE_MS)
-        options = (*(() if is_homeward else ("REPLACE",)), *(login if password else ()), "KEYS")
+        options = (*(() if is_owner else ("REPLACE",)), *(login if password else ()), "KEYS")
         while keys := client.call("CLUSTER", "GETKEYSINSLOT", str(slot), str(PAGE_KEYS)):
             try:
                 client.call("MIGRATE", *place, *options, *keys)
@@ -125,9 +125,9 @@ class Patient:
                 if "BUSYKEY" not in str(error):
                     raise
                 for key in keys:
-                    self._bring_home(client, (*place, *options, key))
+                    self._return_to_owner(client, (*place, *options, key))
 
-    def _bring_home(self, client: Client, words: tuple[str | bytes, ...]) -> None:
+    def _return_to_owner(self, client: Client, words: tuple[str | bytes, ...]) -> None:
         """Move one key to the owner of its slot, or delete it if the owner has it."""
         try:
             client.call("MIGRATE", *words)
@@ -141,40 +141,40 @@ class Patient:
 # Findings
 
 
-def examine(patient: Patient, diagnoses: Iterable[Diagnosis]) -> list[Finding]:
+def examine(inspector: Inspector, diagnoses: Iterable[Diagnosis]) -> list[Finding]:
     """Return all findings about the cluster, the most serious first."""
-    views = patient.views
+    views = inspector.views
     found = [
-        Finding(f"{address} does not answer: {reason}")
-        for address, reason in patient.silent.items()
+        Finding(f"{address} is unreachable: {reason}")
+        for address, reason in inspector.unreachable.items()
     ]
     if missing := uncovered(views):
-        found.append(Finding(f"No node that answers has these slots: {describe(missing)}"))
+        found.append(Finding(f"No reachable node serves these slots: {describe(missing)}"))
     if contested := disputed(views):
-        who = sorted({view.myself.address for nodes in contested.values() for view in nodes})
+        claimants = sorted({view.myself.address for nodes in contested.values() for view in nodes})
         found.append(
-            Finding(f"Several nodes say that they have the slots {describe(of(contested))}: "
-                    f"{', '.join(who)}. They agree within seconds if they reach each other.")
+            Finding(f"Several nodes claim slots {describe(of(contested))}: "
+                    f"{', '.join(claimants)}. They agree within seconds if they reach each other.")
         )  # fmt: skip
-    found += [_explain(patient, each) for each in diagnoses]
-    found += _opinions(views)
-    for view in patient.primaries():
-        found += [each for task in patient.tasks(view) if (each := _task(view, task)) is not None]
-    return found + _copies(views)
+    found += [_explain(inspector, each) for each in diagnoses]
+    found += _disagreements(views)
+    for view in inspector.primaries():
+        found += [each for task in inspector.tasks(view) if (each := _task(view, task)) is not None]
+    return found + _single_points_of_failure(views)
 
 
-def _explain(patient: Patient, diagnosis: Diagnosis) -> Finding:
+def _explain(inspector: Inspector, diagnosis: Diagnosis) -> Finding:
     lines = [f"Slot {diagnosis.slot} is open: {STAGES[diagnosis.stage]}."]
-    counts = patient.count(diagnosis.slot)
-    for node in (view.myself for view in patient.primaries()):
+    counts = inspector.count(diagnosis.slot)
+    for node in (view.myself for view in inspector.primaries()):
         if counts[node.id] or diagnosis.slot in (*node.migrating, *node.importing):
             lines.append(f"  keys at {node.address}: {counts[node.id]}")
     lines += [
         f"  {'next' if not at else 'then'}: {step}" for at, step in enumerate(diagnosis.steps)
     ]
     if diagnosis.steps:
-        address = patient.views[0].myself.address
-        lines.append(f"  to do all of this: pyredis cluster doctor {address} --repair")
+        address = inspector.views[0].myself.address
+        lines.append(f"  to run these steps: pyredis cluster doctor {address} --repair")
     return Finding("\n".join(lines))
 
 
@@ -184,35 +184,37 @@ def _task(view: View, task: dict[bytes, Any]) -> Finding | None:
     if task[b"operation"] != b"import" or state in ("completed", "canceled"):
         return None
     slots, task_id = task[b"slots"].decode(), task[b"id"].decode()
-    text = f"{view.myself.address} is getting the slots {slots} (task {task_id}, {state})"
+    text = f"{view.myself.address} is importing slots {slots} (task {task_id}, {state})"
     if error:
-        text += f". The last attempt has failed: {error}"
-    return Finding(text, is_hint=not error)
+        text += f". The last attempt failed: {error}"
+    return Finding(text, is_note=not error)
 
 
-def _opinions(views: list[View]) -> Iterable[Finding]:
+def _disagreements(views: list[View]) -> Iterable[Finding]:
     """Yield findings where the views of the nodes disagree.
 
     A reachable node may be unknown to others, flagged PFAIL or FAIL, or listed with other slots.
     """
     for view in views:
-        me = view.myself
-        known = {each.myself.address: each.lines.get(me.id) for each in views if each is not view}
-        opinions = {
-            "is not known to": [who for who, line in known.items() if line is None],
-            "answers, but has failed in the opinion of": [
-                who for who, line in known.items() if line and line.flags & _FAILED
+        subject = view.myself
+        known = {
+            each.myself.address: each.lines.get(subject.id) for each in views if each is not view
+        }
+        disagreements = {
+            "is not known to": [observer for observer, line in known.items() if line is None],
+            "is reachable, but flagged PFAIL or FAIL by": [
+                observer for observer, line in known.items() if line and line.flags & _FAILED
             ],
-            "has other slots than these nodes believe:": [
-                who for who, line in known.items() if line and line.slots != me.slots
+            "is listed with different slots by": [
+                observer for observer, line in known.items() if line and line.slots != subject.slots
             ],
         }
-        for text, nodes in opinions.items():
+        for text, nodes in disagreements.items():
             if nodes:
-                yield Finding(f"{me.address} {text} {', '.join(nodes)}")
+                yield Finding(f"{subject.address} {text} {', '.join(nodes)}")
 
 
-def _copies(views: list[View]) -> list[Finding]:
+def _single_points_of_failure(views: list[View]) -> list[Finding]:
     """Return notes on single points of failure.
 
     These are primaries without a replica, shards on a single host, and a host without which the
@@ -224,16 +226,16 @@ def _copies(views: list[View]) -> list[Finding]:
     for voter in voters:
         replicas = [view.myself for view in views if view.myself.primary_id == voter.id]
         if not replicas:
-            found.append(Finding(f"{voter.address} has slots and no replica", is_hint=True))
+            found.append(Finding(f"{voter.address} has slots and no replica", is_note=True))
         hosts[voter.address] = {voter.host, *(replica.host for replica in replicas)}
     alone = [name for name, places in hosts.items() if len(places) == 1]
     if alone and len({view.myself.host for view in views}) > 1:
         text = f"All copies of the data of these primaries are on one host: {', '.join(alone)}"
-        found.append(Finding(text, is_hint=True))
+        found.append(Finding(text, is_note=True))
     host, count = Counter(voter.host for voter in voters).most_common(1)[0] if voters else ("", 0)
     if len(voters) - count < majority(len(voters)) and len(voters) > 1:
         text = f"{count} of {len(voters)} primaries are on {host}: without it there is no majority"
-        found.append(Finding(text, is_hint=True))
+        found.append(Finding(text, is_note=True))
     return found
 
 
@@ -246,7 +248,9 @@ def _parser(program: str) -> argparse.ArgumentParser:
     )
     parser.add_argument("command", choices=["doctor"])
     parser.add_argument("address", help="host:port of any node")
-    parser.add_argument("--repair", action="store_true", help="finish the moves of open slots")
+    parser.add_argument(
+        "--repair", action="store_true", help="complete or roll back interrupted migrations"
+    )
     add_login(parser)
     return parser
 
@@ -254,32 +258,32 @@ def _parser(program: str) -> argparse.ArgumentParser:
 def main(arguments: list[str], program: str = "pyredis cluster") -> int:
     """Run ``pyredis cluster doctor``, and return the exit status: 0 if there are no problems."""
     options = _parser(program).parse_args(arguments)
-    patient = Patient(target_at(options, options.address))
+    inspector = Inspector(target_at(options, options.address))
     try:
-        diagnoses = patient.diagnose()
+        diagnoses = inspector.diagnose()
         if options.repair:
-            return repair(patient, diagnoses)
-        return _show(examine(patient, diagnoses), patient)
+            return repair(inspector, diagnoses)
+        return _show(examine(inspector, diagnoses), inspector)
     finally:
-        patient.close()
+        inspector.close()
 
 
-def _show(findings: list[Finding], patient: Patient) -> int:
+def _show(findings: list[Finding], inspector: Inspector) -> int:
     for finding in findings:
-        print(f"{'Note' if finding.is_hint else 'Problem'}: {finding.text}")
-    problems = sum(not finding.is_hint for finding in findings)
-    shards = sum(bool(view.myself.slots) for view in patient.views)
-    print(f"{len(patient.views)} nodes, {shards} shards: {problems or 'no'} problems")
+        print(f"{'Note' if finding.is_note else 'Problem'}: {finding.text}")
+    problems = sum(not finding.is_note for finding in findings)
+    shards = sum(bool(view.myself.slots) for view in inspector.views)
+    print(f"{len(inspector.views)} nodes, {shards} shards: {problems or 'no'} problems")
     return int(problems > 0)
 
 
-def repair(patient: Patient, diagnoses: list[Diagnosis]) -> int:
-    """Execute all repair steps. Return 1 if a slot stays open, else 0. Raises ToolError."""
+def repair(inspector: Inspector, diagnoses: list[Diagnosis]) -> int:
+    """Execute all repair steps. Return 1 if a slot stays open, else 0. Raises ClientError."""
     for diagnosis in diagnoses:
         print(f"Slot {diagnosis.slot}: {STAGES[diagnosis.stage]}")
         for step in diagnosis.steps:
             print(f"  {step}", flush=True)
-            patient.perform(step)
+            inspector.perform(step)
     left = sum(not diagnosis.steps for diagnosis in diagnoses)
     done = len(diagnoses) - left
     print(f"{done} open slots repaired, {left} left" if diagnoses else "There are no open slots")

@@ -30,7 +30,7 @@ def read_view(text: str) -> View:
     lines = [read_line(line) for line in text.splitlines() if line.strip()]
     myself = next((line for line in lines if "myself" in line.flags), None)
     if myself is None:
-        raise ValueError("no line is about the node itself")
+        raise ValueError("no line has the flag myself")
     return View(myself, {line.id: line for line in lines})
 
 

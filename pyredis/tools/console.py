@@ -7,14 +7,18 @@ that is a terminal.
 from __future__ import annotations
 
 import argparse
+import io
 import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator
-from typing import BinaryIO, Final, NoReturn, TextIO
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, BinaryIO, Final, NoReturn, TextIO
 
 from pyredis.protocol.quoting import quote
+
+if TYPE_CHECKING:
+    import rich.progress
 
 CHUNK_BYTES: Final = 1 << 18
 _INTERVAL_S: Final = 0.2
@@ -26,7 +30,7 @@ class ToolError(Exception):
 
 
 class Progress:
-    """A progress line on the terminal: percentage of bytes read, number of keys and rate."""
+    """A progress bar on the terminal: share of bytes read, number of keys and rate."""
 
     def __init__(
         self,
@@ -38,31 +42,59 @@ class Progress:
         self._total_bytes = total_bytes
         self._stream = sys.stderr if stream is None else stream
         self._clock = clock
-        self._start_s = self._shown_s = clock()
-        self._on = self._stream.isatty()
-        self._width = 0
+        self._due_s = clock() + _INTERVAL_S  # a quick job shows nothing, and never imports rich
+        self._is_terminal = self._stream.isatty()
+        self._bar: rich.progress.Progress | None = None
 
     def show(self, done_bytes: int, keys: int) -> None:
-        """Update the line, at most five times a second."""
-        if not self._on:
+        """Update the bar, at most five times a second."""
+        if not self._is_terminal or self._clock() < self._due_s:
             return
-        now_s = self._clock()
-        if now_s - self._shown_s < _INTERVAL_S:
-            return
-        self._shown_s = now_s
-        rate = done_bytes / (now_s - self._start_s) / (1 << 20)
-        percent = 100 * done_bytes / (self._total_bytes or 1)
-        text = f"{percent:5.1f}%  {keys} keys  {rate:.1f} MB/s"
-        self._width = max(self._width, len(text))
-        self._stream.write(f"\r{text:<{self._width}}")
-        self._stream.flush()
+        self._due_s = self._clock() + _INTERVAL_S
+        bar = self._bar = self._bar or self._new_bar()
+        bar.update(bar.task_ids[0], completed=done_bytes, description=f"{keys} keys", refresh=True)
 
     def clear(self) -> None:
-        """Remove the line, so that other text can be printed."""
-        if self._width:
-            self._stream.write(f"\r{'':<{self._width}}\r")
-            self._stream.flush()
-            self._width = 0
+        """Remove the bar, so that other text can be printed."""
+        if self._bar is not None:
+            self._bar.stop()
+            self._bar = None
+
+    def _new_bar(self) -> rich.progress.Progress:
+        from rich import console, progress
+
+        bar = progress.Progress(
+            *progress.Progress.get_default_columns(),
+            progress.TransferSpeedColumn(),
+            console=console.Console(file=self._stream),
+            auto_refresh=False,
+            transient=True,
+            redirect_stdout=False,  # results go to standard output unchanged
+            redirect_stderr=False,
+        )
+        bar.add_task("", total=self._total_bytes)
+        bar.start()
+        bar.console.show_cursor()  # a tool that is killed must not leave it hidden
+        return bar
+
+
+def format_table(rows: Iterable[Sequence[str]], align: str) -> str:
+    """Return rows as a plain-text table, without a final newline.
+
+    ``align`` has ``<`` (left) or ``>`` (right) for each column. Cells are never wrapped or cut.
+    """
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
+    table = Table(box=None, show_header=False, pad_edge=False)
+    for side in align:
+        table.add_column(justify="left" if side == "<" else "right")
+    for row in rows:
+        table.add_row(*map(Text, row))
+    out = io.StringIO()
+    Console(file=out, width=sys.maxsize, color_system=None).print(table)
+    return "\n".join(line.rstrip() for line in out.getvalue().rstrip("\n").split("\n"))
 
 
 class Arguments(argparse.ArgumentParser):
@@ -96,7 +128,7 @@ def chunks(file: BinaryIO) -> Iterator[bytes]:
     return iter(lambda: read(file, CHUNK_BYTES), b"")
 
 
-def shown(text: bytes) -> str:
+def printable(text: bytes) -> str:
     """Return bytes, such as a key name, as text; quoted if empty or not printable."""
     try:
         plain = text.decode()
@@ -105,7 +137,7 @@ def shown(text: bytes) -> str:
     return plain if plain.isprintable() and plain else quote(text).decode("ascii", "replace")
 
 
-def human(size: float) -> str:
+def format_size(size: float) -> str:
     """Format a number of bytes with a unit, such as "1.5M"."""
     for unit in _UNITS:
         if size < 1024 or unit == _UNITS[-1]:

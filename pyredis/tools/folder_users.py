@@ -16,7 +16,7 @@ from pyredis.client.blocking import Client, ClientError, Target, is_listening
 _SERVER = re.compile(rb"(redis|valkey|keydb)-server")
 
 
-def user_of(folder: str, target: Target) -> str:
+def find_folder_user(folder: str, target: Target) -> str:
     """Return a description of the server that uses a directory, or "" if none does.
 
     ``target`` is the node to ask if no local process is found.
@@ -28,7 +28,7 @@ def user_of(folder: str, target: Target) -> str:
             if os.path.samefile(f"/proc/{number}/cwd", folder):
                 with open(f"/proc/{number}/cmdline", "rb") as file:
                     if _SERVER.search(file.read()):
-                        return f"The server with the process id {number}"
+                        return f"The server with PID {number}"
     if not (target.port and is_listening(target)):
         return ""
     there = _folder_of(target)
@@ -36,7 +36,7 @@ def user_of(folder: str, target: Target) -> str:
         return f"The node at {target.name}" if os.path.samefile(there, folder) else ""
     if not os.listdir(folder):
         return ""
-    return f"Perhaps the node at {target.name} (which may say more to REDISCLI_AUTH)"
+    return f"Perhaps the node at {target.name} (set REDISCLI_AUTH to let this tool ask it)"
 
 
 def _folder_of(target: Target) -> str:

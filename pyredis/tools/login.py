@@ -13,7 +13,7 @@ def add_login(parser: argparse.ArgumentParser) -> None:
     """Add the authentication and TLS options that ``target_of`` reads to a parser."""
     parser.add_argument("--user", default="")
     parser.add_argument(
-        "--pass", dest="password", default="", help="better in the environment: REDISCLI_AUTH"
+        "--pass", dest="password", default="", help="password; safer in the variable REDISCLI_AUTH"
     )
     parser.add_argument("--tls", action="store_true")
     parser.add_argument("--cacert", default="")

@@ -56,15 +56,15 @@ class Diagnosis(NamedTuple):
 
 
 STAGES: Final = {
-    "opened": "only one of the two nodes knows of the move, and no key has moved",
-    "ready": "both nodes know of the move, and no key has moved",
+    "opened": "only one of the two nodes knows of the migration, and no key has moved",
+    "ready": "both nodes know of the migration, and no key has moved",
     "moving": "some keys have moved",
     "moved": "all keys have moved, but the slot still has its old owner",
     "closed": "the new owner has the slot, but another node still has it open",
-    "left": "a node has keys of the slot, which belongs to another one",
-    "nobody": "no node has the slot",
-    "disputed": "several nodes say that they have the slot: they have not agreed yet",
-    "silent": "a primary that may have keys of it does not answer: start it, or forget it",
+    "stray": "a node other than the owner has keys of the slot",
+    "unowned": "no node owns the slot",
+    "disputed": "several nodes claim the slot, and have not converged yet",
+    "unreachable": "a primary that may have its keys is down: start it, or CLUSTER FORGET it",
 }
 
 
@@ -86,8 +86,8 @@ def diagnose(slot: int, views: Sequence[View], counts: Mapping[str, int]) -> Dia
     ends = [node for node in nodes if slot in node.migrating or slot in node.importing]
     if len(owners) > 1:
         return Diagnosis(slot, "disputed", ())
-    if _is_one_silent(slot, owners, views):
-        return Diagnosis(slot, "silent", ())
+    if _is_peer_unreachable(slot, owners, views):
+        return Diagnosis(slot, "unreachable", ())
     if not owners:
         return _adopt(slot, ends, nodes, counts)
     (owner,) = owners
@@ -95,30 +95,30 @@ def diagnose(slot: int, views: Sequence[View], counts: Mapping[str, int]) -> Dia
     holders = [node for node in others if counts.get(node.id)]
     target = next((node for node in others if owner.migrating.get(slot) == node.id), None)
     if target is not None and others == [target]:
-        return _go_on(slot, owner, target, counts)
+        return _complete(slot, owner, target, counts)
     if len(others) == 1 and others[0].importing.get(slot) == owner.id and holders:
-        return _go_on(slot, owner, others[0], counts)
+        return _complete(slot, owner, others[0], counts)
     if not holders:
         stage = "opened" if slot in owner.migrating or slot in owner.importing else "closed"
         if any(slot in node.importing for node in others):
             stage = "opened"
         return Diagnosis(slot, stage, tuple(Step(node, slot, ("STABLE",)) for node in ends))
     rest = [node for node in ends if node not in holders]
-    return Diagnosis(slot, "left", (*_bring_home(slot, owner, holders), *_close(slot, rest)))
+    return Diagnosis(slot, "stray", (*_return_to_owner(slot, owner, holders), *_close(slot, rest)))
 
 
-def _is_one_silent(slot: int, owners: Sequence[Line], views: Sequence[View]) -> bool:
+def _is_peer_unreachable(slot: int, owners: Sequence[Line], views: Sequence[View]) -> bool:
     """Return whether the slot's owner, or its migration target, is an unreachable primary."""
     named = [
         view.lines.get(view.myself.migrating.get(slot, "") if owners else view.owner_of(slot))
         for view in views
         if not owners or view.myself in owners
     ]
-    answering = {view.myself.id for view in views}
-    return any(line and line.is_primary and line.id not in answering for line in named)
+    reachable = {view.myself.id for view in views}
+    return any(line and line.is_primary and line.id not in reachable for line in named)
 
 
-def _go_on(slot: int, source: Line, target: Line, counts: Mapping[str, int]) -> Diagnosis:
+def _complete(slot: int, source: Line, target: Line, counts: Mapping[str, int]) -> Diagnosis:
     """Plan the rest of a migration: set missing states, move the keys, assign the slot.
 
     The target learns of the new owner first. If no key has moved and only one node knows of the
@@ -141,7 +141,7 @@ def _go_on(slot: int, source: Line, target: Line, counts: Mapping[str, int]) -> 
     return Diagnosis(slot, stage, tuple(steps))
 
 
-def _bring_home(slot: int, owner: Line, holders: Sequence[Line]) -> list[Step]:
+def _return_to_owner(slot: int, owner: Line, holders: Sequence[Line]) -> list[Step]:
     """Return the steps that move stray keys from ``holders`` to the slot's owner.
 
     The slot is opened on each holder first, because a node migrates keys only of an open slot.
@@ -168,5 +168,5 @@ def _adopt(
     holders = [node for node in others if counts.get(node.id)]
     first = Step(chosen, slot, ("NODE", chosen.id))
     rest = [node for node in ends if node is not chosen and node not in holders]
-    steps = (first, *_bring_home(slot, chosen, holders), *_close(slot, rest))
-    return Diagnosis(slot, "nobody", steps)
+    steps = (first, *_return_to_owner(slot, chosen, holders), *_close(slot, rest))
+    return Diagnosis(slot, "unowned", steps)

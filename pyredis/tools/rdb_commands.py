@@ -29,14 +29,14 @@ from pyredis.persistence.rdb.format import (
 )
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.protocol.resp import encode_command
-from pyredis.tools.console import CHUNK_BYTES, Progress, ToolError, open_file, read, shown
+from pyredis.tools.console import CHUNK_BYTES, Progress, ToolError, open_file, printable, read
 
 _KEYS_NEEDED: Final = 5  # keys that must parse before an offset counts as the start of a key
 _TRIED_BYTES: Final = 1 << 16
 _SMALL_BYTES: Final = 64  # a key up to this size hides no others
 _FIRST_BYTE: Final = re.compile(rb"[\x00-\x20\xf2-\xff]")  # a type of value, or an opcode
 
-Wanted = Callable[[int, Key], bool]
+KeyFilter = Callable[[int, Key], bool]
 
 
 class Salvage:
@@ -63,7 +63,7 @@ class Salvage:
             start = at - HEADER_BYTES  # the file position of this reader's offset 0
             latest: list[Event] = []  # held back until later records confirm them
             try:
-                for event in self._stretch(at):
+                for event in self._read_from(at):
                     keys += isinstance(event, Key)
                     progress.show(start, keys)
                     latest.append(event)
@@ -71,11 +71,11 @@ class Salvage:
                         yield latest.pop(0)
                 at = None
             except RdbError as error:
-                at = self._behind(start, latest, error)
+                at = self._skip_damage(start, latest, error)
             yield from latest
         progress.clear()
 
-    def _stretch(self, at: int) -> Iterator[Event]:
+    def _read_from(self, at: int) -> Iterator[Event]:
         """Yield events from offset ``at`` to the end of the file. Raises RdbError at damage."""
         start = at
         reader = self._reader(at)
@@ -85,13 +85,13 @@ class Salvage:
             at += len(chunk)
             yield from reader.feed(chunk) if chunk else reader.finish()
         if start > HEADER_BYTES and not self._is_end(start, reader):
-            raise RdbError("end mark where more follows", reader.offset - 1)
+            raise RdbError("end-of-file marker before the end of the file", reader.offset - 1)
 
     def _is_end(self, start: int, reader: Reader) -> bool:
         """Return whether a reader that began at offset ``start`` is at the end of the file."""
         return start - HEADER_BYTES + reader.offset == self._size
 
-    def _behind(self, start: int, latest: list[Event], error: RdbError) -> int | None:
+    def _skip_damage(self, start: int, latest: list[Event], error: RdbError) -> int | None:
         """Record a gap after an error, and return the offset at which to resume, or None.
 
         A corrupt length makes one key swallow several others, and the error appears only after
@@ -163,7 +163,7 @@ class Salvage:
             pass
         return size if len(names) >= _KEYS_NEEDED else 0
 
-    def commands(self, wanted: Wanted) -> Iterator[bytes]:
+    def commands(self, wanted: KeyFilter) -> Iterator[bytes]:
         """Yield RESP commands that recreate the ``wanted`` keys and all function libraries."""
         db, selected = 0, -1
         for event in self.events():
@@ -186,5 +186,5 @@ class Salvage:
     def report(self) -> list[str]:
         """Return one message for each gap and for each key that was skipped."""
         lines = [f"Bytes {start} to {end} are lost: {why}" for start, end, why in self.gaps]
-        lines += [f"{shown(name)} is of a module, and is left out" for name in self.skipped]
+        lines += [f"{printable(name)} has a module type, and is skipped" for name in self.skipped]
         return lines

@@ -44,7 +44,16 @@ from pyredis.memory.ledger import EXPIRY_BYTES, KEY_BYTES, value_bytes
 from pyredis.persistence.rdb.format import Event, Key, RdbError, SelectDb, module_name
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.protocol.glob import compile_glob
-from pyredis.tools.console import Arguments, Progress, ToolError, chunks, human, open_file, shown
+from pyredis.tools.console import (
+    Arguments,
+    Progress,
+    ToolError,
+    chunks,
+    format_size,
+    format_table,
+    open_file,
+    printable,
+)
 from pyredis.tools.rdb_commands import Salvage
 from pyredis.tools.survey import elements, type_name
 from pyredis.types.hashes import Hash
@@ -98,7 +107,7 @@ def _events(file: BinaryIO) -> Iterator[tuple[Event, int]]:
             yield event, done_bytes
 
 
-def only(
+def key_filter(
     dbs: list[int] | None, pattern: str | None, kinds: list[str] | None
 ) -> Callable[[int, Key], bool]:
     """Return a filter of (database number, key) by databases, glob pattern and types.
@@ -139,7 +148,7 @@ def list_keys(found: Iterator[Record], out: TextIO, now_ms: int) -> None:
         ttl_ms = -1 if key.expiry_ms is None else max(0, key.expiry_ms - now_ms)
         kind = type_name(key.value, key.kind)
         out.write(
-            f"{db}\t{kind}\t{elements(key.value)}\t{key.size_bytes}\t{ttl_ms}\t{shown(key.name)}\n"
+            f"{db}\t{kind}\t{elements(key.value)}\t{key.size_bytes}\t{ttl_ms}\t{printable(key.name)}\n"
         )
 
 
@@ -253,7 +262,7 @@ def write_csv(found: Iterator[Record], out: TextIO) -> None:
             [
                 db,
                 type_name(key.value, key.kind),
-                shown(key.name),
+                printable(key.name),
                 memory_bytes(key),
                 _encoding(key.value, config),
                 elements(key.value),
@@ -333,24 +342,31 @@ class Totals:
 
     def show(self, out: TextIO, rows: int) -> None:
         """Write the totals as tables, with at most ``rows`` prefixes."""
-        out.write(f"{self.keys} keys, about {human(self.bytes)} in this server's memory\n")
+        out.write(f"{self.keys} keys, about {format_size(self.bytes)} in this server's memory\n")
         if not self.keys:
             return
-        out.write(f"\n{'type':<12}{'keys':>12}{'memory':>10}{'of all':>9}\n")
-        for kind, size in self.bytes_by_type.most_common():
-            out.write(self._line(f"{kind:<12}", self.keys_by_type[kind], size))
-        out.write(f"\n{'prefix':<32}{'keys':>12}{'memory':>10}{'of all':>9}\n")
-        for prefix, size in self.bytes_by_prefix.most_common(rows):
-            name = shown(prefix) if prefix else "(none)"
-            out.write(self._line(f"{name:<32}", self.keys_by_prefix[prefix], size))
+        types = [
+            self._row(kind, self.keys_by_type[kind], size)
+            for kind, size in self.bytes_by_type.most_common()
+        ]
+        prefixes = [
+            self._row(printable(prefix) if prefix else "(none)", self.keys_by_prefix[prefix], size)
+            for prefix, size in self.bytes_by_prefix.most_common(rows)
+        ]
+        for title, body in (("type", types), ("prefix", prefixes)):
+            table = format_table([(title, "keys", "memory", "share"), *body], "<>>>")
+            out.write(f"\n{table}\n")
         if len(self.bytes_by_prefix) > rows:
             out.write(f"... and {len(self.bytes_by_prefix) - rows} more\n")
-        out.write(f"\nlargest keys\n{'memory':>10}  db  type    name\n")
-        for size, db, key, kind in sorted(self.largest, reverse=True):
-            out.write(f"{human(size):>10}  {db:<2}  {kind:<6}  {shown(key)}\n")
+        largest = [
+            (format_size(size), str(db), kind, printable(key))
+            for size, db, key, kind in sorted(self.largest, reverse=True)
+        ]
+        table = format_table([("memory", "db", "type", "name"), *largest], ">><<")
+        out.write(f"\nlargest keys\n{table}\n")
 
-    def _line(self, head: str, keys: int, size: int) -> str:
-        return f"{head}{keys:>12}{human(size):>10}{100 * size / self.bytes:>8.1f}%\n"
+    def _row(self, name: str, keys: int, size: int) -> tuple[str, ...]:
+        return name, str(keys), format_size(size), f"{size / self.bytes:.1%}"
 
 
 # The command
@@ -358,7 +374,7 @@ class Totals:
 
 def _count(text: str) -> int:
     if not text.isdecimal() or len(text) > 9:
-        raise argparse.ArgumentTypeError("expected a number from 0 on")
+        raise argparse.ArgumentTypeError("expected a non-negative integer")
     return int(text)
 
 
@@ -371,17 +387,25 @@ def main(arguments: list[str], program: str = "pyredis rdb") -> int:
     )
     parser.add_argument("file")
     form = parser.add_mutually_exclusive_group()
-    form.add_argument("--keys", action="store_true", help="a line for each key (the default)")
-    form.add_argument("--json", action="store_true", help="all data, a line of JSON for each key")
-    form.add_argument("--memory", action="store_true", help="the memory that the keys take")
-    form.add_argument("--commands", action="store_true", help="commands, for redis-cli --pipe")
+    form.add_argument("--keys", action="store_true", help="list the keys, one per line (default)")
+    form.add_argument(
+        "--json", action="store_true", help="print all data, one line of JSON per key"
+    )
+    form.add_argument("--memory", action="store_true", help="report the memory usage of the keys")
+    form.add_argument("--commands", action="store_true", help="print commands for redis-cli --pipe")
     parser.add_argument("--base64", action="store_true", help="with --json: strings in base64")
-    parser.add_argument("--csv", action="store_true", help="with --memory: a line for each key")
-    parser.add_argument("--top", type=_count, default=20, metavar="N", help="how many rows (20)")
-    parser.add_argument("--separator", default=":", help="the end of a prefix (:)")
-    parser.add_argument("--depth", type=_count, default=1, help="separators in a prefix (1)")
+    parser.add_argument("--csv", action="store_true", help="with --memory: one CSV row per key")
+    parser.add_argument(
+        "--top", type=_count, default=20, metavar="N", help="number of rows (default: 20)"
+    )
+    parser.add_argument(
+        "--separator", default=":", help="the separator that ends a key prefix (default: a colon)"
+    )
+    parser.add_argument(
+        "--depth", type=_count, default=1, help="number of separators in a prefix (default: 1)"
+    )
     parser.add_argument("--db", type=_count, action="append", help="only this database; repeatable")
-    parser.add_argument("--match", metavar="GLOB", help="only keys with such names")
+    parser.add_argument("--match", metavar="GLOB", help="only keys that match this glob pattern")
     parser.add_argument(
         "--type",
         action="append",
@@ -391,10 +415,10 @@ def main(arguments: list[str], program: str = "pyredis rdb") -> int:
     )
     options = parser.parse_args(arguments)
     if (options.csv and not options.memory) or (options.base64 and not options.json):
-        parser.error("--csv goes with --memory, --base64 with --json")
+        parser.error("--csv requires --memory, and --base64 requires --json")
     if not options.separator:
         parser.error("--separator must not be empty")
-    wanted = only(options.db, options.match, options.type)
+    wanted = key_filter(options.db, options.match, options.type)
     if options.commands:
         return write_commands(options.file, wanted)
     found = (record for record in records(options.file) if wanted(*record))

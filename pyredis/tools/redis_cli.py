@@ -46,37 +46,41 @@ _REDIRECTIONS_MAX: Final = 16
 
 _HELP: Final = """\
 Type a command, such as: SET greeting "hello"
-  help COMMAND   what a command does, and its arguments
-  quit           leave (or Ctrl-D)
+  help COMMAND   describe a command and its arguments
+  quit           exit (or Ctrl-D)
 """
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
     parser = Arguments(program, usage="%(prog)s [options] [command [argument ...]]", add_help=False)
     add = parser.add_argument
-    add("--help", action="help", help="show this")
+    add("--help", action="help", help="show this help")
     add("-v", "--version", action="version", version=f"redis-cli {REDIS_VERSION}")
-    add("-h", dest="host", nargs="?", default="127.0.0.1", help="host (127.0.0.1); alone: help")
+    add(
+        "-h",
+        dest="host",
+        nargs="?",
+        default="127.0.0.1",
+        help="host (default: 127.0.0.1); without a value, show help",
+    )
     add("-p", dest="port", type=int, default=6379, help="port (6379)")
     add("-s", dest="socket", default="", help="path of a Unix socket, in place of host and port")
     add("-u", dest="uri", default="", help="redis://user:password@host:port/database")
     add("--user", default="")
-    add("-a", "--pass", dest="password", help="better in the environment: REDISCLI_AUTH")
-    add("-n", dest="database", default="0", help="number of the database")
-    add("-2", dest="protocol", action="store_const", const="2", help="speak RESP2")
-    add("-3", dest="protocol", action="store_const", const="3", help="speak RESP3")
+    add("-a", "--pass", dest="password", help="password; safer in the variable REDISCLI_AUTH")
+    add("-n", dest="database", default="0", help="database number")
+    add("-2", dest="protocol", action="store_const", const="2", help="use RESP2")
+    add("-3", dest="protocol", action="store_const", const="3", help="use RESP3")
     add("-c", dest="follows", action="store_true", help="cluster: follow MOVED and ASK")
     add("-x", dest="last_from_stdin", action="store_true", help="read the last argument from stdin")
     add(
         "-e",
         dest="errors_fail",
         action="store_true",
-        help="end with 1 if the node replies an error",
+        help="exit with status 1 on an error reply",
     )
-    add("--raw", dest="raw", action="store_true", help="values as they are, also at a terminal")
-    add(
-        "--no-raw", dest="raw", action="store_false", help="values with their types, also in a pipe"
-    )
+    add("--raw", dest="raw", action="store_true", help="use raw output, even on a terminal")
+    add("--no-raw", dest="raw", action="store_false", help="use formatted output, even in a pipe")
     add("--tls", action="store_true")
     add("--cacert", default="")
     add("--cert", default="")

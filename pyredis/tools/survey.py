@@ -21,7 +21,7 @@ from pyredis.persistence.rdb.format import (
 )
 from pyredis.types.hashes import Hash
 
-FORMS: Final = {
+ENCODINGS: Final = {
     0: "string",
     1: "list",
     2: "set",
@@ -104,8 +104,8 @@ class Survey:
         self.keys_by_type: Counter[str] = Counter()
         self.bytes_by_type: Counter[str] = Counter()
         self.elements_by_type: Counter[str] = Counter()
-        self.keys_by_form: Counter[int] = Counter()
-        self.bytes_by_form: Counter[int] = Counter()
+        self.keys_by_encoding: Counter[int] = Counter()
+        self.bytes_by_encoding: Counter[int] = Counter()
         self.largest: tuple[int, bytes] = (0, b"")
 
     def take(self, events: Iterable[Event]) -> None:
@@ -133,8 +133,8 @@ class Survey:
         self.keys_by_type[name] += 1
         self.bytes_by_type[name] += size
         self.elements_by_type[name] += elements(key.value)
-        self.keys_by_form[key.kind] += 1
-        self.bytes_by_form[key.kind] += size
+        self.keys_by_encoding[key.kind] += 1
+        self.bytes_by_encoding[key.kind] += size
         self.largest = max(self.largest, (size, key.name))
         self.field_ttls += isinstance(key.value, Hash) and key.value.deadlines is not None
         if key.expiry_ms is not None:

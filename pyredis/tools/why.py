@@ -54,10 +54,10 @@ def questions(client: Client) -> Iterator[Question]:
 
 def show(question: Question, first: Target) -> bool:
     """Ask all nodes and print their answers by topic. Return whether any node answered."""
-    places = sorted([(first.host, first.port), *question.others])
+    addresses = sorted([(first.host, first.port), *question.others])
     topics: dict[str, dict[tuple[str, ...], list[str]]] = {}
     print(question.title)
-    for host, port in places:
+    for host, port in addresses:
         try:
             with Client(first._replace(host=host, port=port), _TIMEOUT_S) as client:
                 answers = _fields(client.call(*question.words))
@@ -67,11 +67,13 @@ def show(question: Question, first: Target) -> bool:
         for topic, answer in answers.items():
             if lines := tuple(map(_text, answer if isinstance(answer, list) else [answer])):
                 topics.setdefault(topic, {}).setdefault(lines, []).append(f"{host}:{port}")
-    for topic, said in topics.items():
+    for topic, by_answer in topics.items():
         print(f"\n{topic}")
-        for lines, who in said.items():
+        for lines, endpoints in by_answer.items():
             print(
-                f"  {'all' if len(who) == len(places) else ', '.join(who)}:", *lines, sep="\n    "
+                f"  {'all' if len(endpoints) == len(addresses) else ', '.join(endpoints)}:",
+                *lines,
+                sep="\n    ",
             )
     return bool(topics)
 

@@ -12,7 +12,7 @@ import pytest
 
 from compat.__main__ import CORPUS
 from compat.judge import NORMAL, Judge
-from compat.propagation import NOWHERE, Allowed, FeedTap, Propagated, difference, propagated
+from compat.propagation import NO_DATABASE, Allowed, FeedTap, Propagated, difference, propagated
 from compat.sequences import Step, read
 from compat.servers import Follower
 from pyredis.protocol.resp import encode_command
@@ -131,6 +131,6 @@ def test_tap_parses_complete_commands() -> None:
         + encode_command([b"EXEC"]),
     )
     assert tap.commands() == [
-        (NOWHERE, [b"MULTI"]), (2, [b"SET", b"a", b"\r\n"]), (NOWHERE, [b"EXEC"]),
+        (NO_DATABASE, [b"MULTI"]), (2, [b"SET", b"a", b"\r\n"]), (NO_DATABASE, [b"EXEC"]),
     ]  # fmt: skip
     assert tap.commands() == []

@@ -30,7 +30,7 @@ from pyredis.cluster.model.slots import members, slot_of
 from pyredis.local import HOST, Shard, WaitTimeoutError
 from pyredis.local.cluster import is_served, is_synced
 from pyredis.protocol.resp import encode_command
-from pyredis.tools.cluster_doctor import Patient, examine
+from pyredis.tools.cluster_doctor import Inspector, examine
 from pyredis.tools.console import ToolError, exit_on_signals
 from pyredis.tools.open_slots import Step, diagnose
 from tests.cluster.groups import try_out
@@ -159,45 +159,45 @@ class Mover:
         while not self._stops.is_set():
             ways.reverse()
             try:
-                with contextlib.closing(self.look()) as patient:
-                    self.repair(patient)
-                    ways[0](patient)
+                with contextlib.closing(self.look()) as inspector:
+                    self.repair(inspector)
+                    ways[0](inspector)
             except (ToolError, ClientError, OSError, WaitTimeoutError, IndexError):
                 self.interrupted += 1  # somebody has died: go on from what is there
                 self._stops.wait(0.5)
 
-    def look(self) -> Patient:
+    def look(self) -> Inspector:
         """All nodes, by one that answers."""
         living = [node for node in self._nodes if node.is_up]
-        return Patient(Target(HOST, self._rng.choice(living).port))
+        return Inspector(Target(HOST, self._rng.choice(living).port))
 
-    def repair(self, patient: Patient) -> None:
+    def repair(self, inspector: Inspector) -> None:
         """Finish what was cut off."""
-        for diagnosis in patient.diagnose():
+        for diagnosis in inspector.diagnose():
             self.repaired += bool(diagnosis.steps)
             for step in diagnosis.steps:
-                patient.perform(step)
+                inspector.perform(step)
 
-    def _ends(self, patient: Patient) -> tuple[Any, Any]:
+    def _ends(self, inspector: Inspector) -> tuple[Any, Any]:
         """Two primaries; the one with more slots gives some away."""
-        views = [view for view in patient.primaries() if view.myself.slots]
+        views = [view for view in inspector.primaries() if view.myself.slots]
         pair = self._rng.sample(views, 2)
         source, target = sorted(pair, key=lambda view: view.myself.slots.bit_count(), reverse=True)
         return source.myself, target.myself
 
-    def _by_hand(self, patient: Patient) -> None:
-        source, target = self._ends(patient)
+    def _by_hand(self, inspector: Inspector) -> None:
+        source, target = self._ends(inspector)
         slots = self._rng.sample(list(members(source.slots)), SLOTS_BY_HAND)
         for slot in slots:
-            patient.perform(Step(target, slot, ("IMPORTING", source.id)))
-            patient.perform(Step(source, slot, ("MIGRATING", target.id)))
+            inspector.perform(Step(target, slot, ("IMPORTING", source.id)))
+            inspector.perform(Step(source, slot, ("MIGRATING", target.id)))
             target.importing[slot], source.migrating[slot] = source.id, target.id
-            for step in diagnose(slot, patient.primaries(), {source.id: 1}).steps:
-                patient.perform(step)
+            for step in diagnose(slot, inspector.primaries(), {source.id: 1}).steps:
+                inspector.perform(step)
             self.moved["by hand"] += 1
 
-    def _as_a_whole(self, patient: Patient) -> None:
-        source, target = self._ends(patient)
+    def _as_a_whole(self, inspector: Inspector) -> None:
+        source, target = self._ends(inspector)
         slots = list(members(source.slots))
         at = self._rng.randrange(len(slots))
         run = slots[at : at + SLOTS_AS_A_WHOLE]
@@ -254,8 +254,8 @@ class Killer:
 
 def is_settled(mover: Mover) -> bool:
     """Whether all nodes have the same opinion, and no slot is on its way."""
-    with contextlib.closing(mover.look()) as patient:
-        return not [each for each in examine(patient, patient.diagnose()) if not each.is_hint]
+    with contextlib.closing(mover.look()) as inspector:
+        return not [each for each in examine(inspector, inspector.diagnose()) if not each.is_note]
 
 
 def restart(nodes: Sequence[Process]) -> None:
@@ -327,8 +327,8 @@ def run(group: Sequence[Shard], options: argparse.Namespace) -> None:
     print(f"  longest batch {writer.longest_s:.2f} s; errors: {dict(writer.replies)}", flush=True)
     until(lambda: all(is_served(each) and is_synced(each) for each in nodes), 240)
     for _ in range(2):  # a restart would tell of keys that are where they should not be
-        with contextlib.closing(mover.look()) as patient:
-            mover.repair(patient)
+        with contextlib.closing(mover.look()) as inspector:
+            mover.repair(inspector)
         until(lambda: is_settled(mover), 60, "all nodes agree, and no slot is open")
         restart(nodes)
     compare(nodes, writer)

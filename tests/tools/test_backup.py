@@ -19,7 +19,7 @@ from pyredis.persistence.aof.manifest import Manifest, decode
 from pyredis.tools.backup import LISTING, backups, node_name
 from pyredis.tools.check_aof import AOF_FOLDER
 from pyredis.tools.cli import main
-from pyredis.tools.folder_users import user_of
+from pyredis.tools.folder_users import find_folder_user
 from tests.support import Node, RealRedis, WireClient, free_port
 from tests.support.processes import info, until
 
@@ -222,7 +222,7 @@ def test_backup_includes_configuration_and_users(
         assert "my.conf was there and stays" in capsys.readouterr().out
         configuration.unlink()
         assert run("create", store, "--port", node.port) == 0
-        missing = f"The backup is without {configuration}: No such file or directory"
+        missing = f"The backup omits {configuration}: No such file or directory"
         assert missing in capsys.readouterr().out
     finally:
         node.close()
@@ -268,12 +268,16 @@ def test_node_that_cannot_be_inspected_blocks_a_restore(
         (str(tmp_path), False, "The node at 127.0.0.1:7000"),
         ("/", False, ""),
         ("/not/here", False, ""),
-        ("", True, "Perhaps the node at 127.0.0.1:7000 (which may say more to REDISCLI_AUTH)"),
+        (
+            "",
+            True,
+            "Perhaps the node at 127.0.0.1:7000 (set REDISCLI_AUTH to let this tool ask it)",
+        ),
     ):
         monkeypatch.setattr("pyredis.tools.folder_users._folder_of", lambda target, is_=there: is_)
         if has_files:
             (tmp_path / "dump.rdb").touch()
-        assert user_of(str(tmp_path), target) == expected
+        assert find_folder_user(str(tmp_path), target) == expected
 
 
 def test_verification_detects_damage(
@@ -321,7 +325,7 @@ def test_file_names_cannot_escape_the_backup(
     for content in doctored:
         listing.write_text(json.dumps(content))
         assert run("restore", path, "--to", tmp_path / "new", "--port", free_port()) == 1
-        assert "has a wrong file name" in capsys.readouterr().err, content
+        assert "has an invalid file name" in capsys.readouterr().err, content
         assert sorted(tmp_path.rglob("*")) == before
 
 
@@ -334,7 +338,7 @@ def test_restore_does_not_overwrite(
     (folder / "dump.rdb").write_bytes(b"precious")
     to = ("restore", only(store), "--to", folder, "--port", free_port())
     assert run(*to) == 1
-    assert "holds data already (dump.rdb)" in capsys.readouterr().err
+    assert "already contains data (dump.rdb)" in capsys.readouterr().err
     assert (folder / "dump.rdb").read_bytes() == b"precious"
     assert run(*to, "--force") == 0
     aside = next(folder.glob("before-restore-*"))
@@ -360,10 +364,10 @@ def test_a_failure_leaves_nothing_behind(
     ("arguments", "message"),
     [
         ([], "the following arguments are required: command"),
-        (["create", "x", "--port", "99999"], "expected a port, 1 to 65535"),
-        (["create", "x", "--port", "-1"], "expected a port, 1 to 65535"),
-        (["create", "x", "--keep", "0"], "expected a number from 1 on"),
-        (["create", "x", "--timeout", "nan"], "expected a number from 1 on"),
+        (["create", "x", "--port", "99999"], "expected a port from 1 to 65535"),
+        (["create", "x", "--port", "-1"], "expected a port from 1 to 65535"),
+        (["create", "x", "--keep", "0"], "expected a positive integer"),
+        (["create", "x", "--timeout", "nan"], "expected a positive integer"),
         (["restore", "x"], "the following arguments are required: --to"),
     ],
 )

@@ -171,7 +171,7 @@ def test_non_aof_file_is_not_emptied(
     path = tmp_path / "a.txt"
     path.write_bytes(text)
     assert ours(path, "--fix", "--yes") == 1
-    assert "has no command at its beginning" in capsys.readouterr().out
+    assert "does not start with a command" in capsys.readouterr().out
     assert path.read_bytes() == text
 
 

@@ -11,7 +11,7 @@ import pytest
 from pyredis.persistence.rdb.encoding import crc64
 from pyredis.persistence.rdb.format import module_name
 from pyredis.tools.cli import main
-from pyredis.tools.console import Progress, human, shown
+from pyredis.tools.console import Progress, format_size, format_table, printable
 from tests.support import RealRedis
 from tests.support.samples import VALUES
 
@@ -50,7 +50,7 @@ def test_report_describes_the_contents(tmp_path: Path, capsys: pytest.CaptureFix
         "1 expires",
         "1 already expired",
         "RDB version 10 (since Redis 7.0)",
-        "1 libraries of functions",
+        "1 function libraries",
         "db0: 2 keys, 1 expires",
         "db3: 1 keys, 0 expires",
         "largest: a with 19 bytes",
@@ -152,7 +152,7 @@ def test_tool_runs_under_the_name_of_the_redis_tool(
     assert main([], "pyredis") == 1
     assert main(["nothing"], "pyredis") == 2
     assert main(["--version"], "pyredis") == 0
-    assert "there is no command 'nothing'" in capsys.readouterr().err
+    assert "unknown command 'nothing'" in capsys.readouterr().err
 
 
 class Terminal(io.StringIO):
@@ -160,22 +160,34 @@ class Terminal(io.StringIO):
         return True
 
 
-def test_progress_is_shown_only_on_terminals() -> None:
-    times = iter([0.0, 0.1, 1.0])
-    terminal = Terminal()
-    progress = Progress(4 << 20, terminal, lambda: next(times))
+def test_progress_is_shown_only_on_terminals(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TERM", "xterm")
+    now_s, terminal = 0.0, Terminal()
+    progress = Progress(4 << 20, terminal, lambda: now_s)
     progress.show(1 << 20, 5)
-    assert not terminal.getvalue(), "updates are rate-limited"
+    assert not terminal.getvalue(), "a quick job shows nothing"
+    now_s = 1.0
     progress.show(2 << 20, 7)
-    assert terminal.getvalue() == "\r 50.0%  7 keys  2.0 MB/s"
+    assert "7 keys" in terminal.getvalue()
+    assert "50%" in terminal.getvalue()
     progress.clear()
-    assert terminal.getvalue().endswith(" \r")
+    assert terminal.getvalue().endswith("\x1b[2K"), "the line is erased"
     silent = io.StringIO()
     Progress(1, silent, lambda: 0.0).show(1, 1)
     assert not silent.getvalue()
 
 
 def test_sizes_and_module_names_are_human_readable() -> None:
-    assert [human(512), human(1536), human(5 << 20)] == ["512B", "1.5K", "5.0M"]
-    assert [shown(b"plain"), shown(b"\xff\n"), shown("é".encode())] == ["plain", '"\\xff\\n"', "é"]
+    assert [format_size(512), format_size(1536), format_size(5 << 20)] == ["512B", "1.5K", "5.0M"]
+    assert [printable(b"plain"), printable(b"\xff\n"), printable("é".encode())] == [
+        "plain",
+        '"\\xff\\n"',
+        "é",
+    ]
     assert module_name(int.from_bytes(bytes.fromhex("92f7db4e3c5bc400"), "big")) == "kvfbTjxbx"
+
+
+def test_tables_keep_their_cells_intact() -> None:
+    long = "[bold]:smile: " + "x" * 300
+    lines = format_table([("1", long), ("100", "é")], "><").splitlines()
+    assert lines == [f"  1  {long}", "100  é"]

@@ -10,7 +10,7 @@ import pytest
 from pyredis.local import HOST
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
-from pyredis.tools.cluster_doctor import Patient, repair
+from pyredis.tools.cluster_doctor import Inspector, repair
 from pyredis.tools.cluster_views import View, disputed, read_view, uncovered
 from pyredis.tools.open_slots import Diagnosis, diagnose
 from tests.cluster.groups import cli, is_agreed, nodes, settle
@@ -51,16 +51,16 @@ def test_each_stage_has_the_right_repair_steps() -> None:
     ]
     assert steps([both[0], view(B, 1)], b=3) == ["disputed"]
     assert steps([view(A, 0), view(B, 1)], a=1) == [
-        *("left", "a IMPORTING b", "a moves to b", "a STABLE")
+        *("stray", "a IMPORTING b", "a moves to b", "a STABLE")
     ]
-    assert steps([view(A, 0), both[1]], b=1) == ["nobody", "b NODE b"]
+    assert steps([view(A, 0), both[1]], b=1) == ["unowned", "b NODE b"]
 
 
 def test_nothing_is_repaired_while_an_unreachable_node_may_hold_keys() -> None:
     source, target = view(A, 1, migrating={0: B}), view(B, 0, importing={0: A})
     source.lines[B], target.lines[A] = target.myself, source.myself
-    assert steps([target], b=1) == ["silent"]  # the owner has the other keys
-    assert steps([source], a=1) == ["silent"]  # some keys may have reached the target
+    assert steps([target], b=1) == ["unreachable"]  # the owner has the other keys
+    assert steps([source], a=1) == ["unreachable"]  # some keys may have reached the target
     heir = view(C, 1)
     assert steps([target, heir], c=1) == ["opened", "b STABLE"]  # the owner's replica has them
     source.lines[B] = Line(B, "h", 1, frozenset(("slave",)), C, 1, True)
@@ -68,10 +68,10 @@ def test_nothing_is_repaired_while_an_unreachable_node_may_hold_keys() -> None:
 
 
 def test_unrepaired_problems_are_reported(capsys: pytest.CaptureFixture[str]) -> None:
-    patient = cast(Patient, None)  # never used here
-    assert repair(patient, [Diagnosis(0, "silent", ())]) == 1
+    inspector = cast(Inspector, None)  # never used here
+    assert repair(inspector, [Diagnosis(0, "unreachable", ())]) == 1
     assert "does not answer" in capsys.readouterr().out
-    assert repair(patient, []) == 0
+    assert repair(inspector, []) == 0
 
 
 @pytest.mark.parametrize("address", ["here", "here:", "127.0.0.1:0", "127.0.0.1:65536"])

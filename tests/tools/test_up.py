@@ -14,13 +14,13 @@ from pyredis.tools import cli
 from pyredis.tools.up import clients, events, layout, screen
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.watch import (
-    Member,
-    Seen,
-    Sentinel,
-    Server,
-    member_seen,
-    sentinel_seen,
-    server_seen,
+    ClusterStatus,
+    Observation,
+    SentinelStatus,
+    ServerStatus,
+    parse_member,
+    parse_sentinel,
+    parse_server,
 )
 from tests.support import free_port
 
@@ -76,9 +76,9 @@ def test_messages_of_sentinels_name_nodes(channel: str, message: str, line: str 
 
 
 def test_same_message_from_several_sentinels_is_one_event() -> None:
-    told = [Event(at_s, "node-1", "+sdown", (f"sentinel-{at_s}",)) for at_s in (3, 1, 2)]
+    on_message = [Event(at_s, "node-1", "+sdown", (f"sentinel-{at_s}",)) for at_s in (3, 1, 2)]
     other = Event(2.5, "node-1", "killed")
-    assert events.merged([told[0], other, *told[1:], other]) == [
+    assert events.merged([on_message[0], other, *on_message[1:], other]) == [
         Event(3, "node-1", "+sdown", ("sentinel-1", "sentinel-2", "sentinel-3")),
         other,
         other,
@@ -86,13 +86,16 @@ def test_same_message_from_several_sentinels_is_one_event() -> None:
 
 
 def test_a_change_of_role_is_an_event() -> None:
-    primary, replica = Server("", 5, None, "", 0), Server("127.0.0.1:6379", 5, 0, "up", 0)
+    primary, replica = (
+        ServerStatus("", 5, None, "", 0),
+        ServerStatus("127.0.0.1:6379", 5, 0, "up", 0),
+    )
     moved = replica._replace(primary="127.0.0.3:6379")
-    told = [
+    on_message = [
         [event.text for event in events.of_server(GROUP, 0.0, "node-2", replica, new)]
         for new in (replica, primary, moved)
     ]
-    assert told == [[], ["is a primary now"], ["follows node-3"]]
+    assert on_message == [[], ["is a primary now"], ["follows node-3"]]
 
 
 def test_view_of_a_cluster_node_is_parsed() -> None:
@@ -101,13 +104,15 @@ def test_view_of_a_cluster_node_is_parsed() -> None:
         "b 127.0.0.2:6379@16379 myself,master - 0 0 4 connected 0-5 7 [9->-a]",
         "c 127.0.0.3:6379@16379 slave,fail? b 1 2 4 connected",
     ]
-    seen = member_seen("\n".join(lines), "cluster_state:ok\r\n")
+    seen = parse_member("\n".join(lines), "cluster_state:ok\r\n")
     down = ("127.0.0.1:6379", "127.0.0.3:6379")
-    assert seen == Member(("0-5", "7"), 4, is_served=True, down=down)
-    old = Server("", 0, None, "", 0, seen)
+    assert seen == ClusterStatus(("0-5", "7"), 4, is_served=True, down=down)
+    old = ServerStatus("", 0, None, "", 0, seen)
     new = old._replace(member=seen._replace(down=(down[0], "127.0.0.2:6379")))
-    told = [(event.subject, event.text) for event in events.of_server(GROUP, 0, "x", old, new)]
-    assert told == [("node-2", "is down"), ("node-3", "is back")]
+    on_message = [
+        (event.subject, event.text) for event in events.of_server(GROUP, 0, "x", old, new)
+    ]
+    assert on_message == [("node-2", "is down"), ("node-3", "is back")]
 
 
 def test_screen_shows_a_cluster() -> None:
@@ -115,13 +120,13 @@ def test_screen_shows_a_cluster() -> None:
     names = [node.name for node in group.nodes]
     assert names == ["node-1", "node-2", "node-3", "node-4"]
     states = dict.fromkeys(names, State.RUNNING) | {"node-1": State.KILLED}
-    member = Member(("8192-16383",), 2, is_served=False, down=("127.0.0.1:7000",))
+    member = ClusterStatus(("8192-16383",), 2, is_served=False, down=("127.0.0.1:7000",))
     split = member._replace(slots=("1", "3"), is_served=True, down=())
-    seen: dict[str, Seen] = {
+    seen: dict[str, Observation] = {
         "node-1": "",
-        "node-2": Server("", 14, None, "", 1, member),
-        "node-3": Server("", 14, None, "", 1, split),
-        "node-4": Server("127.0.0.2:7000", 14, 0, "up", 1, member),
+        "node-2": ServerStatus("", 14, None, "", 1, member),
+        "node-3": ServerStatus("", 14, None, "", 1, split),
+        "node-4": ServerStatus("127.0.0.2:7000", 14, 0, "up", 1, member),
     }
     assert shown(screen.status(screen.View(group, states, seen))) == [
         "   NODE    ADDRESS         ROLE                EPOCH  KEYS  OFFSET  LAG  LINK",
@@ -139,10 +144,10 @@ def test_replica_lag_is_relative_to_the_primary_offset() -> None:
     fields = {"role": "slave", "master_host": "h", "master_port": "1", "slave_repl_offset": "90",
               "master_sync_in_progress": "0", "master_link_status": "up"}  # fmt: skip
     keyspace = {"db0": "keys=2,expires=0", "db3": "keys=1,expires=1"}
-    assert server_seen(fields, keyspace, {"h:1": 100}) == Server("h:1", 90, 10, "up", 3)
-    assert server_seen(fields, {}, {"h:1": 80}).lag == 0
-    assert server_seen(fields, {}, {}).lag is None
-    assert server_seen({**fields, "master_sync_in_progress": "1"}, {}, {}).link == "sync"
+    assert parse_server(fields, keyspace, {"h:1": 100}) == ServerStatus("h:1", 90, 10, "up", 3)
+    assert parse_server(fields, {}, {"h:1": 80}).lag == 0
+    assert parse_server(fields, {}, {}).lag is None
+    assert parse_server({**fields, "master_sync_in_progress": "1"}, {}, {}).link == "sync"
 
 
 def test_sentinel_state_lists_the_nodes_that_are_down() -> None:
@@ -150,18 +155,18 @@ def test_sentinel_state_lists_the_nodes_that_are_down() -> None:
         return f"ip h port {port} config-epoch 4 flags {flags}".encode().split()
 
     primary = member(1, "s_down,o_down,master")
-    seen = sentinel_seen(primary, [member(2, "slave")], [member(3, "s_down,sentinel")])
-    assert seen == Sentinel("h:1", 4, ("h:1", "h:3"), is_agreed=True)
+    seen = parse_sentinel(primary, [member(2, "slave")], [member(3, "s_down,sentinel")])
+    assert seen == SentinelStatus("h:1", 4, ("h:1", "h:3"), is_odown=True)
 
 
 def test_screen_shows_a_group() -> None:
     states = dict.fromkeys((node.name for node in GROUP.nodes), State.RUNNING)
     states |= {"node-1": State.KILLED, "sentinel-3": State.PAUSED}
-    view = Sentinel("127.0.0.1:6379", 2, ("127.0.0.1:6379", "127.0.0.3:26379"), True)
-    seen: dict[str, Seen] = {
+    view = SentinelStatus("127.0.0.1:6379", 2, ("127.0.0.1:6379", "127.0.0.3:26379"), True)
+    seen: dict[str, Observation] = {
         "node-1": "",
-        "node-2": Server("", 1234567, None, "", 1000),
-        "node-3": Server("127.0.0.2:6379", 1234560, 7, "up", 999),
+        "node-2": ServerStatus("", 1234567, None, "", 1000),
+        "node-3": ServerStatus("127.0.0.2:6379", 1234560, 7, "up", 999),
         "sentinel-1": view,
         "sentinel-2": "",
         "sentinel-3": view,
@@ -173,7 +178,7 @@ def test_screen_shows_a_group() -> None:
         "●  node-3      127.0.0.3:6379   replica of node-2    999  1,234,560    7  up",
         "",
         "   SENTINEL    ADDRESS          PRIMARY    EPOCH  SEES DOWN",
-        "●  sentinel-1  127.0.0.1:26379  node-1         2  node-1 (agreed), sentinel-3",
+        "●  sentinel-1  127.0.0.1:26379  node-1         2  node-1 (ODOWN), sentinel-3",
         "●  sentinel-2  127.0.0.2:26379  no answer",
         "●  sentinel-3  127.0.0.3:26379  paused",
     ]
@@ -181,12 +186,12 @@ def test_screen_shows_a_group() -> None:
 
 def test_screen_shows_events() -> None:
     by_all = tuple(node.name for node in GROUP.sentinels)
-    told = [
+    on_message = [
         Event(0.25, "node-1", "+sdown", by_all),
         Event(1, "sentinel-2", "+vote-for-leader in epoch 1", by_all[:2]),
         Event(2, "node-3", "has ended", details=("last words",)),
     ]
-    lines = [line for event in told for line in shown(screen.event_line(GROUP, event))]
+    lines = [line for event in on_message for line in shown(screen.event_line(GROUP, event))]
     assert [re.sub(r"^\S{8}\.", "", line) for line in lines] == [
         "250  node-1      +sdown                       all Sentinels",
         "000  sentinel-2  +vote-for-leader in epoch 1  sentinel-1, 2",
@@ -198,9 +203,9 @@ def test_screen_shows_events() -> None:
 @pytest.mark.parametrize(
     ("words", "sentence"),
     [
-        ("kill node-1", "No group runs. To start one: pyredis up sentinel"),
-        ("status", "No group runs. To start one: pyredis up sentinel"),
-        ("status node-1", "pyredis up status tells of all nodes: leave out node-1"),
+        ("kill node-1", "No group is running. To start one: pyredis up sentinel"),
+        ("status", "No group is running. To start one: pyredis up sentinel"),
+        ("status node-1", "pyredis up status shows all nodes: remove node-1"),
         ("kill", "pyredis up kill: name one node, as in: pyredis up kill node-1"),
         ("--server nowhere", "There is no program nowhere"),
         ("node-1", "pyredis up: there is no 'node-1'; see pyredis up --help"),

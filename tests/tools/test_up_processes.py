@@ -145,7 +145,7 @@ def test_sentinel_group_starts_fails_over_and_stops(
         "node-1 is the primary now",
     ]
     assert pyredis_up("switch", "primary") == 1
-    assert capsys.readouterr().err == "node-1 is a primary already\n"
+    assert capsys.readouterr().err == "node-1 is already a primary\n"
 
     assert processes_of(group.folder)
     assert group.end() == 0
@@ -182,7 +182,7 @@ def test_two_groups_run_side_by_side(start: Start, capsys: pytest.CaptureFixture
     assert pasted(groups[0], "import redis")["r"].set("a", "1")  # type: ignore[attr-defined]
     assert pyredis_up("kill", "node-1") == 1
     addresses = {f"127.0.0.1:{group.port}" for group in groups}
-    told = capsys.readouterr().err.removeprefix("node-1 is in several groups: say ").strip()
+    told = capsys.readouterr().err.removeprefix("node-1 is in several groups: use ").strip()
     assert set(told.split(" or ")) == addresses
     assert pyredis_up("kill", f"127.0.0.1:{groups[0].port}") == 0
     assert groups[1].ask("PING") == "PONG"

@@ -18,18 +18,18 @@ from pyredis.tools.up import control
 from pyredis.tools.up.layout import PORT_MAX, Layout, address_in_use, clustered, monitored, single
 
 HELP: Final = """\
-  pyredis up                     a node by itself
-  pyredis up sentinel            a primary, two replicas, and three Sentinels that watch them
-  pyredis up cluster             three primaries that share the keys, each with a replica
+  pyredis up                     a standalone node
+  pyredis up sentinel            a primary, two replicas, and three Sentinels
+  pyredis up cluster             a cluster of three primaries, each with a replica
 
 It runs until Ctrl-C, which leaves nothing behind. From a second terminal:
 
-  pyredis up status              what is seen there, and how to connect
-  pyredis up kill NODE           end a node at once, as a crash does
-  pyredis up pause NODE          have it do nothing, as if its machine were frozen
-  pyredis up resume NODE         have it go on
-  pyredis up restart NODE        end it in order if it runs, and start it
-  pyredis up switch NODE         make it the primary, without losing a write
+  pyredis up status              show the status, and how to connect
+  pyredis up kill NODE           send SIGKILL, as in a crash
+  pyredis up pause NODE          send SIGSTOP, as if its host were frozen
+  pyredis up resume NODE         send SIGCONT
+  pyredis up restart NODE        shut the node down if it is running, and start it
+  pyredis up switch NODE         promote a replica without losing a write
 
 NODE is a name (node-2, sentinel-1), an address (127.0.0.2:6379), or "primary" if there is just one.
 """
@@ -48,21 +48,21 @@ class Option(NamedTuple):
     help: str
 
 
-PORT: Final = Option(6379, 1, PORT_MAX, "where the nodes listen")
+PORT: Final = Option(6379, 1, PORT_MAX, "the port of the nodes")
 KINDS: Final[dict[str, dict[str, Option]]] = {
     "": {"port": PORT},
     "sentinel": {
         "port": PORT,
-        "replicas": Option(2, 0, 50, "how many"),
-        "sentinels": Option(3, 1, 50, "how many"),
-        "quorum": Option(None, 1, 50, "how many Sentinels must see the primary down (a majority)"),
-        "down-after": Option(2000, 1, 10**9, "milliseconds of silence until a node counts as down"),
+        "replicas": Option(2, 0, 50, "number of replicas"),
+        "sentinels": Option(3, 1, 50, "number of Sentinels"),
+        "quorum": Option(None, 1, 50, "Sentinels needed for ODOWN (default: a majority)"),
+        "down-after": Option(2000, 1, 10**9, "milliseconds without a reply until SDOWN"),
     },
     "cluster": {
         "port": PORT._replace(high=PORT_MAX - BUS_PORT_OFFSET),
-        "shards": Option(3, 1, 50, "how many primaries share the keys"),
-        "replicas": Option(1, 0, 4, "how many each primary has"),
-        "node-timeout": Option(2000, 1, 10**9, "milliseconds of silence until a node fails"),
+        "shards": Option(3, 1, 50, "number of primaries"),
+        "replicas": Option(1, 0, 4, "replicas per primary"),
+        "node-timeout": Option(2000, 1, 10**9, "milliseconds without a reply until PFAIL"),
     },
 }
 
@@ -90,7 +90,7 @@ def main(arguments: Sequence[str], program: str) -> int:
         return 0
     if word == "status":
         if words:
-            raise ToolError(f"{program} status tells of all nodes: leave out {' '.join(words)}")
+            raise ToolError(f"{program} status shows all nodes: remove {' '.join(words)}")
         return _status()
     if len(words) != 1:
         raise ToolError(f"{program} {word}: name one node, as in: {program} {word} node-1")
@@ -118,11 +118,11 @@ def _start(program: str, kind: str, words: Sequence[str]) -> int:
         program = f"{program} --server {options.server}"
     busy = address_in_use(layout)
     if busy:
-        raise ToolError(f"{busy} is in use. {_remedy(program, kind, numbers)}")
+        raise ToolError(f"{busy} is in use. {_suggest_port(program, kind, numbers)}")
     keep = None
     if options.keep is not None:
         keep = Path(options.keep).absolute()
-        _claim(keep, _line(program, kind, numbers))
+        _reserve_folder(keep, _line(program, kind, numbers))
     from pyredis.tools.up.terminal import run
 
     run(layout, keep)
@@ -143,16 +143,18 @@ def _parser(program: str, kind: str) -> Arguments:
             *flags, metavar="N", type=_number(option), default=option.default, help=text
         )
     parser.add_argument(
-        "--server", metavar="PROGRAM", help="run this in place of pyredis-server, as redis-server"
+        "--server", metavar="PROGRAM", help="a server to run instead, such as redis-server"
     )
-    parser.add_argument("--keep", metavar="DIR", help="keep all files there, and go on with them")
+    parser.add_argument(
+        "--keep", metavar="DIR", help="keep all files in DIR, and reuse them next time"
+    )
     return parser
 
 
 def _program(name: str) -> str:
     path = shutil.which(name)
     if path is None:
-        raise ToolError(f"There is no program {name}")
+        raise ToolError(f"Program not found: {name}")
     return os.path.abspath(path)
 
 
@@ -189,7 +191,7 @@ def _line(program: str, kind: str, numbers: Mapping[str, int]) -> str:
     return program + "".join(chosen)
 
 
-def _remedy(program: str, kind: str, numbers: Mapping[str, int]) -> str:
+def _suggest_port(program: str, kind: str, numbers: Mapping[str, int]) -> str:
     """Return a hint for a port conflict, with a command line for a free port if there is one."""
     for port in range(numbers["port"] + 1, min(numbers["port"] + PORTS_TRIED, PORT_MAX)):
         other = {**numbers, "port": port}
@@ -198,7 +200,7 @@ def _remedy(program: str, kind: str, numbers: Mapping[str, int]) -> str:
     return "Choose another --port"
 
 
-def _claim(folder: Path, line: str) -> None:
+def _reserve_folder(folder: Path, line: str) -> None:
     """Reserve a ``--keep`` directory for the group that the command ``line`` starts.
 
     Raises ToolError if it holds another group or other files.

@@ -27,7 +27,7 @@ REPLY_S: Final = 10.0
 COMMAND_S: Final = 120.0  # a node may need long to end and to start
 
 
-def new_home() -> Path:
+def new_control_folder() -> Path:
     """Create a private temporary directory for a group, and return it. Raises ToolError."""
     try:
         return Path(tempfile.mkdtemp(prefix=PREFIX))
@@ -69,11 +69,11 @@ def request(home: Path, *words: str, limit_s: float = REPLY_S) -> str:
             link.sendall(" ".join(words).encode() + b"\n")
             reply = link.makefile("rb").read().decode()
     except TimeoutError as error:
-        raise ToolError("The group does not answer: perhaps its terminal is suspended") from error
+        raise ToolError("The group does not respond; perhaps its terminal is suspended") from error
     except OSError as error:
-        raise ToolError("The group has ended") from error
+        raise ToolError("The group has stopped") from error
     if not reply.startswith("+"):
-        raise ToolError(reply[1:] or "The group has ended")
+        raise ToolError(reply[1:] or "The group has stopped")
     return reply[1:]
 
 
@@ -86,7 +86,7 @@ def running() -> list[Path]:
                 _connected(path.parent).close()
                 found.append(path.parent)
     if not found:
-        raise ToolError("No group runs. To start one: pyredis up sentinel")
+        raise ToolError("No group is running. To start one: pyredis up sentinel")
     return found
 
 
@@ -106,7 +106,7 @@ def find(name: str) -> tuple[Path, str]:
         raise ToolError(f"There is no node {name}, but {', '.join(dict.fromkeys(names))}")
     if len({home for home, _ in found}) > 1:
         addresses = " or ".join(address for _, address in found)
-        raise ToolError(f"{name} is in several groups: say {addresses}")
+        raise ToolError(f"{name} is in several groups: use {addresses}")
     return found[0]
 
 

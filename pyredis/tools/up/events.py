@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from pyredis.tools.up.layout import Layout
-from pyredis.tools.up.watch import Server
+from pyredis.tools.up.watch import ServerStatus
 
 STEPS: Final = re.compile(
     r"\+(failover-state-.*|slave-reconf-.*|slave|sentinel|new-epoch|config-update-from|monitor"
@@ -51,7 +51,9 @@ def of_sentinel(layout: Layout, at_s: float, by: str, channel: str, message: str
     return Event(at_s, by, f"{channel} {message}")
 
 
-def of_server(layout: Layout, at_s: float, name: str, old: Server, new: Server) -> Iterator[Event]:
+def of_server(
+    layout: Layout, at_s: float, name: str, old: ServerStatus, new: ServerStatus
+) -> Iterator[Event]:
     """Yield events for changes between two polls of a server: its role, and nodes it sees down."""
     if old.primary != new.primary:
         role = f"follows {layout.name_of(new.primary)}" if new.primary else "is a primary now"

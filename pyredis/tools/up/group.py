@@ -1,6 +1,6 @@
 """A running group: starts and monitors its nodes, and executes commands from a second terminal.
 
-The main thread calls ``look`` and ``take_events`` in a loop. Commands arrive on their own threads.
+The main thread calls ``poll`` and ``take_events`` in a loop. Commands arrive on their own threads.
 They run one at a time, and each returns only after it has taken effect.
 """
 
@@ -21,7 +21,7 @@ from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.screen import View
-from pyredis.tools.up.watch import Server, Watch, ask
+from pyredis.tools.up.watch import ServerStatus, Watch, call
 
 LOG_LINES: Final = 8
 SWITCH_S: Final = 15.0
@@ -39,13 +39,13 @@ class Group:
             for node in layout.nodes
         }
         self.is_ready = False
-        self._watch = Watch(layout, self._told)
-        self._known: dict[str, Server] = {}
+        self._watch = Watch(layout, self._on_message)
+        self._known: dict[str, ServerStatus] = {}
         self._states = {name: process.state for name, process in self.processes.items()}
         self._events: SimpleQueue[Event] = SimpleQueue()
         self._new: list[Event] = []
         self._merged_s = 0.0
-        self._turn = threading.Lock()
+        self._command_lock = threading.Lock()
         self._commands: dict[str, Callable[[Member], str]] = {
             "kill": self._kill,
             "pause": self._pause,
@@ -57,21 +57,21 @@ class Group:
     # For the main thread
 
     def start(self) -> None:
-        """Start the first nodes; ``look`` starts the others. Raises ToolError."""
-        self._go_on()
+        """Start the first nodes; ``poll`` starts the others. Raises ToolError."""
+        self._continue_startup()
         self._watch.start()
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Queue events for state changes, and continue startup. Raises ToolError if it fails."""
         for name, process in self.processes.items():
             seen = self._watch.seen[name]
             if seen:
                 process.mark_running()
-            if isinstance(seen, Server):
+            if isinstance(seen, ServerStatus):
                 self._compare_roles(name, seen)
             self._compare_states(name, process)
         if not self.is_ready:
-            self._go_on()
+            self._continue_startup()
 
     def take_events(self) -> list[Event]:
         """Return new events, after a short delay that lets several nodes' reports be merged."""
@@ -114,11 +114,11 @@ class Group:
             node
             for node in self.layout.servers
             if self.processes[node.name].state is State.RUNNING
-            and isinstance(seen := self._watch.seen[node.name], Server)
+            and isinstance(seen := self._watch.seen[node.name], ServerStatus)
             and not seen.primary
         ]
 
-    def _go_on(self) -> None:
+    def _continue_startup(self) -> None:
         """Start the next stage of nodes, once all nodes started so far have answered."""
         for name, state in self._states.items():
             if state is State.EXITED:
@@ -135,9 +135,9 @@ class Group:
     def _is_served(self, node: Node) -> bool:
         """Return False only if the node reports that its cluster is down."""
         seen = self._watch.seen[node.name]
-        return not isinstance(seen, Server) or seen.member is None or seen.member.is_served
+        return not isinstance(seen, ServerStatus) or seen.member is None or seen.member.is_served
 
-    def _compare_roles(self, name: str, seen: Server) -> None:
+    def _compare_roles(self, name: str, seen: ServerStatus) -> None:
         known = self._known.get(name, seen)
         self._known[name] = seen
         for event in events.of_server(self.layout, time.time(), name, known, seen):
@@ -150,13 +150,13 @@ class Group:
             return
         text, details = str(new), list[str]()
         if new is State.RUNNING:
-            text = "resumed" if old is State.PAUSED else "runs again"
+            text = "resumed" if old is State.PAUSED else "restarted"
         elif new is State.EXITED:
             text = f"exited ({_exit_reason(process)}); the end of its log:"
             details = process.log_tail(LOG_LINES).splitlines()
         self._events.put(Event(time.time(), name, text, details=tuple(details)))
 
-    def _told(self, node: Node, channel: str, message: str) -> None:
+    def _on_message(self, node: Node, channel: str, message: str) -> None:
         """Queue the event for a message that a Sentinel has published."""
         event = events.of_sentinel(self.layout, time.time(), node.name, channel, message)
         if event is not None:
@@ -167,56 +167,58 @@ class Group:
     def command(self, word: str, address: str) -> str:
         """Run the command ``word`` on a node, and return a confirmation. Raises ToolError."""
         name = self.layout.name_of(address)
-        with self._turn:
+        with self._command_lock:
             return f"{name} {self._commands[word](self.processes[name])}"
 
     def _kill(self, process: Member) -> str:
-        _need(process, process.is_up, "does not run")
+        _require(process, process.is_up, "is not running")
         process.kill()
         return "is killed"
 
     def _pause(self, process: Member) -> str:
-        _need(process, process.is_up, "does not run")
-        _need(process, process.state is not State.PAUSED, "is paused already")
+        _require(process, process.is_up, "is not running")
+        _require(process, process.state is not State.PAUSED, "is already paused")
         process.pause()
         return "is paused"
 
     def _resume(self, process: Member) -> str:
-        _need(process, process.state is State.PAUSED, "is not paused")
+        _require(process, process.state is State.PAUSED, "is not paused")
         process.resume()
-        return "goes on"
+        return "is resumed"
 
     def _restart(self, process: Member) -> str:
         if process.is_up:
             process.stop()
         self._watch.forget(process.node)
         process.start()
-        return "runs"
+        return "is running"
 
     def _switch(self, process: Member) -> str:
         """Promote a replica with a coordinated failover, which loses no writes."""
         name = process.node.name
         seen = self._watch.seen[name]
-        _need(process, not process.node.is_sentinel, "is a Sentinel, and has no data")
-        _need(process, isinstance(seen, Server), "does not answer")
-        _need(process, isinstance(seen, Server) and bool(seen.primary), "is a primary already")
+        _require(process, not process.node.is_sentinel, "is a Sentinel, and has no data")
+        _require(process, isinstance(seen, ServerStatus), "does not answer")
+        _require(
+            process, isinstance(seen, ServerStatus) and bool(seen.primary), "is already a primary"
+        )
         if self.layout.kind == "cluster":
-            ask(process.node, "CLUSTER", "FAILOVER")
+            call(process.node, "CLUSTER", "FAILOVER")
             wait_until(lambda: process.node in self._primaries(), SWITCH_S, f"{name} is a primary")
             return "is a primary now"
-        asked = [each for each in self.layout.sentinels if self._watch.seen[each.name]]
-        if not asked:
-            raise ToolError("No Sentinel answers, so nobody can switch")
+        reachable = [each for each in self.layout.sentinels if self._watch.seen[each.name]]
+        if not reachable:
+            raise ToolError("No Sentinel is reachable, so no failover can be requested")
         # A Sentinel that has not yet reconnected to a restarted replica would promote another one.
         wait_until(
-            lambda: _sees_in_sync(asked[0], process.node),
+            lambda: _sees_in_sync(reachable[0], process.node),
             SWITCH_S,
-            f"{asked[0].name} sees {name} as a connected replica",
+            f"{reachable[0].name} sees {name} as a connected replica",
         )
-        _, priority = ask(process.node, "CONFIG", "GET", "replica-priority")
+        _, priority = call(process.node, "CONFIG", "GET", "replica-priority")
         _set_priority(process.node, "1")  # the lowest is chosen
         try:
-            ask(asked[0], "SENTINEL", "FAILOVER", GROUP_NAME, "COORDINATED")
+            call(reachable[0], "SENTINEL", "FAILOVER", GROUP_NAME, "COORDINATED")
             wait_until(
                 lambda: self._primaries() == [process.node], SWITCH_S, f"{name} is a primary"
             )
@@ -225,9 +227,9 @@ class Group:
         return "is the primary now"
 
 
-def _need(process: Member, is_so: bool, objection: str) -> None:
-    if not is_so:
-        raise ToolError(f"{process.node.name} {objection}")
+def _require(process: Member, condition: bool, problem: str) -> None:
+    if not condition:
+        raise ToolError(f"{process.node.name} {problem}")
 
 
 def _exit_reason(process: Member) -> str:
@@ -250,11 +252,11 @@ def _sees_in_sync(sentinel: Node, replica: Node) -> bool:
     }
     return any(
         wanted.items() <= set(zip(fields[::2], fields[1::2], strict=True))
-        for fields in ask(sentinel, "SENTINEL", "REPLICAS", GROUP_NAME)
+        for fields in call(sentinel, "SENTINEL", "REPLICAS", GROUP_NAME)
     )
 
 
 def _set_priority(node: Node, priority: str | bytes) -> None:
     """Set ``replica-priority``, also in the file: a Sentinel may have had that rewritten."""
-    ask(node, "CONFIG", "SET", "replica-priority", priority)
-    ask(node, "CONFIG", "REWRITE")
+    call(node, "CONFIG", "SET", "replica-priority", priority)
+    call(node, "CONFIG", "REWRITE")

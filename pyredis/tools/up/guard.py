@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 
-TRIES = 200
+ATTEMPTS = 200
 
 
 class Guard:
@@ -46,7 +46,7 @@ def main(folder: str) -> None:
         signal.pause()  # the child leaves the process group and kills it, this process included
     os.setpgid(0, 0)
     os.killpg(group, signal.SIGKILL)
-    for _ in range(TRIES):  # a process that is just ending may still write
+    for _ in range(ATTEMPTS):  # a process that is just ending may still write
         shutil.rmtree(folder, ignore_errors=True)
         if not os.path.exists(folder):
             return

@@ -18,10 +18,10 @@ from rich.text import Text
 from pyredis.local import Node, State
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
-from pyredis.tools.up.watch import Member, Seen, Sentinel, Server
+from pyredis.tools.up.watch import ClusterStatus, Observation, SentinelStatus, ServerStatus
 
 EVENT_WIDTH: Final = 27
-GONE: Final = (State.KILLED, State.STOPPED, State.EXITED)
+DOWN_STATES: Final = (State.KILLED, State.STOPPED, State.EXITED)
 
 
 class View(NamedTuple):
@@ -29,9 +29,9 @@ class View(NamedTuple):
 
     layout: Layout
     states: Mapping[str, State]
-    seen: Mapping[str, Seen]
+    seen: Mapping[str, Observation]
 
-    def now(self, node: Node) -> Seen:
+    def now(self, node: Node) -> Observation:
         """Return a node's last poll result, or "" if its process is not in the state RUNNING."""
         return self.seen[node.name] if self.states[node.name] is State.RUNNING else ""
 
@@ -42,13 +42,13 @@ def status(view: View) -> RenderableType:
     if view.layout.sentinels:
         tables += ["", _sentinels(view)]
     elif view.layout.kind == "cluster":
-        tables += _troubles(view)
+        tables += _cluster_warnings(view)
     return Group(*tables)
 
 
 def panel(view: View) -> RenderableType:
     """Return the live panel for the bottom of the terminal: the status tables and a usage hint."""
-    hint = "Ctrl-C ends the group · pyredis up kill|pause|resume|restart|switch NODE"
+    hint = "Ctrl-C stops the group · pyredis up kill|pause|resume|restart|switch NODE"
     return Group("", status(view), "", Text(hint, "dim"))
 
 
@@ -58,7 +58,7 @@ def event_line(layout: Layout, event: Event) -> Text:
     width = max(len(node.name) for node in layout.nodes)
     line = Text(f"{clock}.{int(event.at_s * 1000) % 1000:03}  ", "dim")
     line.append(f"{event.subject:<{width}}", "not dim")
-    by = "all Sentinels" if len(event.by) == len(layout.sentinels) > 1 else _together(event.by)
+    by = "all Sentinels" if len(event.by) == len(layout.sentinels) > 1 else _abbreviate(event.by)
     line.append(f"  {event.text:<{EVENT_WIDTH if by else 0}}", "bold not dim")
     line.append(f"  {by}" if by else "")
     for detail in event.details:
@@ -71,7 +71,7 @@ def _servers(view: View) -> Table:
     table = _table(view, "NODE", "ROLE", *epoch, "KEYS", "OFFSET", "LAG", "LINK")
     for node in view.layout.servers:
         seen = view.now(node)
-        if isinstance(seen, Server):
+        if isinstance(seen, ServerStatus):
             role = f"replica of {view.layout.name_of(seen.primary)}" if seen.primary else "primary"
             lag = "" if seen.lag is None else f"{seen.lag:,}"
             cells = [role, f"{seen.keys:,}", f"{seen.offset:,}", lag, seen.link]
@@ -84,25 +84,25 @@ def _servers(view: View) -> Table:
     return table
 
 
-def _slots(member: Member) -> str:
+def _slots(member: ClusterStatus) -> str:
     return member.slots[0] if len(member.slots) == 1 else f"{len(member.slots)} ranges"
 
 
-def _troubles(view: View) -> list[RenderableType]:
+def _cluster_warnings(view: View) -> list[RenderableType]:
     """Return lines that say which nodes consider another node, or the whole cluster, down."""
     members = {
         node.name: seen.member
         for node in view.layout.servers
-        if isinstance(seen := view.now(node), Server) and seen.member is not None
+        if isinstance(seen := view.now(node), ServerStatus) and seen.member is not None
     }
     lines = []
     for node in view.layout.servers:
         by = [name for name, member in members.items() if node.endpoint in member.down]
         if by:
-            lines.append(f"{node.name} is down for {_together(by)}")
+            lines.append(f"{node.name} is down for {_abbreviate(by)}")
     by = [name for name, member in members.items() if not member.is_served]
     if by:
-        lines.append(f"The cluster is down for {_together(by)}")
+        lines.append(f"The cluster is down for {_abbreviate(by)}")
     return ["", *lines] if lines else []
 
 
@@ -110,7 +110,7 @@ def _sentinels(view: View) -> Table:
     table = _table(view, "SENTINEL", "PRIMARY", "EPOCH", "SEES DOWN")
     for node in view.layout.sentinels:
         seen = view.now(node)
-        if isinstance(seen, Sentinel):
+        if isinstance(seen, SentinelStatus):
             primary = view.layout.name_of(seen.primary)
             _add(table, node, [primary, str(seen.epoch), _down(view.layout, seen)])
         else:
@@ -118,15 +118,15 @@ def _sentinels(view: View) -> Table:
     return table
 
 
-def _down(layout: Layout, seen: Sentinel) -> str:
+def _down(layout: Layout, seen: SentinelStatus) -> str:
     names = []
     for address in seen.down:
-        agreed = " (agreed)" if seen.is_agreed and address == seen.primary else ""
+        agreed = " (ODOWN)" if seen.is_odown and address == seen.primary else ""
         names.append(layout.name_of(address) + agreed)
     return ", ".join(sorted(names))
 
 
-def _together(names: Sequence[str]) -> str:
+def _abbreviate(names: Sequence[str]) -> str:
     """Abbreviate a list of node names with a common prefix, as in "node-1, 2, 5"."""
     return ", ".join([*names[:1], *(name.rpartition("-")[2] for name in names[1:])])
 
@@ -153,7 +153,7 @@ def _add(table: Table, node: Node, cells: Iterable[str]) -> None:
 def _add_absent(table: Table, view: View, node: Node) -> None:
     """Add a row for a node that has no status to show, with the reason."""
     state = view.states[node.name]
-    mark, colour = ("○", "red") if state in GONE else ("●", "yellow")
+    mark, colour = ("○", "red") if state in DOWN_STATES else ("●", "yellow")
     why = {
         State.NEW: "starting",
         State.RUNNING: str(view.now(node)) or "no answer",

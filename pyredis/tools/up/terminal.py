@@ -20,7 +20,7 @@ from pyredis.tools.up.group import Group
 from pyredis.tools.up.guard import Guard
 from pyredis.tools.up.layout import Layout
 
-LOOK_S: Final = 0.1
+REFRESH_S: Final = 0.1
 
 
 def run(layout: Layout, keep: Path | None) -> None:
@@ -29,8 +29,8 @@ def run(layout: Layout, keep: Path | None) -> None:
     Raises ToolError if the group cannot start. No node is left running in either case.
     """
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, _leave)
-    home = control.new_home()
+        signal.signal(number, _interrupt)
+    home = control.new_control_folder()
     guard = Guard(home)
     try:
         group = _new_group(layout, home, keep or home, guard)
@@ -78,7 +78,7 @@ def _show(group: Group) -> NoReturn:
     was_ready, shown = False, None
     with live if is_live else contextlib.nullcontext():
         while True:
-            group.look()
+            group.poll()
             for event in group.take_events():
                 console.print(screen.event_line(group.layout, event), soft_wrap=True)
             if group.is_ready and not was_ready:
@@ -90,7 +90,7 @@ def _show(group: Group) -> NoReturn:
             if is_live and seen != shown:
                 live.update(screen.panel(group.view), refresh=True)
                 shown = seen
-            time.sleep(LOOK_S)
+            time.sleep(REFRESH_S)
 
 
 def _print_clients(console: Console, group: Group) -> None:
@@ -101,5 +101,5 @@ def _print_clients(console: Console, group: Group) -> None:
     console.print()
 
 
-def _leave(number: int, frame: FrameType | None) -> NoReturn:
+def _interrupt(number: int, frame: FrameType | None) -> NoReturn:
     raise KeyboardInterrupt

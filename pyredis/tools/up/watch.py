@@ -22,10 +22,10 @@ from pyredis.tools.up.layout import Layout
 
 PERIOD_S: Final = 0.5
 START_PERIOD_S: Final = 0.1  # while there is no answer
-SILENCE_S: Final = 1.0
+TIMEOUT_S: Final = 1.0
 
 
-class Member(NamedTuple):
+class ClusterStatus(NamedTuple):
     """A cluster node's view of itself and of the cluster."""
 
     slots: tuple[str, ...]  # its own, as ranges
@@ -34,7 +34,7 @@ class Member(NamedTuple):
     down: tuple[str, ...]  # addresses
 
 
-class Server(NamedTuple):
+class ServerStatus(NamedTuple):
     """The polled state of a data server."""
 
     primary: str  # the address that it follows; "" if it is a primary
@@ -42,49 +42,52 @@ class Server(NamedTuple):
     lag: int | None  # bytes behind the primary, as far as is known
     link: str  # to the primary: "up", "down", "sync"
     keys: int
-    member: Member | None = None
+    member: ClusterStatus | None = None
 
 
-class Sentinel(NamedTuple):
+class SentinelStatus(NamedTuple):
     """A Sentinel's view of the monitored primary, its replicas and the other Sentinels."""
 
     primary: str
     epoch: int
     down: tuple[str, ...]  # addresses
-    is_agreed: bool  # the primary is ODOWN
+    is_odown: bool  # the primary is ODOWN
 
 
-Seen = Server | Sentinel | str  # a str is an error reply, or "" for no answer
+Observation = ServerStatus | SentinelStatus | str
+"""The result of a poll. A str is an error reply, or "" for no answer."""
 
 
 class Watch:
     """The threads that poll all nodes of a group and subscribe to its Sentinels' events."""
 
-    def __init__(self, layout: Layout, told: Callable[[Node, str, str], None]) -> None:
-        """Set up the watch. ``told`` is called with (Sentinel, channel, message) for each event."""
-        self.seen: dict[str, Seen] = {node.name: "" for node in layout.nodes}
+    def __init__(self, layout: Layout, on_message: Callable[[Node, str, str], None]) -> None:
+        """Set up the watch. ``on_message`` is called with (Sentinel, channel, message) for each
+        event.
+        """
+        self.seen: dict[str, Observation] = {node.name: "" for node in layout.nodes}
         self._layout = layout
-        self._told = told
+        self._on_message = on_message
 
     def start(self) -> None:
         """Start the threads, which run until the program exits."""
         for node in self._layout.nodes:
-            threading.Thread(target=self._ask_again, args=(node,), daemon=True).start()
+            threading.Thread(target=self._poll_forever, args=(node,), daemon=True).start()
             if node.is_sentinel:
-                threading.Thread(target=self._listen_again, args=(node,), daemon=True).start()
+                threading.Thread(target=self._subscribe_forever, args=(node,), daemon=True).start()
 
     def forget(self, node: Node) -> None:
         """Discard a node's last poll result, because the node is being restarted."""
         self.seen[node.name] = ""
 
-    def _ask_again(self, node: Node) -> None:
+    def _poll_forever(self, node: Node) -> None:
         client: Client | None = None
         while True:
             is_new = client is None
             try:
                 if client is None:
-                    client = Client(node.target, SILENCE_S)
-                self.seen[node.name] = self._ask(node, client)
+                    client = Client(node.target, TIMEOUT_S)
+                self.seen[node.name] = self._poll(node, client)
             except ResponseError as error:
                 self.seen[node.name] = str(error.reply)
             except ClientError:
@@ -96,9 +99,9 @@ class Watch:
                 self.seen[node.name] = ""
             time.sleep(PERIOD_S if self.seen[node.name] else START_PERIOD_S)
 
-    def _ask(self, node: Node, client: Client) -> Seen:
+    def _poll(self, node: Node, client: Client) -> Observation:
         if node.is_sentinel:
-            return sentinel_seen(
+            return parse_sentinel(
                 client.call("SENTINEL", "MASTER", GROUP_NAME),
                 client.call("SENTINEL", "REPLICAS", GROUP_NAME),
                 client.call("SENTINEL", "SENTINELS", GROUP_NAME),
@@ -106,44 +109,44 @@ class Watch:
         offsets = {
             each.endpoint: seen.offset
             for each in self._layout.servers
-            if isinstance(seen := self.seen[each.name], Server)
+            if isinstance(seen := self.seen[each.name], ServerStatus)
         }
-        seen = server_seen(client.info("replication"), client.info("keyspace"), offsets)
+        seen = parse_server(client.info("replication"), client.info("keyspace"), offsets)
         if self._layout.kind == "cluster":
             nodes, info = client.call("CLUSTER", "NODES"), client.call("CLUSTER", "INFO")
-            seen = seen._replace(member=member_seen(nodes.decode(), info.decode()))
+            seen = seen._replace(member=parse_member(nodes.decode(), info.decode()))
         return seen
 
-    def _listen_again(self, node: Node) -> None:
+    def _subscribe_forever(self, node: Node) -> None:
         while True:
             try:
                 client = Client(node.target, None)
                 client.request("PSUBSCRIBE", "*")
                 while True:
                     _, _, channel, message = client.read()
-                    self._told(node, channel.decode(), message.decode())
+                    self._on_message(node, channel.decode(), message.decode())
             except ClientError:
                 time.sleep(START_PERIOD_S)
 
 
-def server_seen(
+def parse_server(
     replication: dict[str, str], keyspace: dict[str, str], offsets: dict[str, int]
-) -> Server:
+) -> ServerStatus:
     """Build a server's state from its INFO sections.
 
     ``offsets`` holds the previously polled replication offset of each server, by address.
     """
     keys = sum(int(value.split(",")[0].removeprefix("keys=")) for value in keyspace.values())
     if replication["role"] == "master":
-        return Server("", int(replication["master_repl_offset"]), None, "", keys)
+        return ServerStatus("", int(replication["master_repl_offset"]), None, "", keys)
     primary = f"{replication['master_host']}:{replication['master_port']}"
     offset = int(replication["slave_repl_offset"])
     lag = max(0, offsets[primary] - offset) if primary in offsets else None
     link = "sync" if replication["master_sync_in_progress"] == "1" else ""
-    return Server(primary, offset, lag, link or replication["master_link_status"], keys)
+    return ServerStatus(primary, offset, lag, link or replication["master_link_status"], keys)
 
 
-def member_seen(nodes: str, info: str) -> Member:
+def parse_member(nodes: str, info: str) -> ClusterStatus:
     """Build a cluster node's view from its replies to CLUSTER NODES and CLUSTER INFO."""
     slots: tuple[str, ...] = ()
     epoch, down = 0, []
@@ -153,16 +156,16 @@ def member_seen(nodes: str, info: str) -> Member:
         elif line.flags & {"fail", "fail?"}:
             down.append(line.address)
     is_ok = parse_info(info).get("cluster_state") == "ok"
-    return Member(slots, epoch, is_ok, tuple(sorted(down)))
+    return ClusterStatus(slots, epoch, is_ok, tuple(sorted(down)))
 
 
-def sentinel_seen(
+def parse_sentinel(
     primary: list[bytes], replicas: Iterable[list[bytes]], peers: Iterable[list[bytes]]
-) -> Sentinel:
+) -> SentinelStatus:
     """Build a Sentinel's view from its replies to SENTINEL MASTER, REPLICAS and SENTINELS."""
     first = parse_pairs(primary)
     members = [first, *map(parse_pairs, replicas), *map(parse_pairs, peers)]
-    return Sentinel(
+    return SentinelStatus(
         _address(first),
         int(first["config-epoch"]),
         tuple(_address(each) for each in members if "s_down" in each["flags"].split(",")),
@@ -174,7 +177,7 @@ def _address(fields: dict[str, str]) -> str:
     return f"{fields['ip']}:{fields['port']}"
 
 
-def ask(node: Node, *words: str | bytes) -> Any:
+def call(node: Node, *words: str | bytes) -> Any:
     """Send one command to a node on a new connection, and return the reply. Raises ClientError."""
-    with Client(node.target, SILENCE_S) as client:
+    with Client(node.target, TIMEOUT_S) as client:
         return client.call(*words)
