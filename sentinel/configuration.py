@@ -2,7 +2,7 @@
 
 The file holds both the operator's settings and the state that must survive a restart: epochs, the
 epoch of the last vote, and the known replicas and Sentinels. ``DIRECTIVES`` lists every kind of
-line. Whatever their order in the file, lines are applied in three passes: global settings,
+line. Whatever their order in the file, lines are applied in three phases: global settings,
 ``monitor`` lines, then per-group settings. Redis: ``sentinelHandleConfiguration``.
 
 ``write`` uses Redis' order and format, so each program can read the other's file. Words are quoted
@@ -18,6 +18,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 from decimal import Decimal
+from enum import IntEnum
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
@@ -25,7 +26,7 @@ from pyredis.config.kinds import quoted
 from pyredis.sentinel.model.instances import Instance, node_name
 from pyredis.sentinel.model.names import canonical_ip, is_ip
 from pyredis.sentinel.model.settings import PORT_MAX, GroupSettings, Periods
-from pyredis.sentinel.model.votes import Vote
+from pyredis.sentinel.rules import epochs
 
 if TYPE_CHECKING:
     from pyredis.sentinel.machine import Sentinel
@@ -107,7 +108,7 @@ def _my_id(context: _Context, text: str) -> None:
 
 
 def _current_epoch(context: _Context, text: str) -> None:
-    context.sentinel.shared.adopt_epoch(_number(context, text))
+    epochs.adopt(context.sentinel.shared, _number(context, text))
 
 
 def _announce_ip(context: _Context, text: str) -> None:
@@ -205,14 +206,12 @@ def _fast_fail_grace(context: _Context, name: str, text: str) -> None:
 
 
 def _config_epoch(context: _Context, name: str, text: str) -> None:
-    context.group(name).config_epoch = _number(context, text)
-    context.sentinel.shared.adopt_epoch(_number(context, text))
+    epochs.set_config_epoch(context.group(name), _number(context, text))
 
 
 def _leader_epoch(context: _Context, name: str, text: str) -> None:
     # As in Redis, only the vote's epoch is saved. That is enough to prevent a second vote in it.
-    context.group(name).vote = Vote("", _number(context, text))
-    context.sentinel.shared.adopt_epoch(_number(context, text))
+    epochs.use_up_vote(context.group(name), _number(context, text))
 
 
 def _known_replica(context: _Context, name: str, host: str, port: str) -> None:
@@ -238,25 +237,33 @@ def _rename_command(context: _Context, name: str, command: str, new: str) -> Non
     renamed[command.upper()] = new
 
 
+class Phase(IntEnum):
+    """The order in which lines are applied, whatever their order in the file."""
+
+    GLOBAL = 0
+    MONITOR = 1
+    GROUP = 2
+
+
 class Directive(NamedTuple):
-    """One kind of ``sentinel`` line: its reader, argument counts and the pass that applies it."""
+    """One kind of ``sentinel`` line: its reader, argument counts and the phase that applies it."""
 
     read: Callable[..., None]
     counts: tuple[int, ...]  # the allowed numbers of arguments
-    phase: int = 2
+    phase: Phase = Phase.GROUP
 
 
 DIRECTIVES: Final = {
-    "myid": Directive(_my_id, (1,), 0),
-    "current-epoch": Directive(_current_epoch, (1,), 0),
-    "announce-ip": Directive(_announce_ip, (1,), 0),
-    "announce-port": Directive(_announce_port, (1,), 0),
-    "sentinel-user": Directive(_sentinel_user, (1,), 0),
-    "sentinel-pass": Directive(_sentinel_pass, (1,), 0),
-    "deny-scripts-reconfig": Directive(_deny_scripts_reconfig, (1,), 0),
-    "resolve-hostnames": Directive(_resolve_hostnames, (1,), 0),
-    "announce-hostnames": Directive(_announce_hostnames, (1,), 0),
-    "monitor": Directive(_monitor, (4,), 1),
+    "myid": Directive(_my_id, (1,), Phase.GLOBAL),
+    "current-epoch": Directive(_current_epoch, (1,), Phase.GLOBAL),
+    "announce-ip": Directive(_announce_ip, (1,), Phase.GLOBAL),
+    "announce-port": Directive(_announce_port, (1,), Phase.GLOBAL),
+    "sentinel-user": Directive(_sentinel_user, (1,), Phase.GLOBAL),
+    "sentinel-pass": Directive(_sentinel_pass, (1,), Phase.GLOBAL),
+    "deny-scripts-reconfig": Directive(_deny_scripts_reconfig, (1,), Phase.GLOBAL),
+    "resolve-hostnames": Directive(_resolve_hostnames, (1,), Phase.GLOBAL),
+    "announce-hostnames": Directive(_announce_hostnames, (1,), Phase.GLOBAL),
+    "monitor": Directive(_monitor, (4,), Phase.MONITOR),
     "down-after-milliseconds": Directive(_down_after, (2,)),
     "failover-timeout": Directive(_failover_timeout, (2,)),
     "parallel-syncs": Directive(_parallel_syncs, (2,)),

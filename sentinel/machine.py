@@ -27,11 +27,15 @@ from pyredis.ports.machine import Connected, Lost, Persist, Received, Tick
 from pyredis.ports.machine import Event as LinkEvent
 from pyredis.sentinel import configuration
 from pyredis.sentinel.model.actions import Action, Resolved, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.events import MonitoringStarted
 from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.names import RETRY_MS
 from pyredis.sentinel.model.settings import GroupSettings, Settings
 from pyredis.sentinel.model.shared import Environment, Shared
-from pyredis.sentinel.rules import election, hello
+from pyredis.sentinel.model.votes import NO_CANDIDATE, Vote
+from pyredis.sentinel.rules import election, hello, lineage, transitions
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.rules.timer import run_rules
 from pyredis.timers import NEVER
@@ -65,9 +69,7 @@ class Sentinel:
         self._sequence = 0
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
         self._last_run_ms = 0  # the time of the last call of ``run_rules``
-        self._iteration_ms = (
-            NEVER  # when the event loop should next complete a turn; see ``on_loop_iteration``
-        )
+        self._iteration_ms = NEVER  # when the event loop should next complete an iteration
         self._read_ms = NEVER  # when all links should next have been read
         self._discounted_ms = 0  # time up to this instant has been taken off the links' silence
         self._due_ms: int | None = None  # the last result of ``deadline``
@@ -97,8 +99,8 @@ class Sentinel:
         self.shared.save()  # a newly generated ID must survive a restart
         self.shared.log("warning", f"Sentinel ID is {self.settings.my_id}")
         for group in self.groups.values():
-            tail = f"quorum {group.settings.quorum}"
-            group.event("warning", "+monitor", group.primary, tail)
+            primary = group.member(group.primary)
+            group.emit(MonitoringStarted(group.name, primary, group.settings.quorum))
         self.run_rules(now_ms)
 
     def handle(self, now_ms: int, event: Event) -> None:
@@ -200,9 +202,9 @@ class Sentinel:
         if self.tilt.check(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
                 if self.shared.in_tilt:
-                    group.failover.interrupt(now_ms)
+                    transitions.interrupt(group, now_ms)
                 group.wake()
-        new_ms = now_ms - self._discounted_ms  # each interval is forgiven once
+        new_ms = now_ms - self._discounted_ms  # each interval is subtracted once
         late_ms = min(self.tilt.stalled_ms, new_ms)
         unread_ms = min(now_ms - self._read_ms, new_ms)
         if max(late_ms, unread_ms) > LATE_MS:
@@ -240,13 +242,18 @@ class Sentinel:
 
     # Messages from other Sentinels
 
+    def on_channel_message(self, now_ms: int, group: Group, node: Node, payload: bytes) -> None:
+        """Process a message from the hello channel of ``node``, unless that server is unrelated."""
+        if lineage.carries_hellos(group, node):
+            self.on_hello(now_ms, payload)
+
     def on_hello(self, now_ms: int, payload: bytes) -> None:
         """Process a hello message, from a peer directly or from a server's hello channel.
 
         The channel also delivers our own messages. Malformed messages and unknown groups are
         ignored.
         """
-        message = hello.parse(payload)
+        message = parse_hello(payload)
         if message is None or (group := self.groups.get(message.group)) is None:
             return
         if message.run_id == self.settings.my_id:
@@ -270,12 +277,12 @@ class Sentinel:
                 break
         else:
             self.shared.names.request(now_ms, host, age_ms=RETRY_MS)  # the peer will ask again
-            return False, "", 0
+            return False, *Vote()
         # In TILT our timers are unreliable, so we confirm no failure. As in Redis, we still vote.
         is_down = group.primary.is_down and not self.shared.in_tilt
-        vote = ("", 0)
+        vote = Vote()
         # A request with our own ID has come from ourselves, through an entry with a stale address.
-        if candidate not in ("*", self.settings.my_id):
+        if candidate not in (NO_CANDIDATE, self.settings.my_id):
             vote = election.on_vote_request(group, now_ms, epoch, candidate)
         election.ask_again(group, now_ms)
         self.run_rules(now_ms)

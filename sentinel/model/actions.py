@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from pyredis.ports.machine import Action as LinkAction
-from pyredis.ports.machine import Close, Connect, Log, Persist, Send
+from pyredis.ports.machine import Close, Connect, Decision, Log, Persist, Send
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.links import Connection
@@ -82,7 +82,9 @@ class ScriptEnded(NamedTuple):
     signal: int = 0
 
 
-Action = LinkAction | Log | Publish | Persist[Lines] | Resolve | RunScript | KillScript | Exit
+Action = (
+    LinkAction | Decision | Log | Publish | Persist[Lines] | Resolve | RunScript | KillScript | Exit
+)
 
 
 class Outbox:
@@ -102,6 +104,12 @@ class Outbox:
         actions, self.actions = self.actions, []
         self._sends_end = -1
         return actions
+
+    def emit(self, event: Decision) -> None:
+        """Queue a typed event. It has no effect, so it does not keep sends from being merged."""
+        if self._sends_end == len(self.actions):
+            self._sends_end += 1
+        self.actions.append(event)
 
     def connect(self, connection: Connection, host: str, port: int) -> int:
         """Queue a ``Connect``, and return the number that identifies the new connection."""

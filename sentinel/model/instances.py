@@ -12,13 +12,16 @@ In this package *down* means SDOWN, this Sentinel's own view. ODOWN is ``group.o
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from pyredis.sentinel.model.info import Report
 from pyredis.sentinel.model.votes import Vote
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.links import Link
+
+DUE_NOW: Final = 0
+"""As the time of a last request: earlier than any period, so that the next one is due now."""
 
 
 class Reconf(Enum):
@@ -40,7 +43,7 @@ class Instance:
         self.aliases: set[tuple[str, int]] = set()  # other IP addresses with the same run ID
         self.down_since_ms: int | None = None
         self.up_since_ms = now_ms  # when it was added, or last left SDOWN
-        self.hello_sent_ms = 0  # when we last sent it a hello message; 0: one is due now
+        self.hello_sent_ms = DUE_NOW  # when we last sent it a hello message
 
     @property
     def host(self) -> str:
@@ -95,14 +98,14 @@ class Node(Instance):
         self.info = b""  # the text of the last INFO with all sections
         self.full_info_ms = 0  # when ``info`` arrived
         self.info_ms: int | None = None  # when ``report`` arrived
-        self.info_requested_ms = 0  # when INFO was last requested; 0: a request is due now
+        self.info_requested_ms = DUE_NOW  # when INFO was last requested
         self.change_since_ms: int | None = None  # set by ``expect_change``: poll INFO frequently
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
         self.promoted_while_down = False  # it has become a primary while ours was down
         self.is_member = False  # this process has had one of the group's replication IDs
-        self.is_promoted = False  # chosen to be the next primary
+        self.is_promoted = False  # selected to be the next primary
         self.reconf = Reconf.NONE
         self.reconf_ms = 0  # when SLAVEOF was sent
         self.writes_paused = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
@@ -124,9 +127,13 @@ class Node(Instance):
         """Whether the server has restarted as the primary and has not answered PONG since."""
         return self.rebooted_ms is not None and self.link.pong_ms <= self.rebooted_ms
 
+    def request_info_now(self) -> None:
+        """Make an INFO request due; the monitoring rule sends it."""
+        self.info_requested_ms = DUE_NOW
+
     def expect_change(self, now_ms: int) -> None:
         """Request INFO now and then at short intervals, because a change is expected."""
-        self.info_requested_ms = 0
+        self.request_info_now()
         self.change_since_ms = now_ms
 
 
@@ -139,11 +146,15 @@ class Peer(Instance):
         self.last_hello_ms = now_ms  # when its last hello came
         self.announced_ms = now_ms  # the last hello with the address that we use
         self.acknowledged_epoch = 0  # the config epoch of the last hello that it has confirmed
-        self.asked_ms = 0  # when we last sent IS-MASTER-DOWN-BY-ADDR; 0: a request is due now
+        self.asked_ms = DUE_NOW  # when we last sent IS-MASTER-DOWN-BY-ADDR
         self.answered_ms = now_ms
         self.reports_sdown = False  # its last reply reported the primary as SDOWN
-        self.vote = Vote()  # the last vote that we know of
+        self.reported_vote = Vote()  # its last vote that we know of
         self.answered_epoch = 0  # the latest epoch in which it has answered our vote request
+
+    def ask_now(self) -> None:
+        """Make an IS-MASTER-DOWN-BY-ADDR request due; ``election.ask_peers`` sends it."""
+        self.asked_ms = DUE_NOW
 
 
 def node_name(host: str, port: int) -> str:

@@ -14,13 +14,13 @@ from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.names import Names, canonical_ip
 from pyredis.sentinel.model.scripts import Scripts
 from pyredis.sentinel.model.settings import Periods, Settings
-from pyredis.sentinel.model.votes import epoch_limit
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from pyredis.ports.system import Rng
     from pyredis.sentinel.model.group import Group
+    from pyredis.sentinel.model.instances import Node
 
 
 class Environment(Protocol):
@@ -35,8 +35,8 @@ class Owner(Protocol):
 
     groups: dict[str, Group]
 
-    def on_hello(self, now_ms: int, payload: bytes) -> object:
-        """Process a hello message for any group."""
+    def on_channel_message(self, now_ms: int, group: Group, node: Node, payload: bytes) -> None:
+        """Process a message from the hello channel of ``node``, a member of ``group``."""
 
 
 class Shared:
@@ -49,7 +49,7 @@ class Shared:
         self.periods = Periods()
         self.rng = rng
         self.environment = environment
-        self.current_epoch = 0  # the current epoch
+        self.current_epoch = 0  # only rules/epochs.py changes it
         self.in_tilt = False  # see tilt.py
         self.outbox = Outbox(settings.tls)
         self.names = Names(self.outbox)
@@ -62,7 +62,7 @@ class Shared:
         self.scripts = Scripts(self.outbox, self.periods, self.publish)
         self.awake: list[Group] = []  # groups whose rules must run in this step
         self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
-        self._sentinel = sentinel
+        self.owner = sentinel
         self.unsaved_votes: list[Group] = []  # groups whose last vote is not on disk yet
         self.save_error = ""  # why the last save failed; empty if it succeeded
         self.crash_after_election = False  # SENTINEL SIMULATE-FAILURE
@@ -76,7 +76,7 @@ class Shared:
     @property
     def groups(self) -> Iterable[Group]:
         """All groups that this Sentinel monitors."""
-        return self._sentinel.groups.values()
+        return self.owner.groups.values()
 
     def log(self, level: str, text: str) -> None:
         """Write a line to the log."""
@@ -87,23 +87,6 @@ class Shared:
         self.log(level, f"{event} {payload}")
         if level != "debug":
             self.outbox.actions.append(Publish(event, payload))
-
-    def adopt_epoch(self, epoch: int) -> bool:
-        """Raise the current epoch to ``epoch``; return whether it changed. The caller saves it."""
-        if epoch <= self.current_epoch:
-            return False
-        self.current_epoch = epoch
-        return True
-
-    def admits_epoch(self, epoch: int) -> bool:
-        """Return whether a message with this epoch may be used. If not, advance towards the epoch.
-
-        A Sentinel that only ignored such messages would never catch up with peers that are ahead.
-        """
-        limit = epoch_limit(self.current_epoch)
-        if epoch > limit:
-            self.current_epoch = limit
-        return epoch <= limit
 
     def save(self) -> None:
         """Write the configuration to disk before any later action is carried out.
@@ -116,10 +99,6 @@ class Shared:
     def save_soon(self) -> None:
         """Write the configuration within ``SAVE_DELAY_MS``: for facts that can be learned again."""
         self.has_unsaved = True
-
-    def on_hello(self, now_ms: int, payload: bytes) -> None:
-        """Pass a message from a hello channel to the state machine."""
-        self._sentinel.on_hello(now_ms, payload)
 
     def peer_link(self, now_ms: int, run_id: str, host: str, port: int) -> Link:
         """Return the link to another Sentinel, creating it if necessary. All groups share it."""

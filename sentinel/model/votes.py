@@ -1,29 +1,25 @@
 """The voting rule: when a Sentinel grants its vote to a candidate for failover leader.
 
 An epoch numbers an election, like a term in Raft. Each Sentinel has one vote per group and epoch,
-and gives it to the first candidate that asks (Redis: ``sentinelVoteLeader``). A vote is refused if
-
-1. the voter has already voted for this group in the requested epoch or a later one (``may_grant``);
-2. the group's configuration comes from a later epoch, so the candidate is behind (``may_grant``);
-3. the voter is itself leading a failover of the group (``election.on_vote_request``);
-4. the epoch is implausibly large (``epoch_limit``);
-5. the vote cannot be written to disk (``election.withdraw_vote``).
+and gives it to the first candidate that asks (Redis: ``sentinelVoteLeader``). ``Refusal`` lists
+when a vote is refused, and ``why_refuse`` is the rule.
 
 There is no explicit "no". The reply carries the voter's previous vote, if any, which the candidate
 counts for the Sentinel named in it, or ignores if it belongs to another epoch.
 
 A voter need not see the primary as down. The vote is saved before it is sent: a voter that forgot
 it in a crash could vote twice in one epoch, and that epoch could have two leaders.
-
-Differs from Redis: it has no rules 3 to 5, and in rule 2 it uses the current epoch, which all
-groups share.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from pyredis import quorum
+
+NO_CANDIDATE: Final = "*"  # in IS-MASTER-DOWN-BY-ADDR and its reply, in place of an ID
 EPOCH_CEILING: Final = 1 << 62  # half of the range of the protocol's integers
 EPOCH_JUMP_MAX: Final = 1 << 32
 
@@ -35,6 +31,39 @@ class Vote(NamedTuple):
     epoch: int = 0
 
 
+class Refusal(Enum):
+    """The reasons for which a vote is refused. Redis has only the first two."""
+
+    ALREADY_VOTED = auto()  # for this group, in the requested epoch or a later one
+    STALE_EPOCH = auto()  # the group's configuration comes from a later epoch
+    LEADING = auto()  # the voter is itself leading a failover of the group
+    EPOCH_TOO_LARGE = auto()  # beyond ``epoch_limit``
+    NOT_SAVED = auto()  # the vote could not be written to disk (``election.withdraw_vote``)
+
+
+class Tally(NamedTuple):
+    """The votes that a candidate knows of in the epoch of its election."""
+
+    votes: tuple[str, ...]  # the candidate that each vote went to
+    outstanding: int  # responsive peers that have not answered yet
+    needed: int
+
+    @property
+    def winner(self) -> str | None:
+        """The ID of the candidate that has enough votes, or None."""
+        return quorum.winner(self.votes, self.needed)
+
+    @property
+    def is_split(self) -> bool:
+        """Whether no candidate can win, even with all outstanding votes."""
+        return quorum.is_split(self.votes, self.outstanding, self.needed)
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the outstanding votes can still decide the election."""
+        return self.winner is None and not self.is_split
+
+
 class VoteRecord(NamedTuple):
     """A vote request and its answer, as listed by SENTINEL WHY."""
 
@@ -42,6 +71,7 @@ class VoteRecord(NamedTuple):
     candidate: str
     epoch: int  # the requested epoch
     vote: Vote  # the answer
+    refusal: Refusal | None = None  # known for our own refusals only
 
 
 @dataclass
@@ -63,6 +93,14 @@ class ElectionSchedule:
     retry_ms: int = 0  # the end of the backoff after such a failure
     waits_for_replica: bool = False  # the last attempt found no replica to promote
 
+    def stop_waiting(self, end_ms: int = 0) -> None:
+        """End the wait for a leader, with effect from ``end_ms``."""
+        self.leader, self.wait_end_ms = "", end_ms
+
+    def clear_election_delay(self) -> None:
+        """Discard the election delay, so that the next attempt sets a new one."""
+        self.start_ms = 0
+
     def reset_backoff(self) -> None:
         """Reset the backoff, because the primary is up."""
         self.splits = self.failures = self.retry_ms = 0
@@ -79,12 +117,20 @@ def epoch_limit(known_epoch: int) -> int:
     return max(known_epoch, EPOCH_CEILING) + EPOCH_JUMP_MAX
 
 
-def may_grant(last: Vote, known_epoch: int, requested_epoch: int) -> bool:
-    """Return whether a voter may grant a vote in ``requested_epoch``.
+def why_refuse(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> Refusal | None:
+    """Return why a voter must refuse a vote in ``epoch``, or None if it grants the vote.
 
-    ``last`` is its previous vote for the group, and ``known_epoch`` the group's latest known
-    epoch. The first condition allows one vote per epoch; the second rejects a candidate that has
-    missed a later election. Redis' ``sentinelVoteLeader`` and Raft's RequestVote make the same two
-    checks.
+    ``last`` is its previous vote for the group, and ``known_epoch`` the group's latest epoch that
+    it knows. Redis' ``sentinelVoteLeader`` and Raft's RequestVote also make the first two checks.
     """
-    return last.epoch < requested_epoch and known_epoch <= requested_epoch
+    # One vote per epoch, first come, first served. Two votes could make two majorities.
+    if epoch <= last.epoch:
+        return Refusal.ALREADY_VOTED
+    # The candidate has missed a failover, and may be about to replace the wrong primary.
+    # Differs from Redis: it compares with the current epoch, which all groups share.
+    if epoch < known_epoch:
+        return Refusal.STALE_EPOCH
+    # Differs from Redis: an active leader grants no vote; a second leader could undo its work.
+    if is_leading:
+        return Refusal.LEADING
+    return None

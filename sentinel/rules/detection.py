@@ -24,8 +24,16 @@ Differs from Redis: it has neither conditions 2 and 5 nor the shorter limits in 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from pyredis.sentinel.model.events import (
+    ClearedOdown,
+    ClearedSdown,
+    MarkedOdown,
+    MarkedSdown,
+    SdownReason,
+)
 from pyredis.sentinel.model.instances import Instance, Node, Peer
 from pyredis.sentinel.rules.lineage import has_data
 from pyredis.timers import NEVER
@@ -39,30 +47,36 @@ REFUSALS_MIN: Final = 3
 
 def down_at_ms(group: Group, instance: Instance) -> int:
     """Return the time at which an instance is SDOWN unless its state changes, or ``NEVER``."""
-    settings, link = group.settings, instance.link
-    at_ms = (
-        NEVER
-        if link.ping_pending_since_ms is None
-        else link.ping_pending_since_ms + settings.down_after_ms
-    )
-    if isinstance(instance, Node):
-        # Differs from Redis: with fast-fail, a closed port shows that the process is gone.
-        if (
-            settings.fast_fail
-            and link.refused_connects >= REFUSALS_MIN
-            and instance.info_ms is not None
-        ):
-            at_ms = min(at_ms, link.refused_since_ms + settings.fast_fail_grace_ms)
-        if instance is group.primary:
-            if not instance.report.is_primary:
-                # It answers PING, but as a replica it accepts no writes.
-                at_ms = min(at_ms, _demoted_at_ms(group))
-            if instance.rebooted_ms is not None and instance.is_rebooting:
-                at_ms = min(at_ms, instance.rebooted_ms + settings.reboot_down_after_ms)
-            # Differs from Redis: fail over before the replicas copy the empty dataset.
-            if has_lost_data(group):
-                at_ms = min(at_ms, instance.info_ms or 0)
-    return at_ms
+    return _first_deadline(group, instance)[0]
+
+
+def _first_deadline(group: Group, instance: Instance) -> tuple[int, SdownReason]:
+    """Return when the first of the five conditions will hold, and which one that is."""
+    settings, since_ms = group.settings, instance.link.ping_pending_since_ms
+    at_ms = NEVER if since_ms is None else since_ms + settings.down_after_ms
+    first = at_ms, SdownReason.NO_VALID_REPLY
+    if isinstance(instance, Node) and (instance is group.primary or settings.fast_fail):
+        for other in _other_deadlines(group, instance):
+            if other[0] < first[0]:
+                first = other
+    return first
+
+
+def _other_deadlines(group: Group, node: Node) -> Iterator[tuple[int, SdownReason]]:
+    """Yield the deadlines of those of the conditions 2 to 5 that apply to a data node."""
+    settings, link = group.settings, node.link
+    # Differs from Redis: with fast-fail, a closed port shows that the process is gone.
+    if settings.fast_fail and link.refused_connects >= REFUSALS_MIN and node.info_ms is not None:
+        yield link.refused_since_ms + settings.fast_fail_grace_ms, SdownReason.PORT_CLOSED
+    if node is not group.primary:
+        return
+    if not node.report.is_primary:  # it answers PING, but as a replica it accepts no writes
+        yield _demoted_at_ms(group), SdownReason.REPORTS_REPLICA_ROLE
+    if node.rebooted_ms is not None and node.is_rebooting:  # LOADING is a valid reply to PING
+        yield node.rebooted_ms + settings.reboot_down_after_ms, SdownReason.SLOW_RESTART
+    # Differs from Redis: fail over before the replicas copy the empty dataset.
+    if has_lost_data(group):
+        yield node.info_ms or 0, SdownReason.RESTARTED_EMPTY
 
 
 def _demoted_at_ms(group: Group) -> int:
@@ -114,24 +128,30 @@ def detect_failures(group: Group, now_ms: int) -> int:
 
     Return the next time at which either may change without a new event.
     """
+    return min(check_sdown(group, now_ms), check_odown(group, now_ms))
+
+
+def check_sdown(group: Group, now_ms: int) -> int:
+    """Set or clear SDOWN for every member. Return the next deadline."""
     next_ms = NEVER
     for instance in group.members():
-        at_ms = down_at_ms(group, instance)
+        at_ms, reason = _first_deadline(group, instance)
         if at_ms > now_ms:
             if at_ms < next_ms:
                 next_ms = at_ms
             if instance.down_since_ms is not None:
                 _mark_up(group, now_ms, instance)
         elif instance.down_since_ms is None:
-            _mark_down(group, now_ms, instance)
+            _mark_down(group, now_ms, instance, reason)
         if isinstance(instance, Node):
             _kill_script(instance)
-    return min(next_ms, check_odown(group, now_ms))
+    return next_ms
 
 
-def _mark_down(group: Group, now_ms: int, instance: Instance) -> None:
+def _mark_down(group: Group, now_ms: int, instance: Instance, reason: SdownReason) -> None:
     instance.down_since_ms = now_ms
-    group.event("warning", "+sdown", instance)
+    silence_ms, down_after_ms = instance.link.silence_ms(now_ms), group.settings.down_after_ms
+    group.emit(MarkedSdown(group.name, group.member(instance), reason, silence_ms, down_after_ms))
     if error := instance.link.ping_error:
         text = f"{group.describe(instance)} is there, but answers PING with: {error}"
         group.shared.log("warning", text)
@@ -142,9 +162,10 @@ def _mark_down(group: Group, now_ms: int, instance: Instance) -> None:
 
 
 def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
+    assert instance.down_since_ms is not None
+    group.emit(ClearedSdown(group.name, group.member(instance), now_ms - instance.down_since_ms))
     instance.down_since_ms = None
     instance.up_since_ms = now_ms
-    group.event("warning", "-sdown", instance)
     if isinstance(instance, Node):
         instance.expect_change(now_ms)
     if instance is group.primary:
@@ -185,21 +206,20 @@ def check_odown(group: Group, now_ms: int) -> int:
 
     Return when the first of the counted replies expires. Redis: ``sentinelCheckObjectivelyDown``.
     """
-    votes, next_ms = 0, NEVER
+    agreeing, quorum, next_ms = [], group.settings.quorum, NEVER
     if group.primary.is_down:  # the peers' opinions count only if we share them
-        votes = 1
+        agreeing.append(group.shared.settings.my_id)
         for peer in group.peers.values():
             if confirms_sdown(group, now_ms, peer):
-                votes += 1
+                agreeing.append(peer.run_id)
                 next_ms = min(next_ms, _expiry_ms(group, peer))
-    is_odown = votes >= group.settings.quorum
+    is_odown = len(agreeing) >= quorum
     if is_odown and group.odown_since_ms is None:
         group.odown_since_ms = now_ms
-        tail = f"#quorum {votes}/{group.settings.quorum}"
-        group.event("warning", "+odown", group.primary, tail)
+        group.emit(MarkedOdown(group.name, tuple(agreeing), quorum))
         group.wake()
     elif not is_odown and group.odown_since_ms is not None:
         group.odown_since_ms = None
-        group.event("warning", "-odown", group.primary)
+        group.emit(ClearedOdown(group.name, tuple(agreeing), quorum))
         group.wake()
     return next_ms

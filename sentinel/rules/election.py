@@ -5,7 +5,8 @@
         --votes from a majority, and at least ``quorum``--> leader
         --another candidate wins, or none can win any more--> not elected
 
-``votes.py`` lists when a vote is refused; ``votes_needed`` explains why a majority is required.
+``model/votes.py`` says when a vote is refused; ``votes_needed`` explains why a majority is
+required.
 
 **Election delay.** All Sentinels detect a crash at almost the same instant. If all became
 candidates at once, each would vote for itself and none would win. Raft avoids this with random
@@ -32,10 +33,19 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.client.replies import Failure, Reply
-from pyredis.quorum import is_split, majority, winner
-from pyredis.sentinel.model.instances import Peer
-from pyredis.sentinel.model.votes import Vote, VoteRecord, may_grant
-from pyredis.sentinel.rules import orders
+from pyredis.quorum import majority
+from pyredis.sentinel.model.events import (
+    AbortReason,
+    ElectionScheduled,
+    ElectionStarted,
+    VoteGranted,
+    VoteReceived,
+    VoteRefused,
+)
+from pyredis.sentinel.model.failover import Mode, Transition
+from pyredis.sentinel.model.instances import DUE_NOW, Peer
+from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, VoteRecord, why_refuse
+from pyredis.sentinel.rules import epochs, orders, transitions
 from pyredis.sentinel.rules.detection import is_responsive
 from pyredis.sentinel.rules.selection import candidates
 from pyredis.timers import NEVER, next_retry_ms
@@ -48,7 +58,6 @@ SPLITS_MAX: Final = 5  # doublings of the random backoff after split votes
 FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions
 PROBE_DELAY_MS: Final = 50  # most failovers end before their leader is asked about them
 SETTLE_MS: Final = 200  # lets a primary answer again after a failed switch has paused it
-FORCED_STEPS: Final = 1000  # a forced failover without a majority skips at least this many epochs
 DUPLICATE_ID_STEPS: Final = 1 << 20  # range of the random epoch increment; see ``epoch_step``
 DESYNC_MS: Final = 1000  # jitter on the wait for a leader (Redis: SENTINEL_MAX_DESYNC)
 
@@ -69,6 +78,11 @@ def votes_needed(group: Group) -> int:
     Redis: ``sentinelGetLeader``.
     """
     return max(majority(len(group.peers) + 1), group.settings.quorum)
+
+
+def timeout_ms(group: Group) -> int:
+    """Return how long an election may stay open: 10 s, or ``failover-timeout`` if that is less."""
+    return min(group.shared.periods.election_ms, group.settings.failover_timeout_ms)
 
 
 def election_epoch(group: Group) -> int:
@@ -156,7 +170,7 @@ def is_idle(group: Group, reply: Any) -> bool:
 
 
 def _stop_waiting(group: Group, now_ms: int, wait_end_ms: int) -> None:
-    group.schedule.leader, group.schedule.wait_end_ms = "", wait_end_ms
+    group.schedule.stop_waiting(wait_end_ms)
     for node in group.nodes():  # the leader may have changed roles before it stopped
         node.expect_change(now_ms)
     group.wake()
@@ -167,9 +181,12 @@ def _stop_waiting(group: Group, now_ms: int, wait_end_ms: int) -> None:
 
 def set_election_delay(group: Group, now_ms: int) -> None:
     """Set our election delay: ``RANK_DELAY_MS`` per rank, plus a backoff after split votes."""
-    splits = group.schedule.splits
-    delay_ms = group.shared.rng.randrange(RANK_DELAY_MS << min(splits, SPLITS_MAX)) if splits else 0
-    group.schedule.start_ms = now_ms + rank(group, now_ms) * RANK_DELAY_MS + delay_ms
+    splits, own_rank = group.schedule.splits, rank(group, now_ms)
+    delay_ms = own_rank * RANK_DELAY_MS
+    if splits:  # the ranking has not separated the candidates, so add randomness, as Raft does
+        delay_ms += group.shared.rng.randrange(RANK_DELAY_MS << min(splits, SPLITS_MAX))
+    group.schedule.start_ms = now_ms + delay_ms
+    group.emit(ElectionScheduled(group.name, delay_ms, own_rank, splits))
 
 
 def back_off(group: Group, now_ms: int) -> None:
@@ -196,7 +213,7 @@ def start_failover(group: Group, now_ms: int) -> int:
         return NEVER  # a peer that returns wakes the group
     # The last attempt found no replica to promote; another would end the same way.
     if schedule.waits_for_replica and not candidates(group, now_ms):
-        schedule.start_ms = 0
+        schedule.clear_election_delay()
         return NEVER  # an INFO that changes this wakes the group
     wait_end_ms = max(group.odown_since_ms, schedule.wait_end_ms, schedule.retry_ms)
     if wait_end_ms > now_ms:
@@ -206,7 +223,7 @@ def start_failover(group: Group, now_ms: int) -> int:
         set_election_delay(group, now_ms)
     if schedule.start_ms > now_ms:
         return schedule.start_ms
-    group.failover.start(now_ms)
+    become_candidate(group, now_ms)
     return NEVER
 
 
@@ -218,13 +235,41 @@ def _log_delay(group: Group, now_ms: int, wait_end_ms: int) -> None:
         group.shared.log("warning", text)
 
 
-def is_first_candidate(group: Group) -> bool:
-    """Return whether we have the smallest ID of the candidates in our failover's epoch.
+def become_candidate(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> None:
+    """Start a failover attempt: enter a new epoch, vote for ourselves, and ask the peers for votes.
 
-    Only candidates with a known vote count. A forced failover needs no majority, so this breaks the
-    tie between two simultaneous ones.
+    Redis: ``sentinelStartFailover``.
     """
-    return all(group.shared.settings.my_id <= leader for leader in _votes(group))
+    attempt = group.failover
+    attempt.mode, attempt.started_ms = mode, now_ms
+    attempt.failed_targets, attempt.final_offset = {}, None
+    group.schedule.stop_waiting()
+    group.schedule.waits_for_replica = False
+    # A new epoch keeps the votes for this attempt apart from those for any earlier one.
+    enter_epoch(group, group.shared.current_epoch + epoch_step(group))
+    transitions.take(group, now_ms, Transition.STARTED)
+    primary, voters, needed = group.member(group.primary), len(group.peers) + 1, votes_needed(group)
+    group.emit(ElectionStarted(group.name, attempt.epoch, mode, primary, voters, needed))
+    report_own_vote(group)
+    for peer in group.peers.values():
+        peer.ask_now()
+
+
+def enter_epoch(group: Group, epoch: int) -> None:
+    """Make ``epoch`` the current epoch and that of our attempt, and vote for ourselves in it."""
+    group.failover.epoch = epoch
+    epochs.cast_vote(group, group.shared.settings.my_id, epoch)
+    epochs.advance(group, epoch)
+
+
+def report_own_vote(group: Group) -> None:
+    """Emit the event for the vote that we have just cast."""
+    group.emit(VoteGranted(group.name, group.vote.leader, group.vote.epoch))
+
+
+def concede(group: Group, now_ms: int) -> None:
+    """End our attempt, because we have not been elected."""
+    transitions.abort(group, now_ms, AbortReason.NOT_ELECTED, "this Sentinel was not elected")
 
 
 def epoch_step(group: Group) -> int:
@@ -235,21 +280,6 @@ def epoch_step(group: Group) -> int:
     """
     shared = group.shared
     return 1 + shared.rng.randrange(DUPLICATE_ID_STEPS) if shared.duplicate_id_address else 1
-
-
-def forced_epoch(group: Group) -> int:
-    """Return an epoch for a forced failover that has not won a majority.
-
-    Without a majority, nothing reserves an epoch for one leader, so the choice must avoid
-    collisions. The epoch is far ahead, because other Sentinels may be voting in the next ones.
-    Modulo the number of Sentinels it equals the index of our ID, so two Sentinels that know the
-    same peers never choose the same epoch. A random offset makes a collision unlikely for those
-    that do not.
-    """
-    shared = group.shared
-    ids = sorted([shared.settings.my_id, *group.peers])
-    epoch = shared.current_epoch + FORCED_STEPS + shared.rng.randrange(FORCED_STEPS)
-    return epoch + (ids.index(shared.settings.my_id) - epoch) % len(ids)
 
 
 # Requesting opinions and votes
@@ -273,8 +303,8 @@ def ask_peers(group: Group, now_ms: int) -> int:
     for peer in group.peers.values():
         if not peer.link.is_open:
             continue
-        at_ms = 0
-        if peer.asked_ms:
+        at_ms = now_ms
+        if peer.asked_ms != DUE_NOW:
             at_ms = next_retry_ms(since_ms, peer.asked_ms, group.shared.periods.ask_ms)
         if at_ms <= now_ms:
             _ask(group, now_ms, peer)
@@ -296,7 +326,7 @@ def _ask(group: Group, now_ms: int, peer: Peer) -> None:
         str(primary.port),
         str(epoch if is_request else shared.current_epoch),
         # An ID requests a vote; "*" asks only whether the primary is down.
-        shared.settings.my_id if is_request else "*",
+        shared.settings.my_id if is_request else NO_CANDIDATE,
         on_reply=partial(_on_down_reply, group, peer, primary, epoch if is_request else 0),
     )
 
@@ -315,14 +345,14 @@ def _on_down_reply(
     peer.answered_ms = now_ms
     peer.reports_sdown = is_down == 1
     peer.answered_epoch = max(peer.answered_epoch, epoch)
-    if group.shared.admits_epoch(leader_epoch):
-        group.shared.adopt_epoch(leader_epoch)  # our next attempt must exceed it, and saves it
-    if leader != b"*":
-        vote = Vote(leader.decode("latin-1"), leader_epoch)
-        if vote != peer.vote:
-            peer.vote = vote
-            group.shared.log("warning", f"{peer.run_id} voted for {vote.leader} {vote.epoch}")
-            group.record_vote(VoteRecord(peer.run_id, group.shared.settings.my_id, epoch, vote))
+    if epochs.admit(group.shared, leader_epoch):
+        epochs.adopt(group.shared, leader_epoch)  # our next attempt must exceed it, and saves it
+    vote = Vote(leader.decode("latin-1"), leader_epoch)
+    if vote.leader != NO_CANDIDATE and vote != peer.reported_vote:
+        peer.reported_vote = vote
+        group.emit(VoteReceived(group.name, peer.run_id, vote))
+        group.shared.log("warning", f"{peer.run_id} voted for {vote.leader} {vote.epoch}")
+        group.record_vote(VoteRecord(peer.run_id, group.shared.settings.my_id, epoch, vote))
     group.wake()
 
 
@@ -336,41 +366,36 @@ def _is_down_reply(reply: Reply) -> bool:
 def on_vote_request(group: Group, now_ms: int, epoch: int, candidate: str) -> Vote:
     """Handle a vote request. Return the new vote if it is granted, otherwise the previous one.
 
-    ``votes.py`` lists the reasons for a refusal. Redis: ``sentinelVoteLeader``.
+    ``votes.why_refuse`` has the conditions. Redis: ``sentinelVoteLeader``.
     """
-    shared = group.shared
     # Differs from Redis: a huge epoch is refused, because it would leave none for later elections.
-    if not shared.admits_epoch(epoch):
+    if not epochs.admit(group.shared, epoch):
+        _refuse(group, candidate, epoch, Refusal.EPOCH_TOO_LARGE)
         return group.vote
+    refusal = why_refuse(group.vote, election_epoch(group), epoch, group.failover.is_leading)
     # As with a term in Raft, a greater epoch is adopted whether or not the vote is granted.
-    is_new_epoch = shared.adopt_epoch(epoch)
-    # One vote per epoch, first come, first served.
-    # Differs from Redis: an active leader grants no vote; a second leader could undo its work.
-    is_granted = (
-        may_grant(group.vote, election_epoch(group), epoch) and not group.failover.is_leading
-    )
-    if is_granted:
-        cast_vote(group, candidate, epoch)
-        # A failover of our own would now only compete with the candidate's.
-        wait_for(group, now_ms, candidate)
-    if is_new_epoch:
-        shared.save()
-        group.publish("warning", "+new-epoch", str(epoch))
-    if is_granted:
-        group.publish("warning", "+vote-for-leader", f"{candidate} {epoch}")
-        if group.failover.is_active:
-            # We were a candidate in an earlier epoch, which this election supersedes.
-            group.failover.not_elected(now_ms)
-    group.record_vote(VoteRecord(shared.settings.my_id, candidate, epoch, group.vote))
+    epochs.advance(group, epoch)
+    if refusal is None:
+        _grant(group, now_ms, candidate, epoch)
+    elif group.vote != Vote(candidate, epoch):  # else the candidate has only repeated its request
+        _refuse(group, candidate, epoch, refusal)
     group.wake()
     return group.vote
 
 
-def cast_vote(group: Group, candidate: str, epoch: int) -> None:
-    """Record our vote, and have it saved before it is sent."""
-    group.vote = Vote(candidate, epoch)
-    group.shared.unsaved_votes.append(group)
-    group.shared.save()
+def _grant(group: Group, now_ms: int, candidate: str, epoch: int) -> None:
+    epochs.cast_vote(group, candidate, epoch)
+    report_own_vote(group)
+    group.record_vote(VoteRecord(group.shared.settings.my_id, candidate, epoch, group.vote))
+    # A failover of our own would now only compete with the candidate's.
+    wait_for(group, now_ms, candidate)
+    if group.failover.is_active:  # we were a candidate in an earlier epoch
+        concede(group, now_ms)
+
+
+def _refuse(group: Group, candidate: str, epoch: int, reason: Refusal) -> None:
+    group.emit(VoteRefused(group.name, candidate, epoch, reason, group.vote, group.config_epoch))
+    group.record_vote(VoteRecord(group.shared.settings.my_id, candidate, epoch, group.vote, reason))
 
 
 def withdraw_vote(group: Group) -> None:
@@ -378,8 +403,10 @@ def withdraw_vote(group: Group) -> None:
 
     Differs from Redis: it sends such a vote, and may vote again in that epoch after a restart.
     """
-    epoch = group.vote.epoch
-    group.vote = Vote("", epoch)
+    candidate, epoch = group.vote
+    epochs.use_up_vote(group, epoch)
+    if candidate:  # else an earlier call for the same write has withdrawn it
+        _refuse(group, candidate, epoch, Refusal.NOT_SAVED)
     text = f"The vote for {group.name} in epoch {epoch} is withdrawn: it could not be saved"
     group.shared.log("warning", text)
     group.wake()
@@ -397,29 +424,18 @@ def ask_again(group: Group, now_ms: int) -> None:
         return
     for peer in group.peers.values():
         if now_ms - peer.asked_ms > (peer.asked_ms - since_ms) // 20:
-            peer.asked_ms = 0
+            peer.ask_now()
     group.wake()
 
 
 # Counting
 
 
-def _votes(group: Group) -> list[str]:
-    """Return the candidate of each known vote in the epoch of our failover."""
-    votes = (group.vote, *(peer.vote for peer in group.peers.values()))
-    return [each.leader for each in votes if each.leader and each.epoch == group.failover.epoch]
-
-
-def tally(group: Group, now_ms: int) -> str | None:
-    """Count the votes in the epoch of our failover (Redis: ``sentinelGetLeader``).
-
-    Return the winner's ID, None while the election is undecided, or "" for a split vote, in which
-    no candidate can win any more.
-    """
-    epoch, votes, needed = group.failover.epoch, _votes(group), votes_needed(group)
-    leader = winner(votes, needed)
-    if leader is None:
-        # Differs from Redis: a split is detected from the replies, not by the election timeout.
-        outstanding = sum(peer.answered_epoch < epoch for peer in responsive_peers(group, now_ms))
-        return "" if is_split(votes, outstanding, needed) else None
-    return leader
+def tally(group: Group, now_ms: int) -> Tally:
+    """Count the known votes in the epoch of our failover. Redis: ``sentinelGetLeader``."""
+    epoch = group.failover.epoch
+    known = (group.vote, *(peer.reported_vote for peer in group.peers.values()))
+    votes = tuple(vote.leader for vote in known if vote.leader and vote.epoch == epoch)
+    # Differs from Redis: a split is detected from the replies, not by the election timeout.
+    outstanding = sum(peer.answered_epoch < epoch for peer in responsive_peers(group, now_ms))
+    return Tally(votes, outstanding, votes_needed(group))

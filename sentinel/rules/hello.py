@@ -23,15 +23,14 @@ failover.
 
 from __future__ import annotations
 
-import re
-from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
-from pyredis.config.config import decode, encode
+from pyredis.sentinel.model.events import SwitchReason
 from pyredis.sentinel.model.instances import node_name
-from pyredis.sentinel.model.settings import PORT_MAX
-from pyredis.sentinel.rules import identity
+from pyredis.sentinel.model.messages import Hello
+from pyredis.sentinel.rules import epochs, identity, transitions
 from pyredis.sentinel.rules.detection import is_responsive
+from pyredis.sentinel.rules.switch import switch_primary
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
@@ -39,50 +38,8 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.links import Link
     from pyredis.sentinel.model.shared import Shared
 
-_SEPARATOR = ","
-_FIELDS = 8
 DEFERRED_MAX: Final = 64  # for each group; a message that is dropped is repeated by its sender
-_WORD: Final = re.compile(r"[!-~]{1,255}")
-"""A valid ID or host. These are untrusted input, and are written to the configuration file."""
-
-
-class Hello(NamedTuple):
-    """A hello message, with its fields in wire order."""
-
-    host: str
-    port: int
-    run_id: str
-    epoch: int
-    group: str
-    primary_host: str
-    primary_port: int
-    config_epoch: int
-
-
-@lru_cache(maxsize=256)  # the same message arrives through every server of the group
-def parse(payload: bytes) -> Hello | None:
-    """Parse the comma-separated payload of a hello message. Return None if it is malformed."""
-    fields = decode(payload).split(_SEPARATOR)
-    if len(fields) != _FIELDS:
-        return None
-    host, port, run_id, epoch, group, primary_host, primary_port, config_epoch = fields
-    if not all(map(_WORD.fullmatch, (host, run_id, primary_host))):
-        return None
-    numbers = (port, epoch, primary_port, config_epoch)
-    if not all(number.isascii() and number.isdigit() and len(number) < 20 for number in numbers):
-        return None
-    if max(int(port), int(primary_port)) > PORT_MAX:
-        return None
-    return Hello(
-        host,
-        int(port),
-        run_id,
-        int(epoch),
-        group,
-        primary_host,
-        int(primary_port),
-        int(config_epoch),
-    )
+UNKNOWN_PORT: Final = 0  # of a Sentinel whose address another one has taken, as in Redis
 
 
 def build_payload(group: Group, link: Link) -> bytes:
@@ -102,7 +59,7 @@ def build_payload(group: Group, link: Link) -> bytes:
         group.config_epoch,
     )
     shared.announced.add((message.host, message.port))
-    return encode(_SEPARATOR.join(map(str, message)))
+    return message.payload()
 
 
 def check_duplicate_id(shared: Shared, hello: Hello) -> None:
@@ -123,8 +80,8 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     Add or update the sender, and adopt a later epoch and a newer configuration. A message with a
     host name that must be resolved first is deferred. Redis: ``sentinelProcessHelloMessage``.
     """
-    if not group.shared.admits_epoch(max(hello.epoch, hello.config_epoch)):
-        return
+    if not epochs.admit(group.shared, max(hello.epoch, hello.config_epoch)):
+        return  # Differs from Redis: an implausibly large epoch is not adopted
     is_primary_usable = identity.is_usable(group, now_ms, hello.primary_host)
     if not identity.is_usable(group, now_ms, hello.host) or (
         is_newer(group, hello) and not is_primary_usable
@@ -138,9 +95,7 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
         peer.announced_ms = now_ms
     elif peer is None or _has_moved(group, now_ms, peer):
         peer = _add_sender(group, now_ms, hello, peer)
-    if group.shared.adopt_epoch(max(hello.epoch, hello.config_epoch)):
-        group.shared.save()
-        group.publish("warning", "+new-epoch", str(group.shared.current_epoch))
+    epochs.advance(group, max(hello.epoch, hello.config_epoch))
     if is_newer(group, hello):
         # No agreement is needed here: the election in that epoch has already provided it.
         _adopt(group, now_ms, hello, peer)
@@ -176,21 +131,21 @@ def _add_sender(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> 
     if known is not None:
         group.drop(known)
         address = f"ip {hello.host} port {hello.port} for {hello.run_id}"
-        group.event("notice", "+sentinel-address-switch", group.primary, address)
+        group.notify("notice", "+sentinel-address-switch", group.primary, address)
     for peer in list(group.peers.values()):
         if peer.is_at(hello.host, hello.port):
-            group.event("notice", "+sentinel-invalid-addr", peer)
+            group.notify("notice", "+sentinel-invalid-addr", peer)
             group.drop(peer)
-            # The displaced Sentinel still counts toward the majority. Port 0 marks its address as
+            # The displaced Sentinel still counts toward the majority. Its address is marked as
             # unknown, so that the sender's replies are not counted for both.
             if known is not None:
-                group.add_peer(now_ms, peer.run_id, peer.host, 0)
+                group.add_peer(now_ms, peer.run_id, peer.host, UNKNOWN_PORT)
     peer = group.add_peer(now_ms, hello.run_id, hello.host, hello.port)
     group.shared.save_soon()
     if known is None:
-        group.event("notice", "+sentinel", peer)
+        group.notify("notice", "+sentinel", peer)
     else:
-        peer.vote, peer.last_hello_ms = known.vote, known.last_hello_ms
+        peer.reported_vote, peer.last_hello_ms = known.reported_vote, known.last_hello_ms
     group.wake()
     return peer
 
@@ -198,15 +153,14 @@ def _add_sender(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> 
 def _adopt(group: Group, now_ms: int, hello: Hello, peer: Peer) -> None:
     """Adopt a hello message's newer configuration, and abandon a failover that it supersedes."""
     if group.primary.is_at(hello.primary_host, hello.primary_port):
-        group.config_epoch = hello.config_epoch
+        epochs.set_config_epoch(group, hello.config_epoch)
         group.primary.expect_change(now_ms)  # it may have been promoted again
         group.wake()
         group.shared.save()
         if group.failover.epoch <= hello.config_epoch:  # our result would not be newer
-            group.failover.abandon(now_ms)
+            transitions.abandon(group, now_ms)
         return
-    group.event("warning", "+config-update-from", peer)
-    group.failover.abandon(now_ms)
-    old = group.primary
-    group.switch(now_ms, hello.primary_host, hello.primary_port, hello.config_epoch)
-    group.run_reconfig_script("observer", old, group.primary)
+    group.notify("warning", "+config-update-from", peer)
+    transitions.abandon(group, now_ms)
+    address = hello.primary_host, hello.primary_port
+    switch_primary(group, now_ms, *address, hello.config_epoch, SwitchReason.NEWER_CONFIG)

@@ -26,8 +26,10 @@ from functools import partial
 from itertools import combinations
 from typing import TYPE_CHECKING, Final
 
+from pyredis.sentinel.model.events import ReplicaAdded, SwitchReason
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.names import is_ip
+from pyredis.sentinel.rules.switch import switch_primary
 from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
@@ -60,7 +62,7 @@ def discover(group: Group, now_ms: int) -> None:
             known.aliases.clear()  # it may still be reachable at the address that is listed
         if is_usable(group, now_ms, host) and (replica := group.add_replica(now_ms, host, port)):
             group.shared.save_soon()
-            group.event("notice", "+slave", replica)
+            group.emit(ReplicaAdded(group.name, group.member(replica)))
             group.wake()
 
 
@@ -74,7 +76,7 @@ def merge(group: Group) -> None:
             kept, duplicate = sorted((first, second), key=partial(_rank, group))
             if duplicate is group.failover.target or _may_be_stale(group, kept, duplicate):
                 continue
-            group.event("notice", "-dup-slave", duplicate, f"#same server as {kept.name}")
+            group.notify("notice", "-dup-slave", duplicate, f"#same server as {kept.name}")
             kept.aliases |= {(duplicate.ip, duplicate.port), *duplicate.aliases}
             if group.old_primary is duplicate:
                 group.old_primary = None if kept is group.primary else kept
@@ -150,8 +152,7 @@ def _on_probe_reply(group: Group, link: Link, epoch: int | None, now_ms: int, re
         # Differs from Redis: it keeps the old address until the next failover, which may never
         # come, because the peers that know the primary by name see it up.
         old.aliases.clear()
-        group.switch(now_ms, link.host, link.port, epoch)
-        group.run_reconfig_script("observer", old, group.primary)
+        switch_primary(group, now_ms, link.host, link.port, epoch, SwitchReason.PRIMARY_MOVED)
 
 
 def _has_moved(group: Group, report: Report) -> bool:
@@ -179,6 +180,6 @@ def drop_self(group: Group) -> None:
     """Remove peer entries that turn out to be this Sentinel, as after copying a file."""
     for peer in list(group.peers.values()):
         if group.shared.settings.my_id in (peer.run_id, peer.link.reported_id):
-            group.event("warning", "-dup-sentinel", peer, "#this Sentinel itself")
+            group.notify("warning", "-dup-sentinel", peer, "#this Sentinel itself")
             group.drop(peer)
             group.shared.save()

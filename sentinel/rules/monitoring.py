@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.client.replies import Reply
 from pyredis.sentinel.model.info import Report, read
-from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
+from pyredis.sentinel.model.instances import DUE_NOW, Instance, Node, Peer, Reconf
 from pyredis.sentinel.model.links import HELLO_CHANNEL
 from pyredis.sentinel.rules import hello, identity, lineage
 from pyredis.timers import NEVER, next_retry_ms
@@ -89,7 +89,10 @@ def send_info_and_hello(group: Group, now_ms: int) -> int:
         if group.hello_delay_end_ms > now_ms and not member.link.is_pyredis:
             at_ms = min(at_ms, group.hello_delay_end_ms)
         elif member.link.is_open:
-            if member.hello_sent_ms == 0 or member.hello_sent_ms + periods.hello_ms <= soon_ms:
+            if (
+                member.hello_sent_ms == DUE_NOW
+                or member.hello_sent_ms + periods.hello_ms <= soon_ms
+            ):
                 member.hello_sent_ms = now_ms
                 if not member.link.is_overloaded:
                     _send_hello(group, member)
@@ -166,7 +169,7 @@ def _on_info(group: Group, node: Node, is_full: bool, now_ms: int, reply: Reply)
         node.awaits_demotion = False
     if has_restarted:
         if node.run_id:
-            group.event("notice", "+reboot", node)
+            group.notify("notice", "+reboot", node)
             node.aliases.clear()  # they were proven for the old process only
             node.change_since_ms = now_ms  # its role and replication ID may change again soon
             if node is group.primary and group.settings.reboot_down_after_ms:
@@ -187,7 +190,7 @@ def _on_info(group: Group, node: Node, is_full: bool, now_ms: int, reply: Reply)
         node.role_since_ms = node.follows_since_ms = now_ms
         sign = "+" if new.is_primary is (node is group.primary) else "-"
         role = "master" if new.is_primary else "slave"
-        group.event("verbose", f"{sign}role-change", node, f"new reported role is {role}")
+        group.notify("verbose", f"{sign}role-change", node, f"new reported role is {role}")
     if new.primary != old.primary:
         node.follows_since_ms = now_ms
     _track_reconf(group, node)
@@ -216,10 +219,10 @@ def _track_reconf(group: Group, node: Node) -> None:
         is_settled = report.is_synced and group.primary.is_at(*report.primary)
     if node.reconf is Reconf.SENT and group.primary.is_at(*report.primary):
         node.reconf = Reconf.IN_PROGRESS
-        group.failover.report("notice", "+slave-reconf-inprog", node)
+        group.notify_reconf("notice", "+slave-reconf-inprog", node)
     if node.reconf is Reconf.IN_PROGRESS and is_settled:
         node.reconf = Reconf.DONE
-        group.failover.report("notice", "+slave-reconf-done", node)
+        group.notify_reconf("notice", "+slave-reconf-done", node)
     if is_settled and not group.failover.is_active and not group.primary.is_down:
         node.change_since_ms = None
     elif node.change_since_ms is None:

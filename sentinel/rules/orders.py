@@ -12,8 +12,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.client.replies import Failure
+from pyredis.sentinel.model.events import ReconfigurationReason, ReconfigurationSent
+from pyredis.sentinel.rules.lineage import is_own_replica
 
 if TYPE_CHECKING:
+    from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.instances import Node
     from pyredis.sentinel.model.links import OnReply
 
@@ -21,12 +24,19 @@ OnDone = Callable[[], None]
 """Called when a server has replied to an order. Not called if the connection is lost first."""
 
 
-def replicate_from(now_ms: int, node: Node, host: str, port: int) -> None:
-    """Make a server a replica of ``host:port``, and lift our pause of its writes, if any."""
-    _change_role(node, ("SLAVEOF", host, str(port)))
+def point_at_primary(group: Group, now_ms: int, node: Node, reason: ReconfigurationReason) -> None:
+    """Make a connected server a replica of the primary, and lift our pause of its writes."""
+    # SLAVEOF would erase an unrelated server, or make the primary replicate from itself.
+    if not node.link.is_open or not is_own_replica(group, node):
+        return
+    primary = group.member(group.primary)
+    _change_role(node, ("SLAVEOF", primary.host, str(primary.port)))
     if node.writes_paused:
         resume_writes(node)
     node.expect_change(now_ms)
+    server = group.member(node)
+    group.emit(ReconfigurationSent(group.name, server, primary, group.config_epoch, reason))
+    group.wake()
 
 
 def promote(now_ms: int, node: Node, on_done: OnDone) -> None:

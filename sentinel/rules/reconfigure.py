@@ -23,6 +23,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.quorum import majority
+from pyredis.sentinel.model.events import ReconfigurationReason
 from pyredis.sentinel.rules import orders
 from pyredis.sentinel.rules.election import RANK_DELAY_MS, rank
 from pyredis.sentinel.rules.lineage import is_own_replica
@@ -59,25 +60,23 @@ def fix_servers(group: Group, now_ms: int) -> int:
             continue  # its last INFO may be out of date
         if node.report.is_primary:
             since_ms, wait_ms = node.role_since_ms, 4 * group.shared.periods.hello_ms
-            event = "+convert-to-slave"
+            reason = ReconfigurationReason.WRONG_ROLE
         elif node.report.primary[0] and not group.primary.is_at(*node.report.primary):
             since_ms, wait_ms = node.follows_since_ms, group.settings.failover_timeout_ms
-            event = "+fix-slave-config"
+            reason = ReconfigurationReason.WRONG_PRIMARY
         else:
-            continue
+            continue  # it is configured correctly
         # Differs from Redis: we know the failover that explains the mismatch, so we need not wait.
         if is_outdated(group, node) and is_in_majority(group, now_ms):
             wait_ms = RANK_DELAY_MS * rank(group, now_ms)
         at_ms = max(since_ms, node.up_since_ms) + wait_ms
-        if node.reconfigured_ms:
+        if node.reconfigured_ms:  # each SLAVEOF disconnects clients, so repeat it slowly
             at_ms = max(at_ms, node.reconfigured_ms + group.shared.periods.ping_ms)
         if at_ms > now_ms:
             next_ms = min(next_ms, at_ms)
             continue
-        orders.replicate_from(now_ms, node, group.host_of(group.primary), group.primary.port)
+        orders.point_at_primary(group, now_ms, node, reason)
         node.reconfigured_ms = now_ms
-        group.event("notice", event, node)
-        group.wake()
     return next_ms
 
 

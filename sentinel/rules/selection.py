@@ -44,9 +44,12 @@ Differs from Redis: it has no eligibility rules 5 and 6, and sorts by criteria 6
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from pyredis.sentinel.model.events import Ineligibility, Rating, ReplicaIneligible, ReplicaSelected
+from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.instances import Node
 from pyredis.sentinel.rules.detection import is_responsive, is_stranded
 from pyredis.sentinel.rules.lineage import (
@@ -65,32 +68,30 @@ if TYPE_CHECKING:
 INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the previous one is used
 
 
-def why_ineligible(group: Group, now_ms: int, replica: Node, is_forced: bool = False) -> str | None:
+def why_ineligible(
+    group: Group, now_ms: int, replica: Node, is_forced: bool = False
+) -> Ineligibility | None:
     """Return why a server cannot be promoted, or None if it can."""
     periods, primary = group.shared.periods, group.primary
     info_ms = 5 * periods.ping_ms if primary.is_down else 3 * periods.info_ms
     if is_lost(group, now_ms, replica):
-        return "it is down"
+        return Ineligibility.DOWN
     if not replica.link.is_open:
-        return "it is disconnected"
+        return Ineligibility.DISCONNECTED
     if now_ms - replica.link.valid_reply_ms > 5 * periods.ping_ms:
-        return "it has not answered PING lately"
+        return Ineligibility.NO_RECENT_PING
     if not _has_reported(replica, now_ms - info_ms):
-        return "its last INFO is too old"
+        return Ineligibility.NO_RECENT_INFO
     if replica.report.priority == 0:
-        return "its priority is 0"
+        return Ineligibility.PRIORITY_ZERO
     if is_unrelated(group, replica):
-        return "an unrelated server seems to have its address"
+        return Ineligibility.UNRELATED
     if replica is not primary and primary.report.is_primary and replica.is_same(primary):
-        return "it is the primary under another name"
+        return Ineligibility.IS_PRIMARY
     # Differs from Redis: every other server would copy this replica, and lose the group's data.
-    if not has_data(group, replica) and (holder := _data_holder(group, now_ms, replica, is_forced)):
-        what = (
-            "is empty"
-            if data_evidence(group, replica) is DataEvidence.EMPTY
-            else "has foreign data"
-        )
-        return f"it {what}, and {holder.name} may have the group's data"
+    if not has_data(group, replica) and _data_holder(group, now_ms, replica, is_forced):
+        is_empty = data_evidence(group, replica) is DataEvidence.EMPTY
+        return Ineligibility.EMPTY if is_empty else Ineligibility.FOREIGN_DATA
     return None if is_forced and primary.is_down else _outdated(group, now_ms, replica)
 
 
@@ -121,13 +122,13 @@ def _data_holder(group: Group, now_ms: int, replica: Node, is_forced: bool) -> N
     return None
 
 
-def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
+def _outdated(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
     """Return why a replica's data may be much older than the primary's, or None."""
     primary, report, down_after_ms = group.primary, replica.report, group.settings.down_after_ms
     is_early = primary.link.refused_connects > 0 and primary.link.silence_ms(now_ms) < down_after_ms
     is_detached = report.is_primary and not has_taken_over(group, replica)
     if is_early and (report.has_never_synced or is_detached):
-        return "it has not been connected to the primary, which may still be starting"
+        return Ineligibility.NEVER_CONNECTED
     # Replicas lose a primary that restarts or is demoted long before it counts as down.
     lost_ms = now_ms if primary.down_since_ms is None else primary.down_since_ms
     if not primary.report.is_primary:
@@ -138,7 +139,7 @@ def _outdated(group: Group, now_ms: int, replica: Node) -> str | None:
         lost_ms = min(lost_ms, primary.link.pong_ms + down_after_ms)
     # Redis' limit. The time since the primary failed is not the replica's fault, so it is added.
     if report.link_down_ms > now_ms - lost_ms + 10 * down_after_ms:
-        return f"it has been without its primary for {report.link_down_ms // 1000} seconds"
+        return Ineligibility.LINK_DOWN_TOO_LONG
     return None
 
 
@@ -192,37 +193,50 @@ def _is_stale(group: Group, replica: Node) -> bool:
     return is_cut_off and any(useful_offset(group, each) > offset for each in _competitors(group))
 
 
-def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
-    """Return a candidate's sort key; the smallest is the best. A missing run ID sorts last."""
+def rate(group: Group, replica: Node) -> Rating:
+    """Return the eight criteria of the module docstring for a server."""
     report = replica.report
-    return (
-        not has_taken_over(group, replica),
+    return Rating(
+        has_taken_over(group, replica),
         data_evidence(group, replica),
         report.is_primary,
         _is_superseded(group, replica),
         _is_stale(group, replica),
         report.priority,
-        -useful_offset(group, replica),
-        not replica.run_id,
-        replica.run_id.lower(),
+        useful_offset(group, replica),
+        replica.run_id,
     )
 
 
-def candidates(
-    group: Group, now_ms: int, is_coordinated: bool = False, is_forced: bool = False
-) -> list[Node]:
-    """Return the eligible servers, the best first.
+def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
+    """Return a candidate's sort key; the smallest is the best. A missing run ID sorts last."""
+    rating = rate(group, replica)
+    return (
+        # Differs from Redis: the first five criteria keep a failover from erasing newer data.
+        not rating.has_taken_over,
+        rating.evidence,
+        rating.reports_primary_role,
+        rating.is_superseded,
+        rating.is_stale,
+        # Redis: compareSlavesForPromotion
+        rating.priority,
+        -rating.offset,
+        not rating.run_id,
+        rating.run_id.lower(),
+    )
 
-    A primary hands over (``is_coordinated``) only to a replica that receives its stream.
-    """
+
+def candidates(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> list[Node]:
+    """Return the eligible servers, the best first."""
     nodes = group.nodes() if is_stranded(group) else list(group.replicas.values())
-    if is_coordinated:
+    if mode is Mode.COORDINATED:  # a primary hands over only to a replica that receives its stream
         nodes = [node for node in nodes if node.report.is_synced]
     eligible = [node for node in nodes if not why_ineligible(group, now_ms, node)]
-    if is_forced and not eligible:
+    if mode is Mode.FORCED and not eligible:  # the operator accepts older data
         eligible = [node for node in nodes if not why_ineligible(group, now_ms, node, True)]
     key = partial(sort_key, group)
     if eligible:
+        # Rule 7 must not exclude a replica in favor of a server with even older data.
         best = min(eligible, key=key)
         ahead = [node for node in nodes if node not in eligible and _is_ahead(node, best)]
         eligible += [node for node in ahead if not why_ineligible(group, now_ms, node, True)]
@@ -240,23 +254,58 @@ def _is_ahead(replica: Node, unconnected: Node) -> bool:
     return report.link_down_ms < other.uptime_ms
 
 
+def report_selection(group: Group, now_ms: int, eligible: list[Node]) -> None:
+    """Emit the events for the leader's selection from ``eligible``; keep it for SENTINEL WHY."""
+    attempt = group.failover
+    attempt.ranking = ranking(group, now_ms, eligible)
+    for node, reason in _excluded(group, now_ms, eligible):
+        numbers = node.report.priority, node.report.link_down_ms
+        group.emit(ReplicaIneligible(group.name, group.member(node), reason, *numbers))
+    if eligible:
+        ratings = tuple((group.member(node), rate(group, node)) for node in eligible)
+        best, primary = group.member(eligible[0]), group.member(group.primary)
+        is_odown = group.odown_since_ms is not None
+        group.emit(ReplicaSelected(group.name, attempt.epoch, best, primary, is_odown, ratings))
+
+
+def _excluded(
+    group: Group, now_ms: int, eligible: list[Node]
+) -> Iterator[tuple[Node, Ineligibility]]:
+    """Yield each replica that is not in ``eligible``, with the reason."""
+    for node in group.replicas.values():
+        if node not in eligible:
+            has_failed = node in group.failover.failed_targets
+            other = Ineligibility.PROMOTION_FAILED if has_failed else Ineligibility.NOT_SYNCED
+            yield node, why_ineligible(group, now_ms, node) or other
+
+
 def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
     """Describe the ``eligible`` servers in order, then why each other replica is not eligible."""
     lines = []
     for rank, node in enumerate(eligible, 1):
-        report = node.report
-        details = f"priority {report.priority}, offset {report.offset}, run id {node.run_id}"
-        if report.is_primary:
-            role = "has taken over" if has_taken_over(group, node) else "has data of its own"
+        rating = rate(group, node)
+        details = f"priority {rating.priority}, offset {node.report.offset}, run id {node.run_id}"
+        if rating.reports_primary_role:
+            role = "has taken over" if rating.has_taken_over else "has data of its own"
             details = f"a primary that {role}, {details}"
-        elif _is_superseded(group, node) or _is_stale(group, node):
+        elif rating.is_superseded or rating.is_stale:
             details = f"a replica that is out of date, {details}"
         lines.append(f"{rank}. {node.name}: {details}")
-    for node in group.replicas.values():
-        if node not in eligible:
-            reason = why_ineligible(group, now_ms, node) or node.order_error or "its link is down"
-            lines.append(f"-. {node.name}: {reason}")
+    for node, reason in _excluded(group, now_ms, eligible):
+        lines.append(f"-. {node.name}: {reason.value}{_details(group, now_ms, node, reason)}")
     return lines
+
+
+def _details(group: Group, now_ms: int, node: Node, reason: Ineligibility) -> str:
+    """Return the words that follow the text of ``reason`` in a ranking, or ""."""
+    if reason is Ineligibility.LINK_DOWN_TOO_LONG:
+        return f" for {node.report.link_down_ms // 1000} seconds"
+    if reason is Ineligibility.PROMOTION_FAILED:
+        return f": it {group.failover.failed_targets[node]}"
+    lacks_data = reason in (Ineligibility.EMPTY, Ineligibility.FOREIGN_DATA)
+    if lacks_data and (holder := _data_holder(group, now_ms, node, is_forced=False)):
+        return f", and {holder.name} may have the group's data"
+    return ""
 
 
 def has_fresh_info(group: Group, now_ms: int, since_ms: int) -> bool:

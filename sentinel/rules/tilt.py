@@ -23,6 +23,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.sentinel.model.events import TiltEntered, TiltExited, TiltReason
+
 if TYPE_CHECKING:
     from pyredis.sentinel.model.shared import Shared
 
@@ -32,7 +34,7 @@ class Tilt:
 
     def __init__(self, shared: Shared) -> None:
         self.since_ms = 0  # when the last stall or clock jump was detected
-        self.cause = ""  # a human-readable description of it
+        self.cause: TiltEntered | None = None  # that stall or jump
         self.count = 0  # how often TILT has begun
         self.stalled_ms = 0  # how much time was lost before the present step
         self._shared = shared
@@ -52,19 +54,18 @@ class Tilt:
             jump_ms = abs((wall_ms - last[1]) - (now_ms - last[0]))
             if self.stalled_ms > trigger_ms or jump_ms > trigger_ms:
                 self.since_ms = now_ms
-                self.cause = (
-                    f"it has not run for {self.stalled_ms} ms"
-                    if self.stalled_ms > jump_ms
-                    else f"its calendar has jumped by {jump_ms} ms"
-                )
-                if shared.in_tilt:
+                reason = TiltReason.STALL if self.stalled_ms > jump_ms else TiltReason.CLOCK_JUMP
+                self.cause = TiltEntered(reason, max(self.stalled_ms, jump_ms), trigger_ms)
+                if shared.in_tilt:  # the new ``since_ms`` extends it
                     return False
                 shared.in_tilt = True
                 self.count += 1
+                shared.outbox.emit(self.cause)
                 shared.publish("warning", "+tilt", "#tilt mode entered")
                 return True
         if shared.in_tilt and now_ms >= self.ends_ms:
             shared.in_tilt = False
+            shared.outbox.emit(TiltExited())
             shared.publish("warning", "-tilt", "#tilt mode exited")
             return True
         return False

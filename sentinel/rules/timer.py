@@ -16,11 +16,22 @@ from typing import Final
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.rules.detection import detect_failures
 from pyredis.sentinel.rules.election import ask_peers, start_failover, watch_leader
-from pyredis.sentinel.rules.failover import advance
+from pyredis.sentinel.rules.failover import STATES
+from pyredis.sentinel.rules.manual_failover import OVERRIDES
 from pyredis.sentinel.rules.monitoring import maintain_links, send_info_and_hello, update_identities
 from pyredis.sentinel.rules.reconfigure import fix_servers
+from pyredis.timers import NEVER
 
 Rule = Callable[[Group, int], int]
+
+
+def run_failover(group: Group, now_ms: int) -> int:
+    """Run the current state of the group's failover, if there is one. Return the next deadline."""
+    attempt = group.failover
+    if not attempt.is_active:
+        return NEVER
+    return OVERRIDES.get((attempt.mode, attempt.state), STATES[attempt.state])(group, now_ms)
+
 
 ALWAYS: Final[tuple[Rule, ...]] = (update_identities, maintain_links, send_info_and_hello)
 """The monitoring rules. They also run in TILT mode, which suspends all others."""
@@ -30,7 +41,7 @@ RULES: Final[tuple[Rule, ...]] = (
     watch_leader,
     start_failover,
     ask_peers,
-    advance,
+    run_failover,
     fix_servers,
     *ALWAYS,
 )
@@ -47,4 +58,4 @@ def run_rules(group: Group, now_ms: int) -> None:
         if at_ms > now_ms and not group.is_awake:
             group.deadline_ms = at_ms
             return
-    raise AssertionError(f"the rules for {group.name} do not come to rest")
+    raise AssertionError(f"the rules for {group.name} keep waking the group")

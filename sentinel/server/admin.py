@@ -18,9 +18,11 @@ from pyredis.config.config import encode
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import Error
 from pyredis.quorum import majority
+from pyredis.sentinel.model.events import MonitoringStarted
+from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.names import RETRY_MS, is_ip
 from pyredis.sentinel.model.settings import PERIODS, PORT_MAX
-from pyredis.sentinel.model.votes import Vote
+from pyredis.sentinel.rules import election, epochs, transitions
 from pyredis.sentinel.rules.selection import candidates
 
 if TYPE_CHECKING:
@@ -82,18 +84,19 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
         raise Error("ERR Duplicate master name.")
     group = sentinel.add_group(now_ms, name, host, number, votes)
     # Differs from Redis: a group that was removed a moment ago may have had our vote in this epoch.
-    group.vote = Vote("", sentinel.shared.current_epoch)
+    epochs.use_up_vote(group, sentinel.shared.current_epoch)
     sentinel.shared.save()
-    group.event("warning", "+monitor", group.primary, f"quorum {votes}")
+    group.emit(MonitoringStarted(name, group.member(group.primary), votes))
     return True
 
 
 def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
     """Handle SENTINEL REMOVE: stop monitoring a group."""
     group = find(sentinel, name)
-    group.event("warning", "-monitor", group.primary)
+    group.notify("warning", "-monitor", group.primary)
     del sentinel.groups[name]
-    group.close(now_ms)
+    transitions.abandon(group, now_ms)
+    group.close()
     sentinel.shared.save()
 
 
@@ -102,6 +105,7 @@ def reset(sentinel: Sentinel, now_ms: int, pattern: str) -> int:
     matches = compile_glob(encode(pattern))
     found = [group for name, group in sentinel.groups.items() if matches(encode(name))]
     for group in found:
+        transitions.abandon(group, now_ms)
         group.reset(now_ms)
     if found:
         sentinel.shared.save()
@@ -122,11 +126,12 @@ def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None
         raise Error("NOGOODPRIMARY Primary does not support FAILOVER command")
     if group.failover.is_active:
         raise Error("INPROG Failover already in progress")
-    if not candidates(group, now_ms, is_coordinated, is_forced=not is_coordinated):
+    manual_mode = Mode.COORDINATED if is_coordinated else Mode.FORCED
+    if not candidates(group, now_ms, manual_mode):
         raise Error("NOGOODSLAVE No suitable replica to promote")
     kind = "coordinated " if is_coordinated else ""
     sentinel.shared.log("warning", f"Executing user requested {kind}FAILOVER of '{name}'")
-    group.failover.start(now_ms, not is_coordinated, is_coordinated)
+    election.become_candidate(group, now_ms, manual_mode)
 
 
 def check_quorum(sentinel: Sentinel, name: str) -> str:
@@ -235,14 +240,13 @@ def set_options(sentinel: Sentinel, now_ms: int, name: str, words: Sequence[str]
                     f"ERR Unknown option or number of arguments for SENTINEL SET '{option}'"
                 )
             has_changed = True
-            group.event("warning", "+set", group.primary, f"{option} {shown}")
+            group.notify("warning", "+set", group.primary, f"{option} {shown}")
             if option.lower() in ("auth-pass", "auth-user"):
                 for node in group.nodes():
                     node.link.reconnect(now_ms)
     finally:
         if has_changed:
-            group.next_ping_ms = 0  # the period may be shorter now
-            group.wake()
+            group.ping_now()  # the period may be shorter now
             sentinel.shared.save()
 
 
@@ -346,8 +350,7 @@ def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
             raise Error(f"ERR Invalid argument '{text}' for SENTINEL DEBUG '{name}'")
         setattr(sentinel.shared.periods, PERIODS[name.upper()], value)
     for group in sentinel.groups.values():
-        group.next_ping_ms = 0
-        group.wake()
+        group.ping_now()
 
 
 def simulate_failure(sentinel: Sentinel, words: Sequence[str]) -> tuple[str, ...]:

@@ -23,6 +23,7 @@ from pyredis.config.config import decode, encode
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.links import HELLO_CHANNEL
+from pyredis.sentinel.model.votes import NO_CANDIDATE
 from pyredis.sentinel.server import admin, explain, status
 from pyredis.sentinel.server.service import SentinelContext, Service
 from pyredis.specs.registry import Catalog, CommandGroup, Table, catalog_of
@@ -298,13 +299,13 @@ def is_master_down_by_addr(
     number, asked_epoch = integer(port), integer(epoch)
     candidate = decode(run_id)
     admin.reject_control_characters("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
-    if candidate != "*":
+    if candidate != NO_CANDIDATE:
         service.candidates.append(ctx.session)
     is_down, leader, leader_epoch = machine.is_master_down(
         now_ms, decode(host), number, asked_epoch, candidate
     )
     service.finish()
-    return [int(is_down), encode(leader) or b"*", leader_epoch]
+    return [int(is_down), encode(leader or NO_CANDIDATE), leader_epoch]
 
 
 # SENTINEL: administration

@@ -10,9 +10,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.config.config import encode
+from pyredis.sentinel.model.events import TiltReason
+from pyredis.sentinel.model.failover import Mode, State
+from pyredis.sentinel.model.instances import Reconf
+from pyredis.sentinel.model.votes import Refusal, VoteRecord
 from pyredis.sentinel.rules import election
 from pyredis.sentinel.rules.detection import confirms_sdown, down_at_ms, has_lost_data, is_stranded
-from pyredis.sentinel.rules.failover import State
 from pyredis.sentinel.rules.selection import candidates, ranking
 from pyredis.timers import NEVER
 
@@ -21,6 +24,12 @@ if TYPE_CHECKING:
     from pyredis.sentinel.rules.tilt import Tilt
 
 STEP_MS = 10  # estimate for one phase of a failover, with round trips of a millisecond
+_REFUSALS = {
+    Refusal.STALE_EPOCH: "has a configuration from a later epoch",
+    Refusal.LEADING: "was leading a failover itself",
+    Refusal.EPOCH_TOO_LARGE: "the epoch is implausibly large",
+    Refusal.NOT_SAVED: "could not save the vote",
+}
 
 
 def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
@@ -35,7 +44,7 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         ],
         "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),
-        "votes": _votes(group),
+        "votes": [_describe_vote(record) for record in group.vote_history],
     }
     return {
         topic.encode(): encode(answer)
@@ -51,10 +60,13 @@ def seconds(duration_ms: int) -> str:
 
 
 def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
-    if group.shared.in_tilt:
+    if group.shared.in_tilt and tilt.cause is not None:
         remaining = seconds(max(0, tilt.ends_ms - now_ms))
+        is_stall = tilt.cause.reason is TiltReason.STALL
+        cause = "it did not run for" if is_stall else "its wall clock jumped by"
         return (
-            f"none can start or go on for {remaining}: this Sentinel is in TILT, since {tilt.cause}"
+            f"suspended for {remaining}: this Sentinel is in TILT mode, because {cause} "
+            f"{tilt.cause.gap_ms} ms"
         )
     if group.failover.is_active:
         return _progress(group, now_ms)
@@ -106,7 +118,7 @@ def _start(group: Group, now_ms: int) -> str:
         )
     schedule = group.schedule
     if schedule.waits_for_replica and not candidates(group, now_ms):
-        if candidates(group, now_ms, is_forced=True):
+        if candidates(group, now_ms, Mode.FORCED):
             return "no replica can be promoted safely: see below; SENTINEL FAILOVER overrides this"
         return f"no replica can be promoted: {'see below' if group.replicas else 'none is known'}"
     if schedule.leader:
@@ -122,16 +134,14 @@ def _progress(group: Group, now_ms: int) -> str:
     failover = group.failover
     state = f"{failover.state.value} since {seconds(now_ms - failover.state_ms)}"
     if failover.state is State.WAIT_START:
-        my_id, epoch = group.shared.settings.my_id, failover.epoch
-        received = 1 + sum(peer.vote == (my_id, epoch) for peer in group.peers.values())
-        return f"{state}: {received} votes of {election.votes_needed(group)} in epoch {epoch}"
+        tally = election.tally(group, now_ms)
+        received = tally.votes.count(group.shared.settings.my_id)
+        return f"{state}: {received} of {tally.needed} required votes in epoch {failover.epoch}"
     if failover.state is State.RECONF_SLAVES:
         remaining = [
             node.name
             for node in group.replicas.values()
-            if node is not group.old_primary
-            and not node.is_down
-            and node.reconf.value != "reconf_done"
+            if node is not group.old_primary and not node.is_down and node.reconf is not Reconf.DONE
         ]
         return f"{state}: these do not follow the new primary yet: {', '.join(remaining)}"
     target = failover.target
@@ -167,18 +177,18 @@ def _sentinels(group: Group, now_ms: int) -> list[str]:
     return lines
 
 
-def _votes(group: Group) -> list[str]:
-    """Describe each recorded vote request: voter, candidate, and the reason for a refusal."""
-    lines = []
-    for voter, candidate, epoch, vote in group.vote_history:
-        line = f"epoch {epoch}: {voter} was asked by {candidate}"
-        if vote == (candidate, epoch):
-            line += " and gave its vote"
-        elif vote.epoch == epoch:
-            line += f", but had voted for {vote.leader or 'somebody before its restart'}"
-        elif vote.epoch > epoch:
-            line += f", but had voted in epoch {vote.epoch} already"
-        else:
-            line += ", but leads a failover itself, or knows a later epoch"
-        lines.append(line)
-    return lines
+def _describe_vote(record: VoteRecord) -> str:
+    """Describe a recorded vote request: voter, candidate, and the reason for a refusal."""
+    voter, candidate, epoch, vote, refusal = record
+    request = f"epoch {epoch}: {voter} was asked by {candidate}"
+    if vote == (candidate, epoch):
+        return f"{request} and granted its vote"
+    if refusal in _REFUSALS:
+        return f"{request}, but {_REFUSALS[refusal]}"
+    if vote.epoch == epoch:
+        return f"{request}, but had voted for {vote.leader or 'an unknown candidate'}"
+    if vote.epoch > epoch:
+        return f"{request}, but had already voted in epoch {vote.epoch}"
+    return (
+        f"{request}, but is leading a failover or knows a later epoch"  # a peer does not say which
+    )

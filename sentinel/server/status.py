@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from pyredis.config.config import encode
+from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
 from pyredis.sentinel.rules.detection import confirms_sdown
 
@@ -51,9 +52,9 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
             yield "promoted"
         if instance.reconf is not Reconf.NONE and not is_primary:
             yield instance.reconf.value
-    if is_primary and failover.is_forced:
+    if is_primary and failover.mode is Mode.FORCED:
         yield "force_failover"
-    if is_primary and failover.is_coordinated:
+    if is_primary and failover.mode is Mode.COORDINATED:
         yield "coordinated_failover"
     if isinstance(instance, Node):
         if instance.is_killing_script:
@@ -119,8 +120,8 @@ def _replica(node: Node) -> Pairs:
 
 def _peer(now_ms: int, peer: Peer) -> Pairs:
     yield "last-hello-message", now_ms - peer.last_hello_ms
-    yield "voted-leader", peer.vote.leader or "?"
-    yield "voted-leader-epoch", peer.vote.epoch
+    yield "voted-leader", peer.reported_vote.leader or "?"
+    yield "voted-leader-epoch", peer.reported_vote.epoch
 
 
 def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:

@@ -11,7 +11,7 @@ from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
-from pyredis.sentinel.model.votes import Vote, may_grant
+from pyredis.sentinel.model.votes import Vote, why_refuse
 
 GROUP = """\
 nodes a b c
@@ -118,6 +118,6 @@ def test_a_safeguard_is_restored_after_the_run() -> None:
     def never(*asked: object) -> bool:
         return False
 
-    with without([Safeguard("x", "", place, "may_grant", never)]):
-        assert not place.may_grant(Vote(), 0, 1)
-    assert place.may_grant is may_grant
+    with without([Safeguard("x", "", place, "why_refuse", never)]):
+        assert not place.why_refuse(Vote(), 0, 1, True)
+    assert place.why_refuse is why_refuse

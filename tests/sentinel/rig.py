@@ -8,6 +8,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from pyredis.ports.machine import Decision
 from pyredis.protocol.resp import RequestReader
 from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.group import Group
@@ -71,7 +72,13 @@ class Rig:
 
     @property
     def events(self) -> list[str]:
+        """The channels of the notifications that the rules have published."""
         return [each.channel for each in self.shared.outbox.actions if isinstance(each, Publish)]
+
+    @property
+    def decisions(self) -> list[Decision]:
+        """The typed events that the rules have emitted."""
+        return [each for each in self.shared.outbox.actions if isinstance(each, Decision)]
 
     @property
     def is_saved(self) -> bool:

@@ -7,11 +7,14 @@ from typing import Any
 import pytest
 
 from pyredis.client.replies import Failure
+from pyredis.sentinel.model.events import SwitchReason, VoteReceived
+from pyredis.sentinel.model.failover import State
 from pyredis.sentinel.model.links import PENDING_MAX
+from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import detection, election, hello
-from pyredis.sentinel.rules.failover import State
 from pyredis.sentinel.rules.hello import Hello
+from pyredis.sentinel.rules.switch import switch_primary
 from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 
@@ -138,7 +141,7 @@ def test_a_malformed_answer_is_ignored(rig: Rig, reply: Any) -> None:
 def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
-    rig.group.switch(rig.now, *address(rig.b), 1)
+    switch_primary(rig.group, rig.now, *address(rig.b), 1, SwitchReason.NEWER_CONFIG)
     rig.reply(rig.p, ASK, [1, b"*", 0])
     assert not rig.p.reports_sdown
 
@@ -148,10 +151,14 @@ def test_an_answer_tells_a_vote_and_its_epoch(rig: Rig) -> None:
     election.ask_peers(rig.group, rig.now)
     for _ in range(2):
         rig.reply(rig.p, ASK, [1, b"x", 7])
-    assert (rig.p.vote, rig.shared.current_epoch, rig.group.is_awake) == (Vote("x", 7), 7, True)
-    assert len(rig.shared.outbox.actions) == 1, "the vote is logged once"
+    assert (rig.p.reported_vote, rig.shared.current_epoch, rig.group.is_awake) == (
+        Vote("x", 7),
+        7,
+        True,
+    )
+    assert rig.decisions == [VoteReceived("mymaster", rig.p.run_id, Vote("x", 7))], "only once"
     rig.reply(rig.p, ASK, [0, b"*", 2**63 - 1])
-    assert (rig.p.vote, rig.p.reports_sdown) == (Vote("x", 7), False)
+    assert (rig.p.reported_vote, rig.p.reports_sdown) == (Vote("x", 7), False)
     assert rig.shared.current_epoch < 2**63 - 1, "epochs are left for later elections"
 
 
@@ -170,10 +177,10 @@ def test_one_vote_in_an_epoch_is_saved_and_published(rig: Rig) -> None:
 
 
 def test_a_candidate_yields_to_a_later_epoch_and_a_leader_does_not(rig: Rig) -> None:
-    rig.group.failover.start(rig.now)
+    election.become_candidate(rig.group, rig.now)
     assert election.on_vote_request(rig.group, rig.now, 2, "x") == Vote("x", 2)
     assert not rig.group.failover.is_active
-    rig.group.failover.start(rig.now)
+    election.become_candidate(rig.group, rig.now)
     rig.group.failover.state = State.SELECT_SLAVE
     rig.clear()
     assert election.on_vote_request(rig.group, rig.now, 4, "x") == Vote(rig.my_id, 3)
@@ -182,15 +189,15 @@ def test_a_candidate_yields_to_a_later_epoch_and_a_leader_does_not(rig: Rig) -> 
 
 def test_only_votes_of_our_epoch_count(rig: Rig) -> None:
     rig.shared.current_epoch = 4
-    rig.group.failover.start(rig.now)
-    rig.p.vote = Vote(rig.my_id, 4)
-    assert election.tally(rig.group, rig.now) is None
-    rig.group.vote = rig.q.vote = Vote("", 5)  # withdrawn
-    assert election.tally(rig.group, rig.now) is None
+    election.become_candidate(rig.group, rig.now)
+    rig.p.reported_vote = Vote(rig.my_id, 4)
+    assert election.tally(rig.group, rig.now).is_open
+    rig.group.vote = rig.q.reported_vote = Vote("", 5)  # withdrawn
+    assert election.tally(rig.group, rig.now).is_open
     rig.p.answered_epoch = 5
-    assert election.tally(rig.group, rig.now) == "", "one outstanding vote is too few"
-    rig.p.vote = rig.q.vote = Vote("x", 5)
-    assert election.tally(rig.group, rig.now) == "x"
+    assert election.tally(rig.group, rig.now).is_split, "one outstanding vote is too few"
+    rig.p.reported_vote = rig.q.reported_vote = Vote("x", 5)
+    assert election.tally(rig.group, rig.now).winner == "x"
 
 
 def test_a_question_makes_us_ask_again_only_while_odown_is_open(rig: Rig) -> None:
@@ -302,7 +309,7 @@ def test_a_hello_that_confirms_the_primary_ends_only_older_failovers(
     rig: Rig, config_epoch: int, goes_on: bool
 ) -> None:
     rig.shared.current_epoch = 4
-    rig.group.failover.start(rig.now)
+    election.become_candidate(rig.group, rig.now)
     rig.clear()
     hello.receive(rig.group, rig.now, hello_of(rig, config_epoch=config_epoch))
     assert (rig.group.config_epoch, rig.group.failover.is_active) == (config_epoch, goes_on)
@@ -311,7 +318,7 @@ def test_a_hello_that_confirms_the_primary_ends_only_older_failovers(
 
 def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
     rig.group.settings.client_reconfig_script = "/bin/reconfigure"
-    rig.group.failover.start(rig.now)
+    election.become_candidate(rig.group, rig.now)
     rig.clear()
     hello.receive(rig.group, rig.now, hello_of(rig, primary_port=rig.c.port, config_epoch=1))
     assert (rig.group.primary, rig.group.failover.is_active, rig.is_saved) == (rig.c, False, True)
@@ -322,13 +329,17 @@ def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
 
 
 def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) -> None:
-    rig.p.vote, rig.p.announced_ms = Vote("x", 3), rig.now
+    rig.p.reported_vote, rig.p.announced_ms = Vote("x", 3), rig.now
     hello.receive(rig.group, rig.now + 3999, hello_of(rig, port=1))
     assert not rig.events
     rig.p.link.commands.is_open = False
     hello.receive(rig.group, rig.now, hello_of(rig, port=1))
     moved = rig.group.peers[rig.p.run_id]
-    assert (rig.events, moved.port, moved.vote) == (["+sentinel-address-switch"], 1, rig.p.vote)
+    assert (rig.events, moved.port, moved.reported_vote) == (
+        ["+sentinel-address-switch"],
+        1,
+        rig.p.reported_vote,
+    )
     assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.is_awake) == ([], True, True)
     assert rig.p.link not in rig.shared.peer_links.values()
     rig.q.announced_ms = rig.now
@@ -355,9 +366,9 @@ def test_hellos_that_wait_for_a_lookup_are_bounded(rig: Rig) -> None:
 
 @pytest.mark.parametrize("port", ["\u0661", "x", "65536"])
 def test_a_hello_with_a_bad_port_is_rejected(port: str) -> None:
-    assert hello.parse(b"h,1,id,0,m,h,1,0") is not None
-    assert hello.parse(f"h,{port},id,0,m,h,1,0".encode()) is None
-    assert hello.parse(b"h,1,id,%s,m,h,1,0" % (b"1" * 20)) is None
+    assert parse_hello(b"h,1,id,0,m,h,1,0") is not None
+    assert parse_hello(f"h,{port},id,0,m,h,1,0".encode()) is None
+    assert parse_hello(b"h,1,id,%s,m,h,1,0" % (b"1" * 20)) is None
 
 
 def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> None:

@@ -7,8 +7,8 @@ from itertools import pairwise
 import pytest
 
 from pyredis.protocol.resp import Error
+from pyredis.sentinel.model.failover import TRANSITIONS, State, diagram
 from pyredis.sentinel.rules import election
-from pyredis.sentinel.rules.failover import TRANSITIONS, State, diagram
 from pyredis.sentinel.server.admin import failover, remove, reset
 from tests.sentinel.world import NAME, Data, Watcher, World
 from tests.support import ROOT

@@ -9,11 +9,13 @@ import pytest
 from pyredis.client.replies import Failure
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Exit
+from pyredis.sentinel.model.events import Ineligibility
+from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.instances import Reconf
 from pyredis.sentinel.model.votes import Vote
-from pyredis.sentinel.rules import election, lineage, reconfigure, selection
-from pyredis.sentinel.rules.failover import State, advance
+from pyredis.sentinel.rules import election, lineage, reconfigure, selection, transitions
 from pyredis.sentinel.rules.lineage import DataEvidence
+from pyredis.sentinel.rules.timer import run_failover
 from pyredis.sentinel.server import admin
 from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
@@ -27,20 +29,20 @@ def rig() -> Rig:
     return Rig()
 
 
-def reach(rig: Rig, state: State, **kind: bool) -> None:
-    """Lead a failover that promotes ``b`` up to a state. Without ``kind`` the primary is down."""
+def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
+    """Lead a failover that promotes ``b`` up to a state. If automatic, the primary is down."""
     failover = rig.group.failover
     if not failover.is_active:
-        if not kind:
+        if mode is Mode.AUTOMATIC:
             rig.fail_primary()
-        failover.start(rig.now, **kind)
-        rig.p.vote = Vote(rig.my_id, failover.epoch)
+        election.become_candidate(rig.group, rig.now, mode)
+        rig.p.reported_vote = Vote(rig.my_id, failover.epoch)
     for _ in State:
         if failover.state is state:
             break
         for node in rig.group.replicas.values():
             rig.report(node, is_primary=node is rig.b and failover.state is State.WAIT_PROMOTION)
-        advance(rig.group, rig.now)
+        run_failover(rig.group, rig.now)
     assert failover.state is state
 
 
@@ -133,10 +135,10 @@ def test_force_waives_the_age_of_data_only_if_the_primary_is_down(rig: Rig) -> N
     assert selection.why_ineligible(rig.group, rig.now, rig.b, is_forced=True)
     rig.fail_primary()
     assert selection.why_ineligible(rig.group, rig.now, rig.b)
-    assert selection.candidates(rig.group, rig.now, is_forced=True) == [rig.c]
+    assert selection.candidates(rig.group, rig.now, Mode.FORCED) == [rig.c]
     rig.c.down_since_ms = rig.now
     assert selection.candidates(rig.group, rig.now) == []
-    assert selection.candidates(rig.group, rig.now, is_forced=True) == [rig.b]
+    assert selection.candidates(rig.group, rig.now, Mode.FORCED) == [rig.b]
 
 
 def test_time_since_a_demotion_or_restart_does_not_age_a_replica(rig: Rig) -> None:
@@ -155,7 +157,7 @@ def test_an_unconnected_replica_waits_for_a_starting_primary(rig: Rig, facts: An
     rig.report(rig.b, **facts)
     assert not selection.why_ineligible(rig.group, rig.now, rig.b)
     rig.a.link.refused_connects, rig.a.link.ping_pending_since_ms = 3, rig.now - 999
-    assert "still be starting" in str(selection.why_ineligible(rig.group, rig.now, rig.b))
+    assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.NEVER_CONNECTED
     assert not selection.why_ineligible(rig.group, rig.now, rig.c)
     assert not selection.why_ineligible(rig.group, rig.now + 1, rig.b)
     rig.b.promoted_while_down = True
@@ -164,7 +166,7 @@ def test_an_unconnected_replica_waits_for_a_starting_primary(rig: Rig, facts: An
 
 def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
     rig.b.link.commands.since_ms = rig.now + 1
-    assert selection.why_ineligible(rig.group, rig.now, rig.b) == "its last INFO is too old"
+    assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.NO_RECENT_INFO
     assert not selection.has_fresh_info(rig.group, rig.now, 0)
     rig.b.link.commands.is_open = False
     assert selection.has_fresh_info(rig.group, rig.now, 0), "it cannot answer"
@@ -172,7 +174,7 @@ def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
 
 def test_a_hand_over_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
     rig.report(rig.b, is_synced=False)
-    assert selection.candidates(rig.group, rig.now, is_coordinated=True) == [rig.c]
+    assert selection.candidates(rig.group, rig.now, Mode.COORDINATED) == [rig.c]
     assert selection.candidates(rig.group, rig.now) == [rig.b, rig.c]
 
 
@@ -180,54 +182,54 @@ def test_a_hand_over_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
 
 
 def test_an_election_without_result_times_out(rig: Rig) -> None:
-    rig.group.failover.start(rig.now)
-    assert advance(rig.group, rig.now) == rig.now + 10_000
-    advance(rig.group, rig.now + 10_000)
+    election.become_candidate(rig.group, rig.now)
+    assert run_failover(rig.group, rig.now) == rig.now + 10_000
+    run_failover(rig.group, rig.now + 10_000)
     assert (rig.events[-1], rig.group.schedule.splits) == ("-failover-abort-not-elected", 1)
     assert rig.group.schedule.start_ms >= rig.now + 10_000
 
 
-@pytest.mark.parametrize("is_forced", [False, True])
-def test_a_candidate_that_has_lost_waits_for_the_winner(rig: Rig, is_forced: bool) -> None:
-    rig.group.failover.start(rig.now, is_forced)
-    rig.p.vote = rig.q.vote = Vote("z", 1)
-    advance(rig.group, rig.now)
+@pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
+def test_a_candidate_that_has_lost_waits_for_the_winner(rig: Rig, mode: Mode) -> None:
+    election.become_candidate(rig.group, rig.now, mode)
+    rig.p.reported_vote = rig.q.reported_vote = Vote("z", 1)
+    run_failover(rig.group, rig.now)
     assert (rig.group.failover.is_active, rig.group.schedule.leader) == (False, "z")
 
 
 @pytest.mark.parametrize(("rival", "goes_on"), [("0", False), ("z", True)])
 def test_of_two_forced_failovers_the_smaller_id_leads(rig: Rig, rival: str, goes_on: bool) -> None:
-    rig.group.failover.start(rig.now, is_forced=True)
-    rig.p.vote = Vote(rival, 1)
-    advance(rig.group, rig.now + 200)
+    election.become_candidate(rig.group, rig.now, Mode.FORCED)
+    rig.p.reported_vote = Vote(rival, 1)
+    run_failover(rig.group, rig.now + 200)
     assert rig.group.failover.is_leading == (rig.shared.current_epoch > 1000) == goes_on
     assert rig.events.count("+vote-for-leader") == 1 + goes_on
 
 
 def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> None:
-    reach(rig, State.SELECT_SLAVE, is_forced=True)
+    reach(rig, State.SELECT_SLAVE, Mode.FORCED)
     assert rig.sent(rig.a, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
     assert rig.b.info_requested_ms == 0
-    assert advance(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
+    assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
     rig.reply(rig.a, "INFO", Failure("NOPERM"))
     rig.group.is_awake = False
     rig.reply(rig.a, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
     assert rig.group.is_awake
-    assert advance(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
+    assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
     rig.report(rig.b, offset=7)
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert rig.group.failover.target is rig.b
-    rig.group.failover.abandon(rig.now)
+    transitions.abandon(rig.group, rig.now)
     assert rig.sent(rig.a)[-1] == "CLIENT UNPAUSE"
     assert (rig.sent(rig.b), rig.b.is_promoted) == ([], False)
 
 
-@pytest.mark.parametrize("kind", [{}, {"is_forced": True}], ids=str)
-def test_the_choice_waits_only_briefly(rig: Rig, kind: Any) -> None:
-    reach(rig, State.SELECT_SLAVE, **kind)
+@pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
+def test_the_choice_waits_only_briefly(rig: Rig, mode: Mode) -> None:
+    reach(rig, State.SELECT_SLAVE, mode)
     rig.c.info_ms = rig.now - 1
-    assert advance(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
-    advance(rig.group, rig.now + selection.INFO_WAIT_MS)
+    assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
+    run_failover(rig.group, rig.now + selection.INFO_WAIT_MS)
     assert rig.group.failover.target is rig.b
 
 
@@ -237,7 +239,7 @@ def test_a_lost_target_is_replaced(rig: Rig, state: State, change: Any) -> None:
     reach(rig, state)
     vars(rig.b).update(change)
     rig.report(rig.b, is_primary="run_id" in change)
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert rig.group.failover.state is State.SELECT_SLAVE
     assert (rig.group.primary, rig.b.is_promoted) == (rig.a, False)
 
@@ -246,8 +248,8 @@ def test_a_lost_target_is_replaced(rig: Rig, state: State, change: Any) -> None:
 def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
     reach(rig, state)
     rig.b.link.commands.is_open = False
-    assert advance(rig.group, rig.now) == rig.now + 20_000
-    advance(rig.group, rig.now + 20_000)
+    assert run_failover(rig.group, rig.now) == rig.now + 20_000
+    run_failover(rig.group, rig.now + 20_000)
     assert (rig.events[-1], rig.group.schedule.failures) == ("-failover-abort-slave-timeout", 1)
 
 
@@ -255,7 +257,7 @@ def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> No
     reach(rig, State.WAIT_PROMOTION)
     rig.report(rig.b, is_primary=True)
     rig.b.info_ms = rig.now - 1
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert rig.group.failover.state is State.WAIT_PROMOTION
 
 
@@ -264,10 +266,12 @@ def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
     rig.group.is_awake = False
     rig.reply(rig.b, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
     assert (rig.b.order_error, rig.group.is_awake) == ("ERR no", True)
-    assert advance(rig.group, rig.now) == rig.now + 20_000, "only a later INFO shows the result"
+    assert run_failover(rig.group, rig.now) == rig.now + 20_000, (
+        "only a later INFO shows the result"
+    )
     rig.report(rig.b)
     for _ in range(2):
-        advance(rig.group, rig.now)
+        run_failover(rig.group, rig.now)
     assert rig.group.failover.target is rig.c
 
 
@@ -277,9 +281,9 @@ def test_an_order_lost_with_its_connection_is_repeated(
 ) -> None:
     reach(rig, State.WAIT_PROMOTION)
     rig.b.link.commands.since_ms = rig.now + 1
-    assert advance(rig.group, rig.now + 1) == rig.now + 20_000
+    assert run_failover(rig.group, rig.now + 1) == rig.now + 20_000
     rig.b.info_ms = rig.now + 2
-    advance(rig.group, rig.now + later_ms)
+    run_failover(rig.group, rig.now + later_ms)
     assert rig.group.failover.state is (State.SELECT_SLAVE if repeats else State.NONE)
 
 
@@ -288,7 +292,7 @@ def test_tilt_ends_a_failover_that_has_no_result(rig: Rig, state: State) -> None
     if state is not State.NONE:
         reach(rig, state)
     rig.clear()
-    rig.group.failover.interrupt(rig.now)
+    transitions.interrupt(rig.group, rig.now)
     assert rig.group.failover.is_active == (state is State.RECONF_SLAVES)
     assert bool(rig.events) == (state not in (State.NONE, State.RECONF_SLAVES))
 
@@ -300,9 +304,9 @@ def test_no_more_replicas_synchronize_at_once_than_parallel_syncs(parallel_syncs
     others = rig.group.nodes()[2:]
     reach(rig, State.RECONF_SLAVES)
     for progress, more in ((Reconf.SENT, 0), (Reconf.IN_PROGRESS, 0), (Reconf.DONE, 1)):
-        advance(rig.group, rig.now)
+        run_failover(rig.group, rig.now)
         rig.c.reconf = progress
-        advance(rig.group, rig.now)
+        run_failover(rig.group, rig.now)
         assert sum(len(rig.sent(node, "SLAVEOF")) for node in others) == parallel_syncs + more
 
 
@@ -311,11 +315,11 @@ def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() ->
     c, d, e = rig.group.nodes()[2:]
     reach(rig, State.RECONF_SLAVES)
     c.link.commands.is_open = False
-    assert advance(rig.group, rig.now) == rig.now + 20_000
+    assert run_failover(rig.group, rig.now) == rig.now + 20_000
     assert [node.reconf for node in (c, d, e)] == [Reconf.NONE, Reconf.SENT, Reconf.NONE]
-    assert advance(rig.group, rig.now) == rig.now + 10_000
+    assert run_failover(rig.group, rig.now) == rig.now + 10_000
     rig.clear()
-    advance(rig.group, rig.now + 20_000)
+    run_failover(rig.group, rig.now + 20_000)
     assert rig.events == ["+slave-reconf-sent-be", "+failover-end-for-timeout", "+failover-end"]
     assert [len(rig.sent(node, "SLAVEOF")) for node in (c, d, e)] == [0, 0, 1]
     assert not rig.group.failover.is_active
@@ -323,18 +327,18 @@ def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() ->
 
 def test_a_replica_that_ignores_its_order_does_not_hold_up_the_end(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     rig.clear()
-    advance(rig.group, rig.now + 10_000)
+    run_failover(rig.group, rig.now + 10_000)
     assert rig.group.is_awake
-    advance(rig.group, rig.now + 10_000)
+    run_failover(rig.group, rig.now + 10_000)
     assert rig.events == ["-slave-reconf-sent-timeout", "+failover-end"]
 
 
 def test_reconfiguration_ends_when_the_new_primary_is_down(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
     rig.group.odown_since_ms = rig.now
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert (rig.group.failover.is_active, rig.sent(rig.c)) == (False, [])
 
 
@@ -344,7 +348,7 @@ def test_a_stranded_primary_is_restored_in_a_new_epoch(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
     rig.clear()
     rig.report(rig.a, is_primary=True)
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert (rig.events, rig.group.config_epoch) == (["+promoted-slave", "+failover-end"], 1)
     assert (rig.is_saved, rig.p.hello_sent_ms, rig.group.failover.is_active) == (True, 0, False)
 
@@ -356,10 +360,10 @@ def test_a_stranded_primary_is_restored_in_a_new_epoch(rig: Rig) -> None:
     "state", [State.SELECT_SLAVE, State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION]
 )
 def test_a_hand_over_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State) -> None:
-    reach(rig, state, is_coordinated=True)
+    reach(rig, state, Mode.COORDINATED)
     rig.clear()
     rig.fail_primary()
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     undone = ["FAILOVER ABORT", "CLIENT UNPAUSE"] if state is State.WAIT_PROMOTION else []
     assert rig.sent(rig.a) == undone
     reach(rig, State.WAIT_PROMOTION)
@@ -367,39 +371,39 @@ def test_a_hand_over_becomes_an_ordinary_failover_at_odown(rig: Rig, state: Stat
 
 
 def test_a_late_hand_over_is_aborted_once_and_then_fails_without_backoff(rig: Rig) -> None:
-    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     rig.clear()
-    assert advance(rig.group, rig.now) == rig.now + 6000
+    assert run_failover(rig.group, rig.now) == rig.now + 6000
     for _ in range(2):
-        assert advance(rig.group, rig.now + 6000) == rig.now + 7000
-    advance(rig.group, rig.now + 7000)
+        assert run_failover(rig.group, rig.now + 6000) == rig.now + 7000
+    run_failover(rig.group, rig.now + 7000)
     assert rig.sent(rig.a) == ["FAILOVER ABORT", "CLIENT UNPAUSE"]
     assert (rig.events, rig.group.schedule.failures) == (["-failover-abort-master-timeout"], 0)
 
 
 def test_a_hand_over_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
-    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     for target, state in ((rig.c, "no-failover"), (rig.b, "failover-in-progress")):
         rig.report(rig.a, is_primary=False, primary=address(target), failover=state)
-        advance(rig.group, rig.now)
+        run_failover(rig.group, rig.now)
         assert rig.group.primary is rig.a
     rig.report(rig.a, failover="no-failover")
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert rig.group.primary is rig.b
 
 
 @pytest.mark.parametrize("end", ["acknowledged", "late", "given up"])
 def test_clients_are_sent_away_once_the_peers_know_the_new_primary(rig: Rig, end: str) -> None:
-    reach(rig, State.RECONF_SLAVES, is_coordinated=True)
+    reach(rig, State.RECONF_SLAVES, Mode.COORDINATED)
     rig.p.acknowledged_epoch = 1
-    assert advance(rig.group, rig.now) == rig.now + 200
+    assert run_failover(rig.group, rig.now) == rig.now + 200
     assert not rig.sent(rig.a, "CLIENT KILL")
     rig.clear()
     rig.q.acknowledged_epoch = end == "acknowledged"
     if end == "given up":
-        rig.group.failover.abandon(rig.now)
-    advance(rig.group, rig.now + 200 * (end == "late"))
-    rig.group.failover.abandon(rig.now)
+        transitions.abandon(rig.group, rig.now)
+    run_failover(rig.group, rig.now + 200 * (end == "late"))
+    transitions.abandon(rig.group, rig.now)
     rig.reply(rig.a, "EXEC", [0, 0])
     kills = ["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]
     assert rig.sent(rig.a) == ["MULTI", *kills, "EXEC", "CLIENT UNPAUSE", "CONFIG REWRITE"]
@@ -431,7 +435,7 @@ def test_a_wayward_replica_is_corrected_once_for_each_info_and_ping_period(rig: 
 
 
 DOUBTS = {
-    "a failover is in progress": lambda rig: rig.group.failover.start(rig.now),
+    "a failover is in progress": lambda rig: election.become_candidate(rig.group, rig.now),
     "the primary is down": lambda rig: setattr(rig.a, "down_since_ms", 1),
     "the primary is a replica": lambda rig: rig.report(rig.a, is_primary=False),
     "the primary has sent no INFO": lambda rig: setattr(rig.a, "info_ms", None),
@@ -507,7 +511,7 @@ def test_the_events_of_a_failover(rig: Rig) -> None:
     rig.shared.scripts.run_due(rig.now)
     assert "leader" in str(rig.shared.outbox.actions[-1])
     rig.c.down_since_ms = rig.now
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert (rig.events[-1], rig.group.failover.is_active) == ("+failover-end", False)
     assert rig.group.failover.outcome.endswith(f"promoted {rig.b.name}")
 
@@ -515,18 +519,18 @@ def test_the_events_of_a_failover(rig: Rig) -> None:
 @pytest.mark.parametrize("has_result", [False, True])
 def test_giving_up_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool) -> None:
     reach(rig, State.RECONF_SLAVES if has_result else State.WAIT_PROMOTION)
-    rig.group.failover.abandon(rig.now)
-    assert ("given up" in rig.group.failover.outcome) != has_result
+    transitions.abandon(rig.group, rig.now)
+    assert ("superseded" in rig.group.failover.outcome) != has_result
 
 
 def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE)
     rig.report(rig.b, priority=0)
     rig.c.link.valid_reply_ms = rig.now - 5001
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert rig.events[-1] == "-failover-abort-no-good-slave"
     reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]
-    assert reasons == ["its priority is 0", "it has not answered PING lately"]
+    assert reasons == ["its priority is 0", "it has not answered PING recently"]
     assert election.start_failover(rig.group, rig.now) == NEVER
     rig.report(rig.b, priority=1)
     for later_ms in (0, 100):
@@ -536,11 +540,11 @@ def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) ->
 
 @pytest.mark.parametrize(("error", "unpauses"), [("ERR no", True), ("already in progress", False)])
 def test_a_refused_hand_over_ends_only_its_own_pause(rig: Rig, error: str, unpauses: bool) -> None:
-    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     assert rig.sent(rig.a, "FAILOVER") == ["FAILOVER TO 10.0.0.1 7001 TIMEOUT 5000"]
     rig.reply(rig.a, "EXEC", [b"OK", Failure(error)])
     rig.clear()
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert (rig.group.failover.is_active, rig.sent(rig.a)) == (False, ["CLIENT UNPAUSE"] * unpauses)
 
 
@@ -548,13 +552,13 @@ def test_a_refused_hand_over_ends_only_its_own_pause(rig: Rig, error: str, unpau
 def test_an_ended_hand_over_is_tried_again_only_if_its_target_was_lost(
     rig: Rig, is_lost: bool
 ) -> None:
-    reach(rig, State.WAIT_PROMOTION, is_coordinated=True)
+    reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     rig.reply(rig.a, "EXEC", [b"OK", b"OK"])
     rig.report(rig.a, failover="waiting-for-sync")
-    assert advance(rig.group, rig.now) == rig.now + 6000
+    assert run_failover(rig.group, rig.now) == rig.now + 6000
     rig.report(rig.a, failover="no-failover")
     rig.b.down_since_ms = rig.now if is_lost else None
-    advance(rig.group, rig.now)
+    run_failover(rig.group, rig.now)
     assert rig.group.failover.state is (State.SELECT_SLAVE if is_lost else State.NONE)
     assert not rig.sent(rig.a, "FAILOVER ABORT")
 

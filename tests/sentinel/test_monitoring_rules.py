@@ -11,9 +11,11 @@ from pyredis.ports.machine import Close, Connect, Tick
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model import names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
 from pyredis.sentinel.model.instances import Node, Reconf
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.rules import election, hello, identity, monitoring, orders
+from pyredis.sentinel.rules.switch import switch_primary
 from pyredis.sentinel.server import admin
 from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
@@ -73,7 +75,7 @@ def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
 ) -> None:
     rig.p.link.is_pyredis, rig.a.down_since_ms = False, 1 if is_down else None
     rig.b.link.ping_pending_since_ms = 1
-    rig.group.switch(rig.now, *address(rig.b), 1)
+    switch_primary(rig.group, rig.now, *address(rig.b), 1, SwitchReason.NEWER_CONFIG)
     assert (rig.b.link.ping_pending_since_ms, rig.c.info_requested_ms) == (rig.now, 0)
     monitoring.send_info_and_hello(rig.group, rig.now)
     assert bool(rig.sent(rig.p)) != is_down
@@ -149,7 +151,7 @@ def test_info_stays_frequent_during_trouble(rig: Rig, trouble: str) -> None:
     if trouble == "outage":
         rig.fail_primary()
     else:
-        rig.group.failover.start(rig.now)
+        election.become_candidate(rig.group, rig.now)
     inform(rig, rig.b, rig.a, more="master_link_status:up")
     assert rig.b.change_since_ms is not None
 
@@ -309,7 +311,7 @@ def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
 
 def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) -> None:
     rig.report(rig.b, failover="waiting-for-sync")
-    orders.replicate_from(rig.now, rig.b, *address(rig.a))
+    orders.point_at_primary(rig.group, rig.now, rig.b, ReconfigurationReason.WRONG_ROLE)
     assert rig.sent(rig.b)[:3] == ["MULTI", "FAILOVER ABORT", "SLAVEOF 10.0.0.1 7000"]
     assert rig.sent(rig.b)[-1] == "EXEC"
     rig.reply(rig.b, "SLAVEOF", Failure("NOPERM"))
@@ -332,7 +334,7 @@ def test_lost_time_is_forgiven_except_to_servers_that_are_down(rig: Rig) -> None
 
 
 def test_tilt_begins_once_and_interrupts_a_failover(rig: Rig) -> None:
-    rig.group.failover.start(rig.now)
+    election.become_candidate(rig.group, rig.now)
     rig.clear()
     for later_ms in (5000, 10_000):
         rig.machine.is_master_down(rig.now + later_ms, "10.0.0.2", 1, 0, "*")
@@ -362,7 +364,7 @@ def test_only_unsaved_votes_are_withdrawn(rig: Rig) -> None:
     ],
 )
 def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, event: str) -> None:
-    rig.group.failover.start(rig.now)
+    election.become_candidate(rig.group, rig.now)
     failover = rig.group.failover
     rig.shared.awake.clear()
     rig.clear()

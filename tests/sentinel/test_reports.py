@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.sentinel.model.info import Report, read
-from pyredis.sentinel.rules.hello import Hello, parse
+from pyredis.sentinel.model.messages import Hello, parse_hello
 
 PRIMARY = b"""# Server\r\nrun_id:abc\r\n# Replication\r\nrole:master\r\nconnected_slaves:2\r
 slave0:ip=10.0.0.2,port=6380,state=online,offset=5,lag=0\r
@@ -44,7 +44,7 @@ HELLO = b"10.0.0.5,26379,%b,3,mymaster,10.0.0.1,6379,2" % (b"a" * 40)
 
 def test_hello() -> None:
     expected = Hello("10.0.0.5", 26379, "a" * 40, 3, "mymaster", "10.0.0.1", 6379, 2)
-    assert parse(HELLO) == expected
+    assert parse_hello(HELLO) == expected
 
 
 @pytest.mark.parametrize(
@@ -62,4 +62,4 @@ def test_hello() -> None:
 )
 def test_what_is_no_hello(payload: bytes) -> None:
     """Nor may it put a line into our configuration file."""
-    assert parse(payload) is None
+    assert parse_hello(payload) is None

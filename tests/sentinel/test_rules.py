@@ -10,10 +10,11 @@ import pytest
 from pyredis.ports.machine import Log, Tick
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Publish
+from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.info import Report
 from pyredis.sentinel.model.instances import Node
-from pyredis.sentinel.rules import election
+from pyredis.sentinel.rules import election, manual_failover
 from pyredis.sentinel.rules.detection import down_at_ms
 from pyredis.sentinel.rules.selection import candidates, sort_key, why_ineligible
 from pyredis.sentinel.server.admin import failover, find, reset, set_options
@@ -125,19 +126,22 @@ def test_who_cannot_be_promoted() -> None:
     assert why_ineligible(group, now_ms, replica) is None
     good = replica.report
     for report, reason in (
-        (good._replace(priority=0), "priority"),
-        (good._replace(link_down_ms=10_001), "without its primary"),
+        (good._replace(priority=0), Ineligibility.PRIORITY_ZERO),
+        (good._replace(link_down_ms=10_001), Ineligibility.LINK_DOWN_TOO_LONG),
     ):
         replica.report = report
-        assert reason in str(why_ineligible(group, now_ms, replica))
+        assert why_ineligible(group, now_ms, replica) is reason
     replica.report = good
-    assert "PING" in str(why_ineligible(group, replica.link.valid_reply_ms + 5001, replica))
+    assert (
+        why_ineligible(group, replica.link.valid_reply_ms + 5001, replica)
+        is Ineligibility.NO_RECENT_PING
+    )
     replica.link.valid_reply_ms = now_ms + 40_000
-    assert "INFO" in str(why_ineligible(group, now_ms + 40_000, replica))
+    assert why_ineligible(group, now_ms + 40_000, replica) is Ineligibility.NO_RECENT_INFO
     replica.link.commands.is_open = False
-    assert "disconnected" in str(why_ineligible(group, now_ms, replica))
+    assert why_ineligible(group, now_ms, replica) is Ineligibility.DISCONNECTED
     replica.down_since_ms = now_ms
-    assert "down" in str(why_ineligible(group, now_ms, replica))
+    assert why_ineligible(group, now_ms, replica) is Ineligibility.DOWN
     assert replica not in candidates(group, now_ms)
 
 
@@ -326,9 +330,9 @@ def test_why_tells_the_cause_and_the_end_of_tilt() -> None:
     world.run(4000)
     world.thaw(frozen)
     world.run(1000)
-    expected = b"for 29.0 s: this Sentinel is in TILT, since it has not run for 3"
+    expected = b"for 29.0 s: this Sentinel is in TILT mode, because it did not run for 3"
     assert expected in asked_why(frozen)[b"failover"]
-    assert asked_why(misled)[b"failover"].endswith(b"its calendar has jumped by 60000 ms")
+    assert asked_why(misled)[b"failover"].endswith(b"its wall clock jumped by 60000 ms")
 
 
 def test_why_tells_afterwards_who_has_voted_and_why_this_replica() -> None:
@@ -342,18 +346,20 @@ def test_why_tells_afterwards_who_has_voted_and_why_this_replica() -> None:
         f"1. 10.0.0.1:7002: priority 100, offset 7, run id {two.run_id}".encode(),
         b"-. 10.0.0.1:7001: its priority is 0",
     ]
-    assert [line.endswith(b"and gave its vote") for line in answer[b"votes"]] == [True, True]
+    assert [line.endswith(b"and granted its vote") for line in answer[b"votes"]] == [True, True]
     assert answer[b"expected-time"].startswith(b"about 1.0 s after a crash")
 
 
 def test_an_event_is_logged_and_published() -> None:
     world = ready()
     one = world.watchers[0].machine
-    find(one, NAME).event("warning", "+x", find(one, NAME).primary)
+    find(one, NAME).notify("warning", "+x", find(one, NAME).primary)
     text = "master mymaster 10.0.0.1 7000"
     assert one.take() == [Log("warning", f"+x {text}"), Publish("+x", text)]
 
 
 def test_no_two_sentinels_force_the_same_epoch() -> None:
-    drawn = [{election.forced_epoch(each.group) for _ in range(200)} for each in ready().watchers]
+    drawn = [
+        {manual_failover.forced_epoch(each.group) for _ in range(200)} for each in ready().watchers
+    ]
     assert len(set().union(*drawn)) == sum(map(len, drawn))

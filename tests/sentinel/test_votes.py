@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.quorum import is_split, majority, winner
-from pyredis.sentinel.model.votes import Vote, may_grant
+from pyredis.sentinel.model.votes import Refusal, Vote, why_refuse
 
 
 def test_two_majorities_share_a_voter() -> None:
@@ -29,15 +29,18 @@ def test_split_means_that_no_way_to_count_on_has_a_winner(
 
 
 @pytest.mark.parametrize(
-    ("last_epoch", "current", "asked", "granted"),
+    ("last_epoch", "known_epoch", "epoch", "is_leading", "refusal"),
     [
-        (0, 0, 1, True),
-        (1, 1, 2, True),
-        (1, 1, 1, False),  # one vote in an epoch
-        (2, 2, 1, False),  # nor in one that is over
-        (1, 5, 2, False),  # a later election is known
-        (1, 2, 2, True),  # the epoch is known, the vote is still to be given
+        (0, 0, 1, False, None),
+        (1, 1, 2, False, None),
+        (1, 2, 2, False, None),  # the epoch is known, but the vote in it is unused
+        (1, 1, 1, False, Refusal.ALREADY_VOTED),
+        (2, 2, 1, False, Refusal.ALREADY_VOTED),
+        (1, 5, 2, False, Refusal.STALE_EPOCH),
+        (1, 1, 2, True, Refusal.LEADING),
     ],
 )
-def test_when_a_vote_is_given(last_epoch: int, current: int, asked: int, granted: bool) -> None:
-    assert may_grant(Vote("x", last_epoch), current, asked) is granted
+def test_when_a_vote_is_refused(
+    last_epoch: int, known_epoch: int, epoch: int, is_leading: bool, refusal: Refusal | None
+) -> None:
+    assert why_refuse(Vote("x", last_epoch), known_epoch, epoch, is_leading) is refusal

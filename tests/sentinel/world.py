@@ -36,6 +36,7 @@ from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error, RequestReader, Simple, encode
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Exit, Publish, Resolve, Resolved
+from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.status import fields
 
@@ -527,7 +528,7 @@ class World:
         if event == "+vote-for-leader":  # one vote per voter and epoch, also over restarts
             candidate, epoch = payload.split(" ")
             assert self.votes.setdefault((my_id, int(epoch)), candidate) == candidate, payload
-        elif event == "+elected-leader" and not watcher.group.failover.is_forced:
+        elif event == "+elected-leader" and watcher.group.failover.mode is not Mode.FORCED:
             epoch_ = watcher.group.failover.epoch
             assert self.leaders.setdefault(epoch_, my_id) == my_id, f"two leaders in {epoch_}"
 

@@ -18,7 +18,6 @@ other fault was recent (``pyredis/lab/checks/fault_history.py``).
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.lab.checks.fault_history import FaultHistory
@@ -26,15 +25,26 @@ from pyredis.lab.scenario.model import GROUP_CHECKS
 from pyredis.lab.sentinel.liveness import SLACK_US, Liveness, serves
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.model.events import (
+    ClearedSdown,
+    Elected,
+    ElectionStarted,
+    GroupEvent,
+    MarkedSdown,
+    Member,
+    ReplicaSelected,
+    Role,
+    VoteGranted,
+)
+from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.names import is_ip
 
 if TYPE_CHECKING:
+    from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.sentinel.model.group import Group
 
-_SDOWN_VALIDITY_US: Final = (
-    6 * US_PER_S
-)  # how long an SDOWN that has ended may still count toward ODOWN
+_SDOWN_VALIDITY_US: Final = 6 * US_PER_S  # how long an ended SDOWN may still count toward ODOWN
 _SPLITS_MAX: Final = 3  # elections without a winner that are tolerated within a second
 
 
@@ -50,47 +60,32 @@ class GroupChecks:
         self._checks_made.update(dict.fromkeys(GROUP_CHECKS, 0))
         self._sentinels = [cast(SimSentinelNode, run.machines[name]) for name in run.watchers()]
         self._liveness = Liveness(run, self._faults, self._sentinels)
-        self._read: dict[str, int] = {}  # by Sentinel: the number of log lines processed
+        self._read: dict[str, int] = {}  # by Sentinel: the number of events processed
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
         self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
         self._owners: dict[str, str] = {}  # by host: its server, also after a new address
         self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
         self._primaries: dict[tuple[str, int], str] = {}  # by group and config epoch
         self._epochs: dict[tuple[str, str], int] = {}  # config epochs, by Sentinel and group
-        self._attempts: dict[
-            str, dict[int, int]
-        ] = {}  # epochs without a leader, and when each began
+        self._attempts: dict[str, dict[int, int]] = {}  # start times of the epochs without a leader
         self._down: dict[tuple[str, str], int | None] = {}  # end of the SDOWN; None while it lasts
-        self._events: dict[str, Callable[[SimSentinelNode, Group, list[str]], None]] = {
-            "+sdown": self._on_down,
-            "-sdown": self._on_up,
-            "+try-failover": self._on_attempt,
-            "+elected-leader": self._on_leader,
-            "+selected-slave": self._on_choice,
-        }
         for node in self._sentinels:
             node.on_news = self._on_news
 
     # Votes, leaders and config epochs
 
     def _on_news(self, node: SimSentinelNode) -> None:
-        """Check a Sentinel's new log lines and its state, which is on disk by now."""
+        """Check a Sentinel's new events and its state, which is on disk by now."""
         sentinel = node.sentinel
         known = self._read.get(node.name, 0)
-        self._read[node.name] = len(node.lines)
-        candidacies, tried = self._candidacies.setdefault(sentinel.settings.my_id, {}), ""
-        for _, _, line in node.lines[known:]:
-            event, *words = line.split()
-            if event == "+try-failover":
-                tried = words[1]
-            elif event == "+vote-for-leader" and words[0] == sentinel.settings.my_id:
-                # The second epoch of a forced failover is logged without the name of the group.
-                candidacies[int(words[1])], tried = tried, ""
-            group = sentinel.groups.get(_group_named(event, words))
-            if group is not None:
-                self._liveness.on_event(node, group, event)
-                if event in self._events:
-                    self._events[event](node, group, words)
+        self._read[node.name] = len(node.events)
+        candidacies = self._candidacies.setdefault(sentinel.settings.my_id, {})
+        for _, event in node.events[known:]:
+            if isinstance(event, VoteGranted) and event.candidate == sentinel.settings.my_id:
+                candidacies[event.epoch] = event.group
+            if isinstance(event, GroupEvent) and event.group in sentinel.groups:
+                self._liveness.on_event(node, event)
+                self._on_event(node, sentinel.groups[event.group], event)
         for group in sentinel.groups.values():
             self._check_vote(node, group)
             self._check_config(node, group)
@@ -98,6 +93,19 @@ class GroupChecks:
             if name not in sentinel.groups:
                 # after SENTINEL REMOVE, the config epoch starts again
                 del self._epochs[own_id, name]
+
+    def _on_event(self, node: SimSentinelNode, group: Group, event: GroupEvent) -> None:
+        match event:
+            case MarkedSdown() if event.member.role is Role.PRIMARY:
+                self._down[node.name, group.name] = None
+            case ClearedSdown() if event.member.role is Role.PRIMARY:
+                self._down[node.name, group.name] = self._world.now_us
+            case ElectionStarted(mode=Mode.AUTOMATIC):
+                self._on_attempt(node, group, event)
+            case Elected():
+                self._on_leader(node, group, event.epoch)
+            case ReplicaSelected():
+                self._on_selection(node, event)
 
     def _check_vote(self, node: SimSentinelNode, group: Group) -> None:
         leader, epoch = group.vote
@@ -116,9 +124,9 @@ class GroupChecks:
         leader, epoch = group.vote
         if leader in self._candidacies:  # else a client has asked for the vote
             self._checks_made["candidacy"] += 1
-            if self._candidacies[leader].get(epoch) not in (group.name, ""):
-                said = f"{leader[:8]}, which is no candidate for {group.name} in epoch {epoch}"
-                self._fail("candidacy", f"{node.name} votes for {said}")
+            if self._candidacies[leader].get(epoch) != group.name:
+                detail = f"{leader[:8]}, which is no candidate for {group.name} in epoch {epoch}"
+                self._fail("candidacy", f"{node.name} votes for {detail}")
 
     def _check_config(self, node: SimSentinelNode, group: Group) -> None:
         epoch, key = group.config_epoch, (node.sentinel.settings.my_id, group.name)
@@ -134,8 +142,7 @@ class GroupChecks:
             if first != name:
                 self._fail("config-epoch", f"epoch {epoch} has two primaries, {first} and {name}")
 
-    def _on_leader(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
-        epoch = group.failover.epoch
+    def _on_leader(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         self._checks_made["leader"] += 1
         first = self._leaders.setdefault((group.name, epoch), node.name)
         if first != node.name:
@@ -144,18 +151,8 @@ class GroupChecks:
 
     # Whether a failover is justified
 
-    def _on_down(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
-        if words[0] == "master":
-            self._down[node.name, group.name] = None
-
-    def _on_up(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
-        if words[0] == "master":
-            self._down[node.name, group.name] = self._world.now_us
-
-    def _on_attempt(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
-        failover, now_us = group.failover, self._world.now_us
-        if not failover.is_active or failover.is_forced or failover.is_coordinated:
-            return  # a manual failover, or one that has already ended
+    def _on_attempt(self, node: SimSentinelNode, group: Group, event: ElectionStarted) -> None:
+        now_us = self._world.now_us
         self._checks_made["quorum"] += 1
         agreeing = [
             name
@@ -163,10 +160,12 @@ class GroupChecks:
             if of == group.name and (until_us is None or until_us >= now_us - _SDOWN_VALIDITY_US)
         ]
         if len(agreeing) < group.settings.quorum:
-            said = f"only {', '.join(agreeing)} of {group.settings.quorum} have seen it down"
-            self._fail("quorum", f"{node.name} wants to replace {self._name_of(group)}, but {said}")
-        self._check_splits(node, group)
-        primary = self._run.nodes.get(self._run.node_at(words[2], words[3]))
+            detail = f"only {', '.join(agreeing)} of {group.settings.quorum} have seen it down"
+            self._fail(
+                "quorum", f"{node.name} wants to replace {self._name_of(group)}, but {detail}"
+            )
+        self._check_splits(node, group, event.epoch)
+        primary = self._server(event.primary)
         if primary is None or self._faults.is_lossy:
             return
         self._checks_made["false-alarm"] += 1
@@ -176,20 +175,22 @@ class GroupChecks:
         is_asked = max(each.last_command_us for each in self._run.machines.values()) > since_us
         fault_free_us = self._faults.since_us(primary, self._sentinels)
         for each in self._sentinels:
-            its = each.sentinel.groups.get(group.name) if each.life else None
-            needs_lookup = its is not None and not is_ip(its.primary.host)
+            its_group = each.sentinel.groups.get(group.name) if each.life else None
+            needs_lookup = its_group is not None and not is_ip(its_group.primary.host)
             # The cache has the right address unless the Sentinel or the primary had a fault.
             if needs_lookup and (each.life > 1 or primary.fault_free_us):
                 fault_free_us = max(fault_free_us, self._faults.resolves_since_us(each))
         if not is_asked and fault_free_us <= since_us:
-            self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
+            self._fail(
+                "false-alarm", f"{node.name} wants to replace {primary.name}, which is healthy"
+            )
 
-    def _check_splits(self, node: SimSentinelNode, group: Group) -> None:
+    def _check_splits(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         """Check that split votes, which can happen occasionally, do not keep repeating."""
         now_us = self._world.now_us
         before = self._attempts.get(group.name, {})
-        attempts = {epoch: at_us for epoch, at_us in before.items() if at_us > now_us - US_PER_S}
-        attempts.setdefault(group.failover.epoch, now_us)
+        attempts = {each: at_us for each, at_us in before.items() if at_us > now_us - US_PER_S}
+        attempts.setdefault(epoch, now_us)
         self._attempts[group.name] = attempts
         fault_free_us = max(
             self._faults.since_us(each, self._sentinels) for each in self._sentinels
@@ -198,17 +199,16 @@ class GroupChecks:
             return
         self._checks_made["split-vote"] += 1
         if len(attempts) > _SPLITS_MAX:
-            said = f"epoch {group.failover.epoch}, though nobody has won {sorted(attempts)[:-1]}"
-            self._fail("split-vote", f"{node.name} asks for votes in {said}")
+            detail = f"epoch {epoch}, although no candidate has won {sorted(attempts)[:-1]}"
+            self._fail("split-vote", f"{node.name} asks for votes in {detail}")
 
     # Replica selection
 
-    def _on_choice(self, node: SimSentinelNode, group: Group, words: list[str]) -> None:
-        chosen = self._run.nodes.get(self._run.node_at(words[2], words[3]))
-        known = group.replicas.get(words[1], group.primary)  # the switch may be done already
-        # The INFO of a server that takes itself for a primary does not tell its priority, and
-        # a Sentinel forgets the last one in a restart or a reset.
-        may_not_know = known.report.is_primary and (node.life > 1 or node.last_command_us >= 0)
+    def _on_selection(self, node: SimSentinelNode, event: ReplicaSelected) -> None:
+        chosen, (_, rating) = self._server(event.replica), event.ranking[0]
+        # The INFO of a server in the primary role does not show its priority, and a Sentinel
+        # forgets the last one in a restart or a reset.
+        may_not_know = rating.reports_primary_role and (node.life > 1 or node.last_command_us >= 0)
         if chosen is not None and chosen.life and not may_not_know:
             self._checks_made["choice"] += 1
             if chosen.engine.config.replica_priority == 0:
@@ -225,6 +225,10 @@ class GroupChecks:
         if complete:
             self._liveness.finish()
 
+    def _server(self, member: Member) -> SimDataNode | None:
+        """Return the simulated data node at a member's address, or None."""
+        return self._run.nodes.get(self._run.node_at(member.host, str(member.port)))
+
     def _name_of(self, group: Group) -> str:
         """Return the name of the simulated node that a Sentinel considers the primary."""
         host, port = group.primary.host, str(group.primary.port)
@@ -232,13 +236,3 @@ class GroupChecks:
         if name in self._run.nodes:
             self._owners[host] = name
         return self._owners.get(host, name)
-
-
-def _group_named(event: str, words: list[str]) -> str:
-    """Return the name of the group that a logged event is about, or "" for other log lines."""
-    if not event.startswith(("+", "-")) or len(words) < 2:
-        return ""
-    if event == "+switch-master":
-        return words[0]
-    # "master NAME HOST PORT", or "slave ID HOST PORT @ NAME HOST PORT"
-    return words[words.index("@") + 1] if "@" in words else words[1]

@@ -3,7 +3,7 @@
 
 The checker needs to know why a server was promoted, and which other replicas could have been. A
 replica could have been promoted if the leader knew it, its priority is not 0, and it was up and
-reachable from before the failover began. The model relies on the Sentinels' logged events, not on
+reachable from before the failover began. The model relies on the Sentinels' typed events, not on
 their own view of the replicas.
 """
 
@@ -15,6 +15,15 @@ from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.model.events import (
+    ElectionStarted,
+    GroupReset,
+    MarkedSdown,
+    Member,
+    ReplicaAdded,
+    ReplicaSelected,
+    Role,
+)
 from pyredis.sentinel.rules.election import votes_needed
 
 if TYPE_CHECKING:
@@ -26,7 +35,7 @@ _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is
 
 
 class _Choice(NamedTuple):
-    """A ``+selected-slave`` event."""
+    """A ``ReplicaSelected`` event, with the names and times of the simulation."""
 
     time_us: int
     begun_us: int  # when the failover started
@@ -104,8 +113,12 @@ class SentinelFailoverModel(FailoverModel):
         """Return the earliest time at which a fault can have caused this failover's SDOWN."""
         group = choice.sentinel.sentinel.groups.get(choice.group)
         down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
-        sdown = f"+sdown master {choice.group} "
-        times = (time_us for time_us, _, line in choice.sentinel.lines if line.startswith(sdown))
+        times = (
+            time_us
+            for time_us, event in choice.sentinel.events
+            if isinstance(event, MarkedSdown)
+            and (event.group, event.member.role) == (choice.group, Role.PRIMARY)
+        )
         sdown_us = max((each for each in times if each <= choice.begun_us), default=choice.begun_us)
         return sdown_us - 2 * down_after_us - US_PER_S
 
@@ -133,20 +146,17 @@ class SentinelFailoverModel(FailoverModel):
         found = []
         for sentinel in self._sentinels():
             begun_us: dict[str, int] = {}  # by group
-            odown: dict[str, bool] = {}
-            for time_us, _, line in sentinel.lines:
-                if line.startswith("+try-failover "):
-                    begun_us[line.split()[2]] = time_us
-                elif line.startswith(("+odown ", "-odown ", "+monitor ", "+reset-master ")):
-                    odown[line.split()[2]] = line.startswith("+odown ")
-                elif line.startswith("+switch-master "):
-                    odown[line.split()[1]] = False
-                elif line.startswith("+selected-slave ") and time_us >= since_us:
-                    host, port, _, group, *old = line.split()[3:9]
-                    if self.run.node_at(host, port) == node.name:
-                        begun = begun_us.get(group, time_us)
-                        replaced, is_odown = self.run.node_at(*old), odown.get(group, False)
-                        found.append(_Choice(time_us, begun, sentinel, group, replaced, is_odown))
+            for time_us, event in sentinel.events:
+                if isinstance(event, ElectionStarted):
+                    begun_us[event.group] = time_us
+                elif (
+                    isinstance(event, ReplicaSelected)
+                    and time_us >= since_us
+                    and self._name_of(event.replica) == node.name
+                ):
+                    group, old = event.group, self._name_of(event.primary)
+                    choice = _Choice(time_us, begun_us[group], sentinel, group, old, event.is_odown)
+                    found.append(choice)
         return max(found, key=lambda choice: choice.time_us, default=None)
 
     def _replicas_known_to(self, choice: _Choice) -> set[str]:
@@ -157,11 +167,15 @@ class SentinelFailoverModel(FailoverModel):
             for words in (self.run.resolve(line).split() for line in lines)
             if words[1:3] in (["known-replica", choice.group], ["known-slave", choice.group])
         }
-        for time_us, _, line in choice.sentinel.lines:
-            if line.startswith(("+slave ", "+reset-master ")) and time_us < choice.begun_us:
-                words = line.split()
-                if words[0] == "+slave" and words[6] == choice.group:
-                    known.add(self.run.node_at(words[3], words[4]))
-                elif words[2] == choice.group:
-                    known.clear()
+        for time_us, event in choice.sentinel.events:
+            if time_us >= choice.begun_us:
+                break
+            if isinstance(event, ReplicaAdded) and event.group == choice.group:
+                known.add(self._name_of(event.replica))
+            elif isinstance(event, GroupReset) and event.group == choice.group:
+                known.clear()
         return known
+
+    def _name_of(self, member: Member) -> str:
+        """Return the name of the simulated node at a member's address."""
+        return self.run.node_at(member.host, str(member.port))

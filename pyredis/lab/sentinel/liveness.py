@@ -41,6 +41,13 @@ from pyredis.client.replies import text
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.model.events import (
+    GroupEvent,
+    GroupReset,
+    MonitoringStarted,
+    PrimarySwitched,
+    ReplicaPromoted,
+)
 from pyredis.sentinel.rules.election import votes_needed
 
 if TYPE_CHECKING:
@@ -112,17 +119,16 @@ class Liveness:
 
     # Events of the Sentinels
 
-    def on_event(self, node: SimSentinelNode, group: Group, event: str) -> None:
-        """Record an event that a Sentinel has logged for a group."""
-        record, now_us = self._record(group.name), self._world.now_us
-        if event == "+promoted-slave":
+    def on_event(self, node: SimSentinelNode, event: GroupEvent) -> None:
+        """Record a Sentinel's typed event."""
+        record = self._record(event.group)
+        if isinstance(event, ReplicaPromoted):
             self._time_failover(record, record.healthy_us, is_replaced=True)
-        elif event in ("+monitor", "+reset-master", "+switch-master"):
-            record.watched_us[node.name] = now_us
+        elif isinstance(event, (MonitoringStarted, GroupReset, PrimarySwitched)):
+            record.watched_us[node.name] = self._world.now_us
         # SENTINEL MONITOR starts from nothing; the same event at a restart follows the file.
-        if event == "+reset-master" or (
-            event == "+monitor" and node.last_command_us > node.booted_us
-        ):
+        is_new = isinstance(event, MonitoringStarted) and node.last_command_us > node.booted_us
+        if is_new or isinstance(event, GroupReset):
             record.seen.pop(node.sentinel.settings.my_id, None)
 
     def _record(self, name: str) -> _Record:

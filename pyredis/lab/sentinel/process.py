@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.nodes.node import SimNode
 from pyredis.lab.nodes.program import EngineProgram
+from pyredis.ports.machine import Decision
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.server.kind import SentinelKind
@@ -41,9 +42,9 @@ class SimSentinelNode(SimNode):
     ) -> None:
         """Create the host. ``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
-        self.on_news: Callable[[SimSentinelNode], None] | None = (
-            None  # it has logged or saved something
-        )
+        self.events: list[tuple[int, Decision]] = []  # time and typed event, over all restarts
+        # Called at the end of a batch in which the Sentinel has logged, saved or decided something.
+        self.on_news: Callable[[SimSentinelNode], None] | None = None
         self.current_program: SentinelProgram
 
     def _run(self) -> SentinelProgram:
@@ -68,6 +69,7 @@ class SentinelProgram(EngineProgram):
         super().__init__(node)
         self.service = self.parts.service
         self.machine = self.service.machine
+        self.service.observers.append(self._record)
 
     def make_kind(self) -> SentinelKind:
         """Return the Sentinel kind, with this program as its shell."""
@@ -83,8 +85,12 @@ class SentinelProgram(EngineProgram):
         self._has_news = True
         super().log(level, text)
 
+    def _record(self, event: Decision) -> None:
+        self._has_news = True
+        self._node.events.append((self._node.world.now_us, event))
+
     def report(self) -> None:
-        """Call the host's ``on_news`` callback if lines were logged since the last call."""
+        """Call the host's ``on_news`` callback if anything has happened since the last call."""
         if self._has_news:
             self._has_news = False
             if self._node.on_news is not None:

@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Final
 from pyredis.lab.run.safeguards import Safeguard
 from pyredis.quorum import majority
 from pyredis.sentinel import configuration
+from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
+from pyredis.sentinel.model.votes import Refusal, Vote, why_refuse
 from pyredis.sentinel.rules import (
     detection,
     election,
@@ -24,7 +26,6 @@ from pyredis.sentinel.rules import (
     reconfigure,
     selection,
 )
-from pyredis.sentinel.rules.failover import Failover
 from pyredis.sentinel.rules.tilt import Tilt
 
 if TYPE_CHECKING:
@@ -32,11 +33,13 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.info import Report
     from pyredis.sentinel.model.instances import Node
-    from pyredis.sentinel.model.votes import Vote
-    from pyredis.sentinel.rules.hello import Hello
+    from pyredis.sentinel.model.messages import Hello
 
-_write, _agree, _objection = configuration.write, detection.check_odown, selection.why_ineligible
-_advance_epoch = Failover._advance_epoch
+_write, _check_odown, _why_ineligible = (
+    configuration.write,
+    detection.check_odown,
+    selection.why_ineligible,
+)
 
 
 def without_votes(sentinel: Sentinel) -> list[tuple[str, str]]:
@@ -49,57 +52,57 @@ def without_config_epoch(sentinel: Sentinel) -> list[tuple[str, str]]:
     return [line for line in _write(sentinel) if line[0] != "sentinel config-epoch"]
 
 
-def whoever_asks(last: Vote, known_epoch: int, requested_epoch: int) -> bool:
-    """Grant every vote request that is not from an older epoch, even after voting in this one."""
-    return known_epoch <= requested_epoch
+def grant_repeatedly(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> Refusal | None:
+    """Ignore the previous vote, so that a Sentinel can vote twice in one epoch."""
+    return why_refuse(Vote(), known_epoch, epoch, is_leading)
 
 
-def only_the_quorum(group: Group) -> int:
+def quorum_only(group: Group) -> int:
     """Require only ``quorum`` votes, so two disjoint sets of Sentinels can each elect a leader."""
     return group.settings.quorum
 
 
-def more_than_half_of_the_living(group: Group) -> int:
+def majority_of_reachable(group: Group) -> int:
     """Require a majority of only those Sentinels that are not SDOWN, and the quorum."""
-    living = 1 + sum(not peer.is_down for peer in group.peers.values())
-    return max(majority(living), group.settings.quorum)
+    reachable = 1 + sum(not peer.is_down for peer in group.peers.values())
+    return max(majority(reachable), group.settings.quorum)
 
 
-def in_the_old_epoch(attempt: Failover, steps: int) -> None:
+def reuse_epoch(group: Group) -> int:
     """Reuse the current epoch for every failover attempt after the first."""
-    _advance_epoch(attempt, steps if attempt._group.shared.current_epoch == 0 else 0)
+    return 1 if group.shared.current_epoch == 0 else 0
 
 
-def the_current_epoch(group: Group) -> int:
+def shared_epoch(group: Group) -> int:
     """Request and grant votes in the current epoch, which other groups' elections advance."""
     return group.shared.current_epoch
 
 
-def always_at_work(group: Group, reply: object) -> bool:
+def never_idle(group: Group, reply: object) -> bool:
     """Keep waiting for a candidate that has given up, so a lost election stalls its group."""
     return False
 
 
-def even_after_a_restart(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
+def restart_as_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
     """Treat a replica that restarts as a primary as if it had been promoted."""
     return new.is_primary and group.primary.is_down and node.info_ms is not None
 
 
-def all_at_once(group: Group, now_ms: int) -> None:
+def no_election_delay(group: Group, now_ms: int) -> None:
     """Skip the election delay, so that all Sentinels become candidates at once."""
     group.schedule.start_ms = now_ms
 
 
-def at_first_sight(group: Group, now_ms: int) -> int:
+def odown_without_quorum(group: Group, now_ms: int) -> int:
     """Declare ODOWN on this Sentinel's own SDOWN, as if the quorum were 1."""
     quorum, group.settings.quorum = group.settings.quorum, 1
     try:
-        return _agree(group, now_ms)
+        return _check_odown(group, now_ms)
     finally:
         group.settings.quorum = quorum
 
 
-def no_doubt(tilt: Tilt, now_ms: int, wall_ms: int, due_ms: int | None) -> bool:
+def never_tilt(tilt: Tilt, now_ms: int, wall_ms: int, due_ms: int | None) -> bool:
     """Ignore stalls and clock jumps, and so never enter TILT mode."""
     return False
 
@@ -109,35 +112,35 @@ def by_priority_only(group: Group, replica: Node) -> tuple[int, str]:
     return replica.report.priority, replica.run_id
 
 
-def at_once(group: Group, now_ms: int, since_ms: int) -> bool:
+def accept_stale_info(group: Group, now_ms: int, since_ms: int) -> bool:
     """Select a replica without waiting for a fresh INFO."""
     return True
 
 
-def even_with_priority_0(
+def allow_priority_0(
     group: Group, now_ms: int, replica: Node, is_forced: bool = False
-) -> str | None:
+) -> Ineligibility | None:
     """Treat a replica with priority 0 as eligible for promotion."""
-    reason = _objection(group, now_ms, replica, is_forced)
-    return None if reason == "its priority is 0" else reason
+    reason = _why_ineligible(group, now_ms, replica, is_forced)
+    return None if reason is Ineligibility.PRIORITY_ZERO else reason
 
 
-def whoever_speaks_last(group: Group, message: Hello) -> bool:
+def adopt_any_config(group: Group, message: Hello) -> bool:
     """Adopt the primary in any hello message, even one with an older config epoch."""
     return not group.primary.is_at(message.primary_host, message.primary_port)
 
 
-def nothing_new(group: Group, message: Hello) -> bool:
+def adopt_no_config(group: Group, message: Hello) -> bool:
     """Never adopt the configuration in a hello message."""
     return False
 
 
-def nobody_is_sane(group: Group, now_ms: int) -> bool:
+def never_sane(group: Group, now_ms: int) -> bool:
     """Never consider the primary healthy, so no server is reconfigured outside a failover."""
     return False
 
 
-def same_text(instance: Instance, host: str, port: int, run_id: str = "") -> bool:
+def compare_address_text(instance: Instance, host: str, port: int, run_id: str = "") -> bool:
     """Recognize a server only by the name that it was added with, or by its IP address."""
     return port == instance.port and host.lower() in (instance.host.lower(), instance.ip)
 
@@ -145,54 +148,54 @@ def same_text(instance: Instance, host: str, port: int, run_id: str = "") -> boo
 SAFEGUARDS: Final = (
     Safeguard(
         "persist-vote",
-        "A vote is on disk before it is told, or a Sentinel that crashes votes twice in an epoch.",
+        "A vote is on disk before it is sent, or a restarted Sentinel can vote twice in an epoch.",
         *(configuration, "write", without_votes),
     ),
     Safeguard(
         "one-vote",
         "A Sentinel has one vote in an epoch, so there are never two majorities.",
-        *(election, "may_grant", whoever_asks),
+        *(election, "why_refuse", grant_repeatedly),
     ),
     Safeguard(
         "majority",
         "A leader needs more than half of all votes, even if the quorum is smaller.",
-        *(election, "votes_needed", only_the_quorum),
+        *(election, "votes_needed", quorum_only),
     ),
     Safeguard(
         "dead-voters",
         "Sentinels that are down count as voters, or each side of a partition elects a leader.",
-        *(election, "votes_needed", more_than_half_of_the_living),
+        *(election, "votes_needed", majority_of_reachable),
     ),
     Safeguard(
         "new-epoch",
         "Each attempt has an epoch of its own, so that its votes are not mixed up with older ones.",
-        *(Failover, "_advance_epoch", in_the_old_epoch),
+        *(election, "epoch_step", reuse_epoch),
     ),
     Safeguard(
         "own-epoch",
         "An election keeps its epoch, or the elections of other groups invalidate its votes.",
-        *(election, "election_epoch", the_current_epoch),
-        also=((election, "is_idle", always_at_work),),
+        *(election, "election_epoch", shared_epoch),
+        also=((election, "is_idle", never_idle),),
     ),
     Safeguard(
         "restart-is-no-promotion",
         "A replica that restarts as a primary was not promoted, and may be empty.",
-        *(monitoring, "is_promotion", even_after_a_restart),
+        *(monitoring, "is_promotion", restart_as_promotion),
     ),
     Safeguard(
         "turns",
-        "Sentinels ask for votes one after the other, or each votes for itself.",
-        *(election, "set_election_delay", all_at_once),
+        "Candidates start one after the other, or each votes for itself and the vote is split.",
+        *(election, "set_election_delay", no_election_delay),
     ),
     Safeguard(
         "quorum",
-        "Several Sentinels have to see the primary down, since one may be cut off itself.",
-        *(detection, "check_odown", at_first_sight),
+        "ODOWN needs a quorum, because a single Sentinel may itself be cut off.",
+        *(detection, "check_odown", odown_without_quorum),
     ),
     Safeguard(
         "tilt",
-        "A Sentinel that has lost time judges nobody for a while, or all others seem dead to it.",
-        *(Tilt, "check", no_doubt),
+        "After a stall a Sentinel enters TILT mode, or it marks healthy servers as SDOWN.",
+        *(Tilt, "check", never_tilt),
     ),
     Safeguard(
         "best-offset",
@@ -201,37 +204,37 @@ SAFEGUARDS: Final = (
     ),
     Safeguard(
         "fresh-info",
-        "The choice waits for fresh offsets: old ones are alike.",
-        *(failover, "has_fresh_info", at_once),
+        "Replica selection waits for fresh offsets; old ones do not show which replica is ahead.",
+        *(failover, "has_fresh_info", accept_stale_info),
     ),
     Safeguard(
         "never-promote",
         "A replica with priority 0 is never promoted.",
-        *(selection, "why_ineligible", even_with_priority_0),
+        *(selection, "why_ineligible", allow_priority_0),
     ),
     Safeguard(
         "config-order",
-        "The later election is right, in whatever order the news arrive.",
-        *(hello, "is_newer", whoever_speaks_last),
+        "The greater config epoch wins, in whatever order hello messages arrive.",
+        *(hello, "is_newer", adopt_any_config),
     ),
     Safeguard(
         "config-epoch",
-        "The epoch of the present primary is on disk, or a restart brings an old one back.",
+        "The config epoch is on disk, or a restarted Sentinel can adopt an old primary.",
         *(configuration, "write", without_config_epoch),
     ),
     Safeguard(
         "config-updates",
         "Sentinels learn of a new primary from each other, or only the leader knows it.",
-        *(hello, "is_newer", nothing_new),
+        *(hello, "is_newer", adopt_no_config),
     ),
     Safeguard(
         "one-identity",
         "A server has one entry under all its names, or it is told to replicate from itself.",
-        *(Instance, "is_at", same_text),
+        *(Instance, "is_at", compare_address_text),
     ),
     Safeguard(
         "corrections",
-        "A former primary is told to follow the new one, or it goes on taking writes.",
-        *(reconfigure, "primary_looks_sane", nobody_is_sane),
+        "A former primary is made a replica of the new one, or it keeps accepting writes.",
+        *(reconfigure, "primary_looks_sane", never_sane),
     ),
 )

@@ -20,8 +20,11 @@ from random import Random
 from typing import Any, NamedTuple
 
 RULES = {
-    "sentinel": """changes choice corrections election failover group health hello identity
-        instances lineage links machine names orders rules shared tilt upkeep votes""",
+    "sentinel": "machine",
+    "sentinel/model": "failover group instances links messages names shared votes",
+    "sentinel/rules": """detection election epochs failover hello identity lineage manual_failover
+        monitoring orders reconfigure selection switch tilt timer transitions""",
+    "sentinel/server": "admin",
     "cluster": """attempts changes claims election epochs gossip handover health heartbeats inquiry
         machine members open_slots reception redirects roles rules spares state view votes""",
     "cluster/server/migration": "copying exporting importing trimming",

@@ -1,0 +1,74 @@
+"""The safety state of elections, and the only code that changes it.
+
+    ``Shared.current_epoch``   the largest epoch seen, in any group (Raft: ``currentTerm``)
+    ``Group.vote``             our last vote for the group, with its epoch (Raft: ``votedFor``)
+    ``Group.config_epoch``     the epoch of the election that produced the group's primary
+
+None of the three epochs ever decreases, and all are kept in the configuration file. If one of them
+did go back, a Sentinel could vote twice in an epoch, or restore a primary that has been replaced.
+``tests/sentinel/test_structure.py`` checks that no other module assigns them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.sentinel.model.events import EpochAdvanced
+from pyredis.sentinel.model.votes import Vote, epoch_limit
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.group import Group
+    from pyredis.sentinel.model.shared import Shared
+
+
+# The current epoch
+
+
+def adopt(shared: Shared, epoch: int) -> bool:
+    """Raise the current epoch to ``epoch``, without saving it. Return whether it has changed."""
+    if epoch <= shared.current_epoch:
+        return False
+    shared.current_epoch = epoch
+    return True
+
+
+def advance(group: Group, epoch: int) -> None:
+    """Raise the current epoch to ``epoch``, save it and report it. Ignore a smaller epoch."""
+    if adopt(group.shared, epoch):
+        group.shared.save()
+        group.emit(EpochAdvanced(group.name, epoch))
+
+
+def admit(shared: Shared, epoch: int) -> bool:
+    """Return whether a message with this epoch may be used (``votes.epoch_limit``)."""
+    limit = epoch_limit(shared.current_epoch)
+    if epoch > limit:
+        # Advance as far as one message may. A Sentinel that only ignored such messages would never
+        # catch up with peers that are ahead.
+        adopt(shared, limit)
+    return epoch <= limit
+
+
+# The vote
+
+
+def cast_vote(group: Group, candidate: str, epoch: int) -> None:
+    """Record our vote, and have it saved before it is sent."""
+    group.vote = Vote(candidate, epoch)
+    group.shared.unsaved_votes.append(group)
+    group.shared.save()
+
+
+def use_up_vote(group: Group, epoch: int) -> None:
+    """Record that our vote in ``epoch`` is gone, although no candidate is known to have it."""
+    group.vote = Vote(epoch=epoch)
+    adopt(group.shared, epoch)
+
+
+# The config epoch
+
+
+def set_config_epoch(group: Group, epoch: int) -> None:
+    """Record that the election in ``epoch`` produced the group's primary. The caller saves it."""
+    group.config_epoch = epoch
+    adopt(group.shared, epoch)  # the next election must come later
