@@ -219,7 +219,7 @@ def test_backup_includes_configuration_and_users(
         (tmp_path / "new" / "my.conf").write_text("hz 20")
         assert run("restore", path, "--to", tmp_path / "new", "--force") == 0
         assert (tmp_path / "new" / "my.conf").read_text() == "hz 20"
-        assert "my.conf was there and stays" in capsys.readouterr().out
+        assert "my.conf exists and was kept" in capsys.readouterr().out
         configuration.unlink()
         assert run("create", store, "--port", node.port) == 0
         missing = f"The backup omits {configuration}: No such file or directory"
@@ -253,7 +253,7 @@ def test_node_in_another_directory_does_not_block_a_restore(
                 assert run("restore", only(store), *to, tmp_path / "there") == 0
             capsys.readouterr()
             assert run("restore", only(store), *to, other.folder) == 1
-            assert f"process id {other.process.pid} uses {other.folder}" in capsys.readouterr().err
+            assert f"PID {other.process.pid} uses {other.folder}" in capsys.readouterr().err
     finally:
         other.close()
 
@@ -289,7 +289,7 @@ def test_verification_detects_damage(
     data = (path / "dump.rdb").read_bytes()
     (path / "dump.rdb").write_bytes(data[:50] + b"x" + data[51:])
     assert run("verify", path) == 1
-    assert "is not what was backed up" in capsys.readouterr().err
+    assert "does not match the backup" in capsys.readouterr().err
     assert run("restore", path, "--to", store / "new", "--port", free_port()) == 1
     assert not (store / "new").exists()
     (path / "dump.rdb").unlink()

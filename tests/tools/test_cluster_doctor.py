@@ -70,7 +70,7 @@ def test_nothing_is_repaired_while_an_unreachable_node_may_hold_keys() -> None:
 def test_unrepaired_problems_are_reported(capsys: pytest.CaptureFixture[str]) -> None:
     inspector = cast(Inspector, None)  # never used here
     assert repair(inspector, [Diagnosis(0, "unreachable", ())]) == 1
-    assert "does not answer" in capsys.readouterr().out
+    assert "may have its keys is down" in capsys.readouterr().out
     assert repair(inspector, []) == 0
 
 

@@ -139,9 +139,9 @@ def test_sentinel_group_starts_fails_over_and_stops(
     assert said.err == ""
     assert said.out.splitlines() == [
         "node-1 is killed",
-        "node-1 runs",
+        "node-1 is running",
         "sentinel-1 is paused",
-        "sentinel-1 goes on",
+        "sentinel-1 is resumed",
         "node-1 is the primary now",
     ]
     assert pyredis_up("switch", "primary") == 1
@@ -171,7 +171,7 @@ def test_cluster_starts_and_can_be_operated(
     assert said.out.splitlines() == [
         "node-4 is a primary now",
         "node-4 is killed",
-        "node-4 runs",
+        "node-4 is running",
     ]
     assert said.err.startswith("There is no node primary, but node-1, ")
 
