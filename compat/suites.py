@@ -23,11 +23,9 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
-import os
 import re
 import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import metadata
@@ -35,12 +33,13 @@ from pathlib import Path
 from typing import Final
 
 from compat.workshop import (
-    ROOT,
+    Outcomes,
     cache,
     new_server,
+    pytest_outcomes,
     python_environment,
     reference_command,
-    run,
+    source_distribution,
 )
 from pyredis import local
 from pyredis.tools.console import exit_on_signals
@@ -52,7 +51,6 @@ REQUIREMENTS: Final = (
 KINDS: Final = ("sync", "asyncio", "cluster", "cluster-asyncio")
 PROTOCOLS: Final = ("2", "3")
 TEST_S: Final = 20
-RUN_S: Final = 3600
 MARKS: Final = "not redismod and not ssl and not cp_integration and not"
 STANDALONE: Final = f"{MARKS} onlycluster and not replica"
 CLUSTERED: Final = f"{MARKS} onlynoncluster"
@@ -66,9 +64,6 @@ ABSENT: Final = (
     "test_bloom.py test_json.py test_search.py test_timeseries.py test_search_aggregation.py "
     "test_search_querystring.py test_search_result.py"
 )
-
-Outcomes = dict[str, tuple[str, str]]
-"""Maps a test ID to its outcome (``passed``, ``failed`` or ``skipped``) and the reason."""
 
 
 @dataclass
@@ -117,47 +112,15 @@ class Suite:
     def fetch(cls) -> Suite:
         """Download and install the suite unless cached. Raises subprocess.CalledProcessError."""
         version = metadata.version("redis")
-        home = cache()
-        folder = home / f"redis-{version}"
-        archive = home / f"redis-{version}.tar.gz"
-        if not archive.exists():
-            run([sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary",
-                 ":all:", "--dest", str(home), f"redis=={version}"])  # fmt: skip
-        if not (folder / "tests").exists():
-            with tarfile.open(archive) as tar:
-                tar.extractall(home, filter="data")
+        folder = source_distribution("redis", version)
         python = python_environment("redis-py", [*REQUIREMENTS.split(), f"redis=={version}"])
         return cls(folder, python, version)
 
     def outcomes(self, url: str, protocol: str, tests: Sequence[str]) -> Outcomes:
         """Run pytest with the arguments ``tests`` against a server and return the outcomes."""
-        record = cache() / f"record-{os.getpid()}"
-        record.unlink(missing_ok=True)
-        command = [
-            str(self.python), "-m", "pytest", "-p", "compat.recorder", "-p", "no:cacheprovider",
-            "-q", "--tb", "native", "--timeout", str(TEST_S), "--redis-url", url,
-            "--protocol", protocol, *tests,
-            *(f"--deselect={name}" for name in OTHER_SERVERS),
-        ]  # fmt: skip
-        with (cache() / "suite-output").open("a") as output:
-            try:
-                ended = subprocess.run(
-                    command, cwd=self.folder, timeout=RUN_S, check=False,
-                    stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL,
-                    env={**os.environ, "PYTHONPATH": str(ROOT), "COMPAT_RECORD": str(record)},
-                )  # fmt: skip
-            except subprocess.TimeoutExpired:
-                record.unlink(missing_ok=True)  # partial results must not be cached
-                raise SystemExit(f"timed out after {RUN_S} s, see {output.name}") from None
-            else:
-                if ended.returncode not in (0, 1):
-                    print(
-                        f"  pytest exited with status {ended.returncode}, see {output.name}",
-                        flush=True,
-                    )
-        lines = record.read_text().splitlines() if record.exists() else []
-        record.unlink(missing_ok=True)
-        return {name: (outcome, reason) for name, outcome, reason in map(json.loads, lines)}
+        arguments = ["--timeout", str(TEST_S), "--redis-url", url, "--protocol", protocol, *tests]
+        arguments += [f"--deselect={name}" for name in OTHER_SERVERS]
+        return pytest_outcomes(self.python, self.folder, arguments)
 
 
 def tests_of(kind: str) -> list[str]:

@@ -8,11 +8,14 @@ is imported into this process.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+import tarfile
+import tempfile
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +23,10 @@ from pyredis import local
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 INSTALL_S: Final = 900.0
+RUN_S: Final = 3600
+
+Outcomes = dict[str, tuple[str, str]]
+"""Maps a test ID to its outcome (``passed``, ``failed`` or ``skipped``) and the reason."""
 
 
 def reference_command() -> tuple[str, ...]:
@@ -56,6 +63,60 @@ def python_environment(name: str, packages: Sequence[str]) -> Path:
     run([str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages])
     _mark_installed(folder, packages)
     return python
+
+
+def source_distribution(name: str, version: str) -> Path:
+    """Return the cached, unpacked source of a PyPI project. Raises CalledProcessError."""
+    folder = cache() / f"{name}-{version}"
+    if not folder.exists():
+        with tempfile.TemporaryDirectory(dir=cache()) as temporary:
+            run([sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary",
+                 name, "--dest", temporary, f"{name}=={version}"])  # fmt: skip
+            (archive,) = Path(temporary).iterdir()
+            with tarfile.open(archive) as tar:
+                tar.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
+                tar.extractall(temporary)
+            Path(temporary, archive.name.removesuffix(".tar.gz")).rename(folder)
+    return folder
+
+
+def pytest_outcomes(
+    python: Path,
+    folder: Path,
+    arguments: Sequence[str],
+    environment: Mapping[str, str] | None = None,
+    code: str = ".",
+) -> Outcomes:
+    """Run pytest in ``folder``, importing from its subdirectory ``code`` and from this repository.
+
+    The output is appended to the file ``suite-output`` in the cache.
+    """
+    record = cache() / f"record-{os.getpid()}"
+    record.unlink(missing_ok=True)
+    command = [
+        str(python), "-m", "pytest", "-p", "compat.recorder", "-p", "no:cacheprovider",
+        "-q", "--tb", "native", *arguments,
+    ]  # fmt: skip
+    variables = {
+        **os.environ,
+        **(environment or {}),
+        "PYTHONPATH": os.pathsep.join([str(folder / code), str(ROOT)]),
+        "COMPAT_RECORD": str(record),
+    }
+    with (cache() / "suite-output").open("a") as output:
+        try:
+            ended = subprocess.run(
+                command, cwd=folder, timeout=RUN_S, check=False, env=variables,
+                stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL,
+            )  # fmt: skip
+        except subprocess.TimeoutExpired:
+            record.unlink(missing_ok=True)  # partial results must not be cached
+            raise SystemExit(f"cut off after {RUN_S} s, see {output.name}") from None
+        if ended.returncode not in (0, 1):
+            print(f"  pytest ended with {ended.returncode}, see {output.name}", flush=True)
+    lines = record.read_text().splitlines() if record.exists() else []
+    record.unlink(missing_ok=True)
+    return {name: (outcome, reason) for name, outcome, reason in map(json.loads, lines)}
 
 
 def redis_server(version: str) -> str:
