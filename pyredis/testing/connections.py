@@ -229,14 +229,12 @@ class FakeClient:
         if options.get("connection_pool") is not None:
             super().__init__(**options)
             return
-        path = options.get("unix_socket_path")
-        if server is None and path is None and "host" not in options:
+        own_server = None
+        if server is None and options.get("unix_socket_path") is None and "host" not in options:
             # The unique host name lets a program reach the same server by copying the address.
-            server, options["host"] = FakeServer.anonymous(
+            own_server, options["host"] = FakeServer.anonymous(
                 options.get("port", 6379), version, server_type
             )
-        if server is not None and not connected:
-            server.connected = False
         options.setdefault("socket_timeout", None)
         options.setdefault("retry", None)
         if "maint_notifications_config" in names:
@@ -244,9 +242,15 @@ class FakeClient:
             # cost of a connection.
             options.setdefault("maint_notifications_config", _no_maintenance_notifications())
         extra = {"server": server, "version": version, "server_type": server_type}
-        if not connected and server is None:
-            extra["connected"] = False
+        if not connected:
+            address = options.get("unix_socket_path") or (
+                options.get("host"),
+                int(options.get("port", 6379)),
+            )
+            (server or FakeServer.at(address, version, server_type)).connected = False
         initialize(self, self.library_client, connection_class, options, extra)
+        # The pool keeps it alive. In ``connection_kwargs``, it would prevent pickling those.
+        self.connection_pool.own_fake_server = own_server
 
     @classmethod
     def from_url(cls, url: str, **options: Any) -> Self:

@@ -58,7 +58,8 @@ class _CommandFault:
 
     def matches(self, name: str) -> bool:
         if self.command is None:
-            return name not in _HANDSHAKE
+            # After a rejected MULTI, the commands of the transaction would run one by one.
+            return name not in _HANDSHAKE and name != "MULTI"
         return self.command in (name, name.partition(" ")[0])
 
 
@@ -93,8 +94,8 @@ class Faults:
 
         ``command`` restricts the fault to one command, such as ``"SET"`` or ``"CONFIG GET"``.
         Without it, any command matches except those of a client's handshake (HELLO, AUTH, SELECT
-        ...). Commands that a script calls never match. As in Redis, a command that is rejected
-        inside MULTI makes EXEC fail. ``times`` is the number of commands to reject.
+        ...) and MULTI. Commands that a script calls never match. As in Redis, a command that is
+        rejected inside a transaction makes EXEC fail. ``times`` is how many commands to reject.
         """
         if not isinstance(error, str) or not error.strip():
             raise UsageError("The error must be the text of a reply, such as 'ERR out of luck'.")

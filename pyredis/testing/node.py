@@ -27,6 +27,7 @@ from pyredis.assembly import (
 from pyredis.config.config import Config, encode
 from pyredis.config.file import CommandLine, FatalConfigError
 from pyredis.engine.batch import serve
+from pyredis.engine.limits import check_output
 from pyredis.inmemory.children import InlineChildren
 from pyredis.inmemory.disk import SimDisk
 from pyredis.inmemory.files import MemoryFiles
@@ -355,6 +356,13 @@ class InProcessNode:
         engine = self.engine
         self._schedule_cron()
         engine.cron()
+        for channel in self.channels:
+            if channel.output and (session := channel.session) is not None:
+                # Unread output counts for ``client-output-buffer-limit``. The client reads without
+                # notifying the node, so the figure is only valid now.
+                session.unsent_bytes = len(channel.output)
+                check_output(engine, session)
+                session.unsent_bytes = 0
         if engine.config.timeout:
             oldest_ms = engine.ks.monotonic_ms - engine.config.timeout * 1000
             for session in engine.sessions.values():

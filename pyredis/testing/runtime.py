@@ -49,7 +49,7 @@ class Runtime:
         self.closed = False
         self._changed = threading.Condition(self.lock)
         self._sleepers = 0
-        self._running = False
+        self._running = 0  # the identifier of the thread that is inside ``run``, if any
         _RUNTIMES.add(self)
 
     @property
@@ -68,11 +68,11 @@ class Runtime:
             return
         ready = self.ready
         try:
-            self._running = True
+            self._running = threading.get_ident()
             while ready:
                 ready.popleft().run_batch()
         finally:
-            self._running = False
+            self._running = 0
             if self._sleepers:
                 self._changed.notify_all()
             if self.listener is not None:
@@ -109,6 +109,11 @@ class Runtime:
             self.poll()
             if is_done():
                 return True
+            if self._running == threading.get_ident() and timeout_s != 0:
+                # Only this thread could produce the reply, so waiting would be a deadlock.
+                raise UsageError(
+                    "A finalizer or signal handler that interrupts the server cannot wait for it."
+                )
             sleep_s = self.idle_s()
             if timeout_s is not None:
                 left_s = timeout_s - (real_ns() - start_ns) / 1e9
@@ -161,7 +166,7 @@ class Runtime:
             listener.close()
 
     def _after_fork_in_child(self) -> None:
-        self._running = False
+        self._running = 0
         if self.listener is not None:
             self.listener.abandon()
             self.listener = None

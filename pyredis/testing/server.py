@@ -116,7 +116,7 @@ class Server:
             self._runtime.run()
 
     def _issue_certificate(self) -> dict[str, Any]:
-        authority = require("trustme", "Server(tls=True)", requirement="trustme").CA()
+        authority = require("trustme", "Server(tls=True)").CA()
         folder = Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-")))
         ca_file, own_file = folder / "ca.pem", folder / "server.pem"
         authority.cert_pem.write_to_path(ca_file)

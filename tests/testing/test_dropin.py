@@ -111,7 +111,7 @@ def test_copied_connection_settings_reach_the_same_server() -> None:
 def test_a_server_without_clients_is_collected() -> None:
     client = FakeRedis()
     client.eval("return 1", 0)
-    server = weakref.ref(client.connection_pool.connection_kwargs["server"])
+    server = weakref.ref(client.connection_pool.make_connection().server)
     del client
     gc.collect()
     assert server() is None
@@ -217,6 +217,15 @@ def test_closing_a_connection_inside_a_batch_is_deferred() -> None:
     node = server.started_node()
     node.later(other.connection_pool.disconnect)  # as the garbage collector might
     assert len(client.client_list()) == 1
+
+
+def test_a_finalizer_that_sends_a_command_does_not_deadlock() -> None:
+    server = FakeServer()
+    client, other = FakeRedis(server=server), FakeRedis(server=server)
+    assert client.ping() == other.ping()
+    server.started_node().later(pytest.raises, UsageError, lambda: other.set("key", 1))
+    client.ping()
+    assert client.get("key") == b"1"
 
 
 def test_a_slow_script_can_be_killed_from_another_thread() -> None:

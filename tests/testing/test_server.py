@@ -194,6 +194,17 @@ def test_a_slow_script_can_be_killed_or_closed(server: Server, connect: Connect)
             assert isinstance(script.exception(), redis.RedisError)
 
 
+def test_connection_limits_apply() -> None:
+    with Server(maxclients=2, client_output_buffer_limit="pubsub 1000 0 0") as server:
+        client, listener = server.client(), server.client().pubsub()
+        listener.subscribe("news")
+        assert [client.publish("news", "x" * 600) for _ in range(2)] == [1, 1]
+        with pytest.raises(redis.ConnectionError, match="max number of clients"):
+            server.client(retry=None).ping()
+        server.time.advance(seconds=1)
+        assert client.publish("news", "unread") == 0
+
+
 def test_async_tasks_interleave(server: Server) -> None:
     async def increment() -> None:
         await client.set("n", int(await client.get("n")) + 1)
@@ -280,6 +291,14 @@ def test_fail_next_for_one_command(server: Server, connect: Connect) -> None:
     with pytest.raises(redis.ResponseError, match="no luck"):
         client.pipeline().incr("key").get("key").execute()
     assert client.get("key") == b"1"
+
+
+def test_fail_next_aborts_a_whole_transaction(server: Server, connect: Connect) -> None:
+    client = connect()
+    server.faults.fail_next()
+    with pytest.raises(redis.ResponseError, match="injected failure"):
+        client.pipeline().incr("n").incr("n").execute()
+    assert client.get("n") is None
 
 
 def test_a_retry_after_a_lost_reply_counts_twice(server: Server, connect: Connect) -> None:
