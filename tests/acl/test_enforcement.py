@@ -191,7 +191,7 @@ def test_default_user_can_be_restricted(client: EngineClient) -> None:
     assert client.another()("GET", "x") == no_command("get", "default")
 
 
-def test_password_set_later_locks_out_unauthenticated_clients(client: EngineClient) -> None:
+def test_requirepass_applies_to_clients_that_connect_later(client: EngineClient) -> None:
     client("CONFIG", "SET", "requirepass", "x")
     late = client.another()
     client("ACL", "SETUSER", "default", "nopass")

@@ -176,7 +176,7 @@ def test_long_transaction_queue_evicts_its_client() -> None:
     assert other.session.closing == "now"
 
 
-def test_incomplete_requests_trigger_eviction() -> None:
+def test_incomplete_requests_trigger_key_eviction() -> None:
     client = new_client(maxmemory="8mb", maxmemory_policy="allkeys-lru")
     for number in range(50):
         client("SETRANGE", number, 100_000, "x")

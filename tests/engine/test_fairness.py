@@ -85,7 +85,7 @@ def test_later_input_keeps_its_order() -> None:
     assert client("GET", "order") == b"123"
 
 
-def test_blocked_or_closing_client_is_not_rescheduled() -> None:
+def test_preempted_client_can_block_or_disconnect() -> None:
     client = busy_client()
     other, gone = client.another(), client.another()
     for each in (other, gone):

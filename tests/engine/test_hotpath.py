@@ -192,7 +192,7 @@ def test_slowlog_with_threshold_zero_records_every_call() -> None:
     assert len(client.engine.stats.slow_calls) == 50
 
 
-def test_client_with_an_output_limit_receives_many_replies() -> None:
+def test_pipelined_replies_count_toward_the_output_limit() -> None:
     client = new_client(client_output_buffer_limit="normal 100000 0 0")
     client("SET", "k", "v" * 5000)
     client.raw(encode_command([b"GET", b"k"]) * 50)

@@ -106,7 +106,7 @@ def test_volatile_policies_spare_keys_without_a_ttl(policy: str) -> None:
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-random", "volatile-ttl"])
-def test_keys_are_found_among_many_hidden_ones(policy: str) -> None:
+def test_eviction_finds_visible_keys_among_many_hidden_ones(policy: str) -> None:
     client = new_client(maxmemory="1gb", maxmemory_policy=policy)
     for number in range(300):
         client("SET", f"k{number}", "x" * 100, "EX", 1000 + number)

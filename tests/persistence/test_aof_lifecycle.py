@@ -149,7 +149,7 @@ def test_aof_can_be_enabled_and_disabled_at_runtime() -> None:
     assert again(made)("MGET", "a", "b", "c", "d") == [b"1", b"2", b"3", None]
 
 
-def test_crash_before_the_first_rewrite_ends_leaves_no_aof() -> None:
+def test_crash_before_the_first_rewrite_ends_restarts_empty() -> None:
     made = SimServer(SimDisk(), appendonly="no")
     made("SET", "a", 1)
     made("CONFIG", "SET", "appendonly", "yes")
@@ -168,7 +168,7 @@ def test_enabling_fails_if_the_rewrite_cannot_start() -> None:
     assert made("SET", "a", 1) == b"OK"
 
 
-def test_failure_to_restart_the_aof_after_new_data_is_handled() -> None:
+def test_aof_restart_after_a_data_replacement_is_retried() -> None:
     made = SimServer(SimDisk())
     made.children.fork_error = errno.ENOMEM
     made.engine.data_replaced()

@@ -165,7 +165,7 @@ def test_unsupported_version_cannot_be_written() -> None:
             next(write([], options=Options(version)))
 
 
-def test_data_that_the_version_cannot_express_are_written_and_reported_once() -> None:
+def test_data_too_new_for_the_version_are_written_and_reported_once() -> None:
     client, other = new_client(), new_client()
     for name in ("h1", "h2"):
         client("HSET", name, "f", "v")

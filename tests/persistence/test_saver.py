@@ -107,7 +107,7 @@ def test_failed_directory_sync_fails_the_save() -> None:
         store(disk, "dump.rdb", "temp-1.rdb", [b"new"])
 
 
-def test_disk_follows_the_working_directory(
+def test_directory_stores_files_in_the_working_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

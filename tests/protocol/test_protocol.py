@@ -123,7 +123,7 @@ def test_bulk_limit_is_exact() -> None:
 
 
 @pytest.mark.parametrize("name", ["SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER"])
-def test_reply_that_would_exceed_the_output_limit_is_not_built(name: str) -> None:
+def test_reply_beyond_the_output_limit_closes_the_client_without_being_built(name: str) -> None:
     client = new_client(client_output_buffer_limit="normal 100000 0 0")
     client("ZADD" if name == "ZRANDMEMBER" else "HSET", "k", 1, 2)
     if name == "SRANDMEMBER":

@@ -74,7 +74,7 @@ def test_waitaof_counts_replicas_that_synced_their_aof() -> None:
     assert primary.client.replies() == [[1, 0]], "the replica has no AOF"
 
 
-def test_wait_handles_a_replica_that_disconnects() -> None:
+def test_wait_keeps_waiting_when_its_replica_disconnects() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True

@@ -75,7 +75,7 @@ def test_pause_from_before_the_failover_does_not_block_the_stream() -> None:
     assert former("GET", "a") == b"2"
 
 
-def test_paused_writes_resume_after_the_role_change() -> None:
+def test_paused_writes_are_rejected_as_readonly_after_the_failover() -> None:
     group = Group()
     primary, replica = group.pair()
     group.wire(replica, primary).held = True

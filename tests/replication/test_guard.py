@@ -101,7 +101,7 @@ def test_persistence_warning_appears_only_when_persistence_is_off() -> None:
     assert not node.log()
 
 
-def test_unwritable_marker_file_is_tolerated() -> None:
+def test_unwritable_marker_file_is_logged() -> None:
     disk = MemoryDisk()
     disk.failures["create"] = errno.EACCES
     node = Primary(disk, startup_guard="yes")

@@ -79,7 +79,7 @@ def test_blocked_client_is_redirected() -> None:
     assert replica("ROLE")[0] == b"master"
 
 
-def test_aborted_failover_redirects_no_client() -> None:
+def test_aborted_failover_notifies_clients_without_redirecting_them() -> None:
     group = Group()
     primary, replica = group.pair()
     client = listener(primary)

@@ -137,7 +137,7 @@ def test_writes_after_the_demotion_are_discarded() -> None:
     assert primary.digest() == first.digest()
 
 
-def test_snapshot_of_a_replica_with_local_writes_is_marked_as_diverged() -> None:
+def test_local_writes_copied_to_a_sub_replica_survive_its_promotion() -> None:
     group = Group()
     primary, first = group.pair(replica_read_only="no")
     first("SET", "own", "1")

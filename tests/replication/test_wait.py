@@ -23,7 +23,7 @@ def test_wait_returns_zero_after_its_timeout(client: EngineClient) -> None:
     assert client.replies() == [0]
 
 
-def test_wait_in_a_writing_transaction_counts_nothing() -> None:
+def test_wait_in_a_transaction_does_not_count_its_own_writes() -> None:
     group = Group()
     primary, _ = group.pair()
     for name, arguments in (("WAIT", "1 0"), ("WAITAOF", "0 1 0")):
