@@ -46,27 +46,27 @@ def make(folder: Path, *arguments: str, **pythons: str) -> subprocess.CompletedP
 def test_help_lists_every_target(tmp_path: Path) -> None:
     text = (ROOT / "Makefile").read_text().replace("\\\n", "")
     (phony,) = re.findall(r"^\.PHONY: (.*)$", text, re.MULTILINE)
-    told = make(tmp_path).stdout
-    assert [line.split()[0] for line in told.splitlines()[1:]] == phony.split()
-    assert "PORT=" in told
-    assert "ARGS=" in told
-    assert make(tmp_path, "help").stdout == told
+    output = make(tmp_path).stdout
+    assert [line.split()[0] for line in output.splitlines()[1:]] == phony.split()
+    assert "PORT=" in output
+    assert "ARGS=" in output
+    assert make(tmp_path, "help").stdout == output
 
 
 @pytest.mark.parametrize("found", ["Python 3.10.12", "Python 2.7.18", "not there"])
 def test_old_python_is_reported_in_one_line(tmp_path: Path, found: str) -> None:
     pythons = {} if found == "not there" else {"python3": found.split()[1]}
     end = make(tmp_path, "run", **pythons)
-    told = end.stderr.splitlines()
+    output = end.stderr.splitlines()
     assert end.returncode == 2
-    assert told[0].startswith(f"pyredis needs Python 3.11 or newer; python3 is {found}.")
-    assert len(told) == 2, "the second line comes from make itself"
+    assert output[0].startswith(f"pyredis needs Python 3.11 or newer; python3 is {found}.")
+    assert len(output) == 2, "the second line comes from make itself"
     assert not (tmp_path / ".venv").exists()
 
 
 def test_a_newer_python_is_found(tmp_path: Path) -> None:
-    told = make(tmp_path, "run", python3="3.10.12", python3_12="3.12.1").stdout
-    assert told.startswith("Setting up .venv with python3.12. ")
+    output = make(tmp_path, "run", python3="3.10.12", python3_12="3.12.1").stdout
+    assert output.startswith("Setting up .venv with python3.12. ")
     assert "-m venv --clear .venv" in (tmp_path / "log").read_text()
 
 

@@ -16,7 +16,7 @@ from tests.support import ROOT
 PACKAGES = [ROOT / name for name in ("pyredis", "sentinel", "cluster")]
 FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 
-# The I/O layer: modules that may access the operating system. Everything else is the core.
+# The shell (the I/O layer): modules that may access the operating system. The rest is the core.
 SHELL = {
     "pyredis/__main__.py",
     "pyredis/client/blocking.py",
@@ -26,8 +26,8 @@ SHELL = {
     "cluster/server/process.py",
     "sentinel/server/process.py",
 }
-SHELL_ROOMS = tuple(
-    f"pyredis/{room}/" for room in "net process programs lab/real local testing tools".split()
+SHELL_FOLDERS = tuple(
+    f"pyredis/{folder}/" for folder in "net process programs lab/real local testing tools".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
 FORBIDDEN_CALLS = re.compile(
@@ -38,7 +38,7 @@ FORBIDDEN_CALLS = re.compile(
 
 def is_shell(path: Path) -> bool:
     name = path.relative_to(ROOT).as_posix()
-    return name in SHELL or name.startswith(SHELL_ROOMS)
+    return name in SHELL or name.startswith(SHELL_FOLDERS)
 
 
 def imports(tree: ast.AST) -> Iterator[str]:

@@ -22,7 +22,7 @@ from tests.support import (
 WRONGTYPE = ReplyError(b"WRONGTYPE Operation against a key holding the wrong kind of value")
 
 
-class Stage:
+class Clients:
     """Several clients of redis-server and as many of pyredis, which must receive the
     same replies.
     """
@@ -33,7 +33,7 @@ class Stage:
         first = new_client()
         self.ours = [first, *(first.another() for _ in range(count - 1))]
 
-    def waits(self, who: int, *args: Any) -> None:
+    def block(self, who: int, *args: Any) -> None:
         """Send a command that must block."""
         number = self.real[who]("CLIENT", "ID")
         self.real[who].send(*args)
@@ -42,17 +42,17 @@ class Stage:
         self.ours[who].send(*args)
         assert self.ours[who].replies() == []
 
-    def does(self, who: int, *args: Any) -> Any:
+    def run(self, who: int, *args: Any) -> Any:
         """Run a command and assert that the replies are equal."""
         expected, got = self.real[who](*args), self.ours[who](*args)
         assert got == expected, f"{args!r}: redis {expected!r}, ours {got!r}"
         return got
 
-    def acts(self, *args: Any) -> Any:
+    def run_first(self, *args: Any) -> Any:
         """Run a command as client 0."""
-        return self.does(0, *args)
+        return self.run(0, *args)
 
-    def gets(self, who: int) -> Any:
+    def receive(self, who: int) -> Any:
         """Return the reply that a blocked client now receives from both servers."""
         expected = self.real[who].read()
         got = self.ours[who].replies()
@@ -60,7 +60,7 @@ class Stage:
         assert type(got[0]) is type(expected)
         return expected
 
-    def still_waits(self, who: int) -> None:
+    def assert_blocked(self, who: int) -> None:
         """Assert that a client has received nothing from either server, then unblock it."""
         assert self.ours[who].replies() == []
         assert self.ours[who].session.blocked is not None
@@ -82,11 +82,11 @@ class Stage:
 
 
 @pytest.fixture
-def stage(real_redis: RealRedis) -> Iterator[Stage]:
+def clients(real_redis: RealRedis) -> Iterator[Clients]:
     """Client 0 runs commands; clients 1, 2 and 3 block."""
-    stage = Stage(real_redis, 4)
-    yield stage
-    stage.close()
+    clients = Clients(real_redis, 4)
+    yield clients
+    clients.close()
 
 
 def transaction(client: Callable[..., Any], *commands: str) -> Any:
@@ -100,113 +100,113 @@ def transaction(client: Callable[..., Any], *commands: str) -> Any:
 # Which client is served
 
 
-def test_blocked_clients_are_served_in_fifo_order(stage: Stage) -> None:
+def test_blocked_clients_are_served_in_fifo_order(clients: Clients) -> None:
     for who in (1, 2, 3):
-        stage.waits(who, "BLPOP", "l", 0)
-    stage.does(0, "RPUSH", "l", "a", "b")
-    assert stage.gets(1) == [b"l", b"a"]
-    assert stage.gets(2) == [b"l", b"b"]
-    stage.still_waits(3)
-    assert stage.does(0, "EXISTS", "l") == 0
-    stage.does(0, "LPUSH", "l", "c")
-    stage.gets(3)
+        clients.block(who, "BLPOP", "l", 0)
+    clients.run(0, "RPUSH", "l", "a", "b")
+    assert clients.receive(1) == [b"l", b"a"]
+    assert clients.receive(2) == [b"l", b"b"]
+    clients.assert_blocked(3)
+    assert clients.run(0, "EXISTS", "l") == 0
+    clients.run(0, "LPUSH", "l", "c")
+    clients.receive(3)
 
 
-def test_a_served_client_leaves_all_its_queues(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "k1", "k2", 0)
-    stage.waits(2, "BRPOP", "k2", "k1", 0)
-    stage.does(0, "RPUSH", "k2", "a", "b")
-    assert stage.gets(1) == [b"k2", b"a"]
-    assert stage.gets(2) == [b"k2", b"b"]
-    stage.does(0, "RPUSH", "k1", "c")
-    assert stage.does(0, "LLEN", "k1") == 1
+def test_a_served_client_leaves_all_its_queues(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "k1", "k2", 0)
+    clients.block(2, "BRPOP", "k2", "k1", 0)
+    clients.run(0, "RPUSH", "k2", "a", "b")
+    assert clients.receive(1) == [b"k2", b"a"]
+    assert clients.receive(2) == [b"k2", b"b"]
+    clients.run(0, "RPUSH", "k1", "c")
+    assert clients.run(0, "LLEN", "k1") == 1
 
 
-def test_key_named_twice_is_served_once(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "k", "k", 0)
-    stage.does(0, "RPUSH", "k", "a", "b")
-    stage.gets(1)
-    assert stage.does(0, "LRANGE", "k", 0, -1) == [b"b"]
+def test_key_named_twice_is_served_once(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "k", "k", 0)
+    clients.run(0, "RPUSH", "k", "a", "b")
+    clients.receive(1)
+    assert clients.run(0, "LRANGE", "k", 0, -1) == [b"b"]
 
 
-def test_whole_push_is_applied_before_any_client_is_served(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "l", 0)
-    assert stage.does(0, "LPUSH", "l", "a", "b", "c") == 3
-    assert stage.gets(1) == [b"l", b"c"]
+def test_whole_push_is_applied_before_any_client_is_served(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "l", 0)
+    assert clients.run(0, "LPUSH", "l", "a", "b", "c") == 3
+    assert clients.receive(1) == [b"l", b"c"]
 
 
-def test_blmpop_pops_several_elements(stage: Stage) -> None:
-    stage.waits(1, "BLMPOP", 0, 2, "no", "l", "RIGHT", "COUNT", 2)
-    stage.waits(2, "BLMPOP", 0, 1, "l", "LEFT", "COUNT", 9)
-    stage.does(0, "RPUSH", "l", *"abcd")
-    assert stage.gets(1) == [b"l", [b"d", b"c"]]
-    assert stage.gets(2) == [b"l", [b"a", b"b"]]
+def test_blmpop_pops_several_elements(clients: Clients) -> None:
+    clients.block(1, "BLMPOP", 0, 2, "no", "l", "RIGHT", "COUNT", 2)
+    clients.block(2, "BLMPOP", 0, 1, "l", "LEFT", "COUNT", 9)
+    clients.run(0, "RPUSH", "l", *"abcd")
+    assert clients.receive(1) == [b"l", [b"d", b"c"]]
+    assert clients.receive(2) == [b"l", [b"a", b"b"]]
 
 
-def test_other_types_do_not_wake_a_blocked_client(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "k", 0)
-    stage.does(0, "SET", "k", 1)
-    stage.still_waits(1)
-    stage.does(0, "DEL", "k")
-    stage.does(0, "SADD", "k", 1)
-    stage.does(0, "DEL", "k")
-    stage.still_waits(1)
-    stage.does(0, "RPUSH", "k", 1)
-    stage.gets(1)
+def test_other_types_do_not_wake_a_blocked_client(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "k", 0)
+    clients.run(0, "SET", "k", 1)
+    clients.assert_blocked(1)
+    clients.run(0, "DEL", "k")
+    clients.run(0, "SADD", "k", 1)
+    clients.run(0, "DEL", "k")
+    clients.assert_blocked(1)
+    clients.run(0, "RPUSH", "k", 1)
+    clients.receive(1)
 
 
-def test_clients_blocked_on_another_type_are_skipped(stage: Stage) -> None:
-    stage.waits(1, "BZPOPMIN", "k", 0)
-    stage.waits(2, "BLPOP", "k", 0)
-    stage.does(0, "RPUSH", "k", 1)
-    stage.gets(2)
-    stage.still_waits(1)
-    stage.does(0, "ZADD", "k", 1, "m")
-    stage.gets(1)
+def test_clients_blocked_on_another_type_are_skipped(clients: Clients) -> None:
+    clients.block(1, "BZPOPMIN", "k", 0)
+    clients.block(2, "BLPOP", "k", 0)
+    clients.run(0, "RPUSH", "k", 1)
+    clients.receive(2)
+    clients.assert_blocked(1)
+    clients.run(0, "ZADD", "k", 1, "m")
+    clients.receive(1)
 
 
-def test_wrong_type_is_an_error_only_when_the_command_runs(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "k1", "k2", 0)
-    stage.does(0, "SET", "k1", 1)
-    stage.still_waits(1)
+def test_wrong_type_is_an_error_only_when_the_command_runs(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "k1", "k2", 0)
+    clients.run(0, "SET", "k1", 1)
+    clients.assert_blocked(1)
 
 
-def test_blmove_to_a_wrong_type_fails_on_wakeup_and_pops_nothing(stage: Stage) -> None:
-    stage.does(0, "SET", "s", 1)
-    stage.waits(1, "BLMOVE", "l", "s", "LEFT", "LEFT", 0)
-    stage.waits(2, "BLPOP", "l", 0)
-    stage.does(0, "RPUSH", "l", "a")
-    assert stage.gets(1) == WRONGTYPE
-    assert stage.gets(2) == [b"l", b"a"]
+def test_blmove_to_a_wrong_type_fails_on_wakeup_and_pops_nothing(clients: Clients) -> None:
+    clients.run(0, "SET", "s", 1)
+    clients.block(1, "BLMOVE", "l", "s", "LEFT", "LEFT", 0)
+    clients.block(2, "BLPOP", "l", 0)
+    clients.run(0, "RPUSH", "l", "a")
+    assert clients.receive(1) == WRONGTYPE
+    assert clients.receive(2) == [b"l", b"a"]
 
 
 # Chains
 
 
-def test_blmove_wakes_the_next_blocked_client(stage: Stage) -> None:
-    stage.waits(1, "BLMOVE", "k2", "k3", "LEFT", "RIGHT", 0)
-    stage.waits(2, "BLPOP", "k3", 0)
-    stage.waits(3, "BRPOPLPUSH", "k1", "k2", 0)
-    assert stage.does(0, "RPUSH", "k1", "a") == 1
-    assert stage.gets(3) == b"a"
-    assert stage.gets(1) == b"a"
-    assert stage.gets(2) == [b"k3", b"a"]
+def test_blmove_wakes_the_next_blocked_client(clients: Clients) -> None:
+    clients.block(1, "BLMOVE", "k2", "k3", "LEFT", "RIGHT", 0)
+    clients.block(2, "BLPOP", "k3", 0)
+    clients.block(3, "BRPOPLPUSH", "k1", "k2", 0)
+    assert clients.run(0, "RPUSH", "k1", "a") == 1
+    assert clients.receive(3) == b"a"
+    assert clients.receive(1) == b"a"
+    assert clients.receive(2) == [b"k3", b"a"]
 
 
-def test_circular_blmove_terminates(stage: Stage) -> None:
-    stage.waits(1, "BRPOPLPUSH", "k1", "k2", 0)
-    stage.waits(2, "BRPOPLPUSH", "k2", "k1", 0)
-    stage.does(0, "RPUSH", "k1", "a")
-    stage.gets(1)
-    stage.gets(2)
-    assert stage.does(0, "LRANGE", "k1", 0, -1) == [b"a"]
+def test_circular_blmove_terminates(clients: Clients) -> None:
+    clients.block(1, "BRPOPLPUSH", "k1", "k2", 0)
+    clients.block(2, "BRPOPLPUSH", "k2", "k1", 0)
+    clients.run(0, "RPUSH", "k1", "a")
+    clients.receive(1)
+    clients.receive(2)
+    assert clients.run(0, "LRANGE", "k1", 0, -1) == [b"a"]
 
 
-def test_blmove_onto_the_same_list_rotates_it(stage: Stage) -> None:
-    stage.waits(1, "BLMOVE", "l", "l", "LEFT", "RIGHT", 0)
-    stage.does(0, "RPUSH", "l", "a", "b")
-    assert stage.gets(1) == b"a"
-    assert stage.does(0, "LRANGE", "l", 0, -1) == [b"b", b"a"]
+def test_blmove_onto_the_same_list_rotates_it(clients: Clients) -> None:
+    clients.block(1, "BLMOVE", "l", "l", "LEFT", "RIGHT", 0)
+    clients.run(0, "RPUSH", "l", "a", "b")
+    assert clients.receive(1) == b"a"
+    assert clients.run(0, "LRANGE", "l", 0, -1) == [b"b", b"a"]
 
 
 # What makes a key ready
@@ -219,69 +219,67 @@ def test_blmove_onto_the_same_list_rotates_it(stage: Stage) -> None:
         "RPOPLPUSH src k", "SORT src ALPHA STORE k", "LINSERT k BEFORE a b", "LPUSHX k a",
     ],
 )  # fmt: skip
-def test_any_command_that_creates_the_key_wakes_the_client(stage: Stage, command: str) -> None:
-    stage.does(0, "RPUSH", "src", "b", "a")
-    stage.waits(1, "BLPOP", "k", 0)
-    stage.does(0, *command.split())
+def test_any_command_that_creates_the_key_wakes_the_client(clients: Clients, command: str) -> None:
+    clients.run(0, "RPUSH", "src", "b", "a")
+    clients.block(1, "BLPOP", "k", 0)
+    clients.run(0, *command.split())
     if command.startswith(("LINSERT", "LPUSHX")):
-        stage.still_waits(1)
+        clients.assert_blocked(1)
     else:
-        stage.gets(1)
+        clients.receive(1)
 
 
-def test_key_replacing_another_type_wakes_the_client(stage: Stage) -> None:
+def test_key_replacing_another_type_wakes_the_client(clients: Clients) -> None:
     for command in ("RENAME src k", "COPY src k REPLACE"):
-        stage.does(0, "RPUSH", "src", "b", "a")
-        stage.waits(1, "BLPOP", "k", 0)
-        stage.does(0, "SET", "k", 1)
-        stage.does(0, *command.split())
-        stage.gets(1)
-        stage.does(0, "DEL", "k")
+        clients.run(0, "RPUSH", "src", "b", "a")
+        clients.block(1, "BLPOP", "k", 0)
+        clients.run(0, "SET", "k", 1)
+        clients.run(0, *command.split())
+        clients.receive(1)
+        clients.run(0, "DEL", "k")
 
 
-def test_key_from_another_database_wakes_the_client(stage: Stage) -> None:
-    stage.does(0, "SELECT", 9)
-    stage.does(0, "RPUSH", "k", "a", "b")
-    stage.waits(1, "BLPOP", "k", 0)
-    stage.waits(2, "BLPOP", "k", 0)
-    stage.does(0, "MOVE", "k", 0)
-    stage.gets(1)
-    stage.gets(2)
-    stage.waits(3, "BLPOP", "j", 0)
-    stage.does(0, "RPUSH", "j", "c")
-    stage.still_waits(3)
-    stage.does(0, "SWAPDB", 0, 9)
-    stage.gets(3)
+def test_key_from_another_database_wakes_the_client(clients: Clients) -> None:
+    clients.run(0, "SELECT", 9)
+    clients.run(0, "RPUSH", "k", "a", "b")
+    clients.block(1, "BLPOP", "k", 0)
+    clients.block(2, "BLPOP", "k", 0)
+    clients.run(0, "MOVE", "k", 0)
+    clients.receive(1)
+    clients.receive(2)
+    clients.block(3, "BLPOP", "j", 0)
+    clients.run(0, "RPUSH", "j", "c")
+    clients.assert_blocked(3)
+    clients.run(0, "SWAPDB", 0, 9)
+    clients.receive(3)
 
 
-def test_restored_key_wakes_the_client(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "k", 0)
-    stage.real[0]("RPUSH", "src", "a", "b")
-    dump = stage.real[0]("DUMP", "src")
-    if stage.ours[0].engine.table.find([b"RESTORE"]) is None:
-        pytest.skip("no RESTORE yet")
-    stage.does(0, "RESTORE", "k", 0, dump)
-    stage.gets(1)
+def test_restored_key_wakes_the_client(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "k", 0)
+    clients.real[0]("RPUSH", "src", "a", "b")
+    dump = clients.real[0]("DUMP", "src")
+    clients.run(0, "RESTORE", "k", 0, dump)
+    clients.receive(1)
 
 
 # Transactions
 
 
-def test_transaction_completes_before_any_client_is_served(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "l", 0)
-    replies = transaction(stage.acts, "LPUSH l a", "LPUSH l b", "LRANGE l 0 -1")
+def test_transaction_completes_before_any_client_is_served(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "l", 0)
+    replies = transaction(clients.run_first, "LPUSH l a", "LPUSH l b", "LRANGE l 0 -1")
     assert replies == [1, 2, [b"b", b"a"]]
-    assert stage.gets(1) == [b"l", b"b"]
+    assert clients.receive(1) == [b"l", b"b"]
 
 
-def test_push_undone_in_the_same_transaction_wakes_no_client(stage: Stage) -> None:
-    stage.waits(1, "BLPOP", "l", 0)
-    transaction(stage.acts, "LPUSH l a", "DEL l")
-    stage.still_waits(1)
-    transaction(stage.acts, "LPUSH l a", "DEL l", "SET l 1")
-    stage.still_waits(1)
-    transaction(stage.acts, "DEL l", "LPUSH l b")
-    assert stage.gets(1) == [b"l", b"b"]
+def test_push_undone_in_the_same_transaction_wakes_no_client(clients: Clients) -> None:
+    clients.block(1, "BLPOP", "l", 0)
+    transaction(clients.run_first, "LPUSH l a", "DEL l")
+    clients.assert_blocked(1)
+    transaction(clients.run_first, "LPUSH l a", "DEL l", "SET l 1")
+    clients.assert_blocked(1)
+    transaction(clients.run_first, "DEL l", "LPUSH l b")
+    assert clients.receive(1) == [b"l", b"b"]
 
 
 def test_key_order_of_the_blocked_command_decides(client: EngineClient) -> None:
@@ -298,23 +296,23 @@ def test_key_order_of_the_blocked_command_decides(client: EngineClient) -> None:
     assert waiter.replies() == [[b"k1", b"a"]]
 
 
-def test_commands_do_not_block_in_a_transaction(stage: Stage) -> None:
+def test_commands_do_not_block_in_a_transaction(clients: Clients) -> None:
     replies = transaction(
-        stage.acts, "BLPOP l 0", "BRPOP l 1", "BLMOVE l m LEFT LEFT 0", "BRPOPLPUSH l m 0",
+        clients.run_first, "BLPOP l 0", "BRPOP l 1", "BLMOVE l m LEFT LEFT 0", "BRPOPLPUSH l m 0",
         "BLMPOP 0 1 l LEFT", "BLPOP l x", "RPUSH l a b", "BLPOP l 0", "BLMOVE l m LEFT LEFT 0",
     )  # fmt: skip
     assert replies[:5] == [NullArray(), NullArray(), None, None, NullArray()]
 
 
-def test_serving_a_blocked_client_invalidates_watch(stage: Stage) -> None:
-    stage.does(1, "WATCH", "l")
-    stage.does(1, "WATCH", "m")
-    stage.waits(2, "BLMOVE", "l", "m", "LEFT", "LEFT", 0)
-    stage.does(0, "RPUSH", "l", "a")
-    stage.gets(2)
-    stage.does(1, "MULTI")
-    stage.does(1, "PING")
-    assert stage.does(1, "EXEC") == NullArray()
+def test_serving_a_blocked_client_invalidates_watch(clients: Clients) -> None:
+    clients.run(1, "WATCH", "l")
+    clients.run(1, "WATCH", "m")
+    clients.block(2, "BLMOVE", "l", "m", "LEFT", "LEFT", 0)
+    clients.run(0, "RPUSH", "l", "a")
+    clients.receive(2)
+    clients.run(1, "MULTI")
+    clients.run(1, "PING")
+    assert clients.run(1, "EXEC") == NullArray()
 
 
 # Input from a blocked client
@@ -387,15 +385,15 @@ def test_timeout_returns_null(client: EngineClient) -> None:
     client.engine.waiters._check()
 
 
-def test_timeout_replies_match_redis(stage: Stage) -> None:
+def test_timeout_replies_match_redis(clients: Clients) -> None:
     for command in (
         "BLPOP l 0.001", "BLMPOP 0.001 1 l LEFT", "BLMOVE l m LEFT LEFT 0.001",
         "BRPOPLPUSH l m 0.001",
     ):  # fmt: skip
-        stage.real[1].send(*command.split())
-        stage.ours[1].send(*command.split())
-        stage.ours[1].tick(10)
-        stage.gets(1)
+        clients.real[1].send(*command.split())
+        clients.ours[1].send(*command.split())
+        clients.ours[1].tick(10)
+        clients.receive(1)
 
 
 def test_timeouts_fire_in_deadline_order(client: EngineClient) -> None:
@@ -491,21 +489,21 @@ def test_blocked_command_is_counted_once(client: EngineClient) -> None:
     assert entry.failed == 0
 
 
-def test_client_unblock_ends_the_wait(stage: Stage) -> None:
+def test_client_unblock_ends_the_wait(clients: Clients) -> None:
     for reason, reply in (
         ("TIMEOUT", NullArray()),
         ("ERROR", b"UNBLOCKED client unblocked via CLIENT UNBLOCK"),
     ):
-        stage.waits(1, "BLPOP", "l", 0)
-        real_id = stage.real[0]("CLIENT", "LIST", "TYPE", "normal")
-        port = stage.real[1].socket.getsockname()[1]
+        clients.block(1, "BLPOP", "l", 0)
+        real_id = clients.real[0]("CLIENT", "LIST", "TYPE", "normal")
+        port = clients.real[1].socket.getsockname()[1]
         (line,) = [line for line in real_id.splitlines() if b":%d laddr" % port in line]
         number = line.split()[0].removeprefix(b"id=")
-        assert stage.real[0]("CLIENT", "UNBLOCK", number, reason) == 1
-        ours = stage.ours[1].session.id
-        assert stage.ours[0]("CLIENT", "UNBLOCK", ours, reason) == 1
-        assert stage.gets(1) == reply
-        assert stage.ours[0]("CLIENT", "UNBLOCK", ours, reason) == 0
+        assert clients.real[0]("CLIENT", "UNBLOCK", number, reason) == 1
+        ours = clients.ours[1].session.id
+        assert clients.ours[0]("CLIENT", "UNBLOCK", ours, reason) == 1
+        assert clients.receive(1) == reply
+        assert clients.ours[0]("CLIENT", "UNBLOCK", ours, reason) == 0
 
 
 def test_notifications_to_the_pushing_client_keep_their_order() -> None:

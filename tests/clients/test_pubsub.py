@@ -7,7 +7,7 @@ import pytest
 from tests.support import EngineClient, Listener, Push, Twin, new_client
 
 
-def speak(twin: Twin, protocol: int) -> None:
+def select_protocol(twin: Twin, protocol: int) -> None:
     """Select the protocol on both servers, ignoring the replies, whose versions differ."""
     twin.real("HELLO", protocol)
     twin.ours("HELLO", protocol)
@@ -18,7 +18,7 @@ def speak(twin: Twin, protocol: int) -> None:
     [(2, ""), (2, "P"), (2, "S"), (3, ""), (3, "P"), (3, "S")],
 )
 def test_subscribe_and_unsubscribe_match_redis(twin: Twin, protocol: int, word: str) -> None:
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     twin.messages(1, word + "UNSUBSCRIBE")
     twin.messages(2, word + "UNSUBSCRIBE", "x", "y")
     twin.messages(3, word + "SUBSCRIBE", "a", "b", "a")
@@ -37,7 +37,7 @@ def test_subscribe_and_unsubscribe_match_redis(twin: Twin, protocol: int, word: 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_messages_reach_channel_and_pattern_subscribers(twin: Twin, protocol: int) -> None:
     sender = twin.another()
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     twin.messages(2, "SUBSCRIBE", "news", "old")
     twin.messages(1, "PSUBSCRIBE", "n?ws")
     assert sender("PUBLISH", "news", "hi") == 2
@@ -123,7 +123,7 @@ def test_each_pipelined_message_follows_its_reply(client: EngineClient) -> None:
 
 def test_subscribe_in_a_transaction_matches_redis(twin: Twin) -> None:
     for protocol in (2, 3):
-        speak(twin, protocol)
+        select_protocol(twin, protocol)
         twin("MULTI")
         twin("SUBSCRIBE", "a")
         twin("PING")

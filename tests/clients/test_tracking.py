@@ -30,14 +30,14 @@ class Peer:
         self.real, self.ours = real, ours
         self.number = real("CLIENT", "ID"), ours("CLIENT", "ID")
         self.read: list[Any] = []  # the replies of redis-server
-        self.speak(protocol)
+        self.hello(protocol)
 
-    def speak(self, protocol: int) -> None:
+    def hello(self, protocol: int) -> None:
         """Select the protocol, ignoring the replies, whose versions differ."""
         self.real("HELLO", protocol)
         self.ours("HELLO", protocol)
 
-    def tell(self, *args: Any) -> Peer:
+    def run(self, *args: Any) -> Peer:
         """Send a command or a line of words, and wait for the reply."""
         self.send(*args)
         self.read.append(self.real.read())
@@ -52,7 +52,7 @@ class Peer:
         for side, send in enumerate((self.real.send, self.ours.send)):
             send(*(arg.number[side] if isinstance(arg, Peer) else arg for arg in args))
 
-    def heard(self) -> list[Any]:
+    def received(self) -> list[Any]:
         """Return everything received since the last call, asserting that both servers agree."""
         self.real.send("PING", "end")
         self.ours.send("PING", "end")
@@ -66,17 +66,17 @@ class Peer:
 
     def invalidated(self) -> list[Any]:
         """Return the invalidated keys: a list for each message, or None for all keys."""
-        heard = self.heard()
-        keys = [each[1] for each in heard if isinstance(each, Push) and each[0] == b"invalidate"]
-        return keys + [each[2] for each in heard if isinstance(each, list) and len(each) == 3]
+        messages = self.received()
+        keys = [each[1] for each in messages if isinstance(each, Push) and each[0] == b"invalidate"]
+        return keys + [each[2] for each in messages if isinstance(each, list) and len(each) == 3]
 
 
-def shape(heard: list[Any]) -> list[Any]:
+def shape(messages: list[Any]) -> list[Any]:
     """Return replies with their types, without client IDs, which differ."""
     broken = b"tracking-redir-broken"
     return [
         (type(each), broken if isinstance(each, list) and broken in each else each)
-        for each in heard
+        for each in messages
     ]
 
 
@@ -99,12 +99,12 @@ def peer(real_redis: RealRedis) -> Iterator[NewPeer]:
 
 
 def test_reader_is_invalidated_once(peer: NewPeer) -> None:
-    reader, writer = peer().tell("CLIENT TRACKING ON"), peer()
-    reader.tell("MGET a b")
-    writer.tell("SET a 1").tell("SET a 2").tell("SET c 1")
+    reader, writer = peer().run("CLIENT TRACKING ON"), peer()
+    reader.run("MGET a b")
+    writer.run("SET a 1").run("SET a 2").run("SET c 1")
     assert reader.invalidated() == [[b"a"]]
-    reader.tell("GET a")
-    writer.tell("MSET b 1 a 1")
+    reader.run("GET a")
+    writer.run("MSET b 1 a 1")
     assert reader.invalidated() == [[b"b"], [b"a"]]
     assert writer.invalidated() == []
 
@@ -114,14 +114,14 @@ def test_reader_is_invalidated_once(peer: NewPeer) -> None:
 def test_keys_read_before_tracking_was_restarted_match_redis(
     peer: NewPeer, end: str, meanwhile: str
 ) -> None:
-    reader, writer = peer().tell("CLIENT TRACKING ON"), peer()
-    writer.tell("MSET a 1 b 1")
-    reader.tell("MGET a b").tell(end)
-    reader.heard()
-    reader.speak(3)
-    writer.tell(meanwhile)
-    reader.tell("CLIENT TRACKING ON")
-    writer.tell("MSET a 2 b 2")
+    reader, writer = peer().run("CLIENT TRACKING ON"), peer()
+    writer.run("MSET a 1 b 1")
+    reader.run("MGET a b").run(end)
+    reader.received()
+    reader.hello(3)
+    writer.run(meanwhile)
+    reader.run("CLIENT TRACKING ON")
+    writer.run("MSET a 2 b 2")
     assert (
         reader.invalidated()
         == {
@@ -147,11 +147,11 @@ def test_table_is_emptied_when_all_readers_disconnect(client: EngineClient) -> N
 
 
 def test_invalidation_of_own_write_follows_the_reply(peer: NewPeer) -> None:
-    one = peer().tell("CLIENT TRACKING ON").tell("MGET a b").tell("SET a 1")
-    assert one.heard()[2:] == [b"OK", [b"invalidate", [b"a"]]]
-    one.tell("MGET a b").tell("MULTI").tell("SET a 1").tell("GET a").tell("DEL a").tell("EXEC")
-    heard = one.heard()
-    assert heard[-3:] == [[b"OK", b"1", 1], *[[b"invalidate", [b"a"]]] * 2]
+    one = peer().run("CLIENT TRACKING ON").run("MGET a b").run("SET a 1")
+    assert one.received()[2:] == [b"OK", [b"invalidate", [b"a"]]]
+    one.run("MGET a b").run("MULTI").run("SET a 1").run("GET a").run("DEL a").run("EXEC")
+    messages = one.received()
+    assert messages[-3:] == [[b"OK", b"1", 1], *[[b"invalidate", [b"a"]]] * 2]
 
 
 @pytest.mark.parametrize(
@@ -174,11 +174,11 @@ def test_invalidation_of_own_write_follows_the_reply(peer: NewPeer) -> None:
 @pytest.mark.parametrize("bcast", [False, True])
 def test_commands_that_invalidate_match_redis(peer: NewPeer, line: str, bcast: bool) -> None:
     reader, writer = peer(), peer()
-    writer.tell("MSET k value l value").tell("RPUSH list a b c")
-    reader.tell("CLIENT TRACKING ON" + " BCAST" * bcast)
-    reader.tell("EXISTS k l k2 list nosuch")
-    writer.tell(line)
-    reader.heard()
+    writer.run("MSET k value l value").run("RPUSH list a b c")
+    reader.run("CLIENT TRACKING ON" + " BCAST" * bcast)
+    reader.run("EXISTS k l k2 list nosuch")
+    writer.run(line)
+    reader.received()
 
 
 @pytest.mark.parametrize(
@@ -197,33 +197,33 @@ def test_commands_that_invalidate_match_redis(peer: NewPeer, line: str, bcast: b
     ],
 )
 def test_commands_that_track_match_redis(peer: NewPeer, line: str) -> None:
-    reader, writer = peer().tell("SET k v").tell("CLIENT TRACKING ON"), peer()
-    reader.tell(line)
-    reader.heard()
-    writer.tell("SET k new").tell("SET l new")
-    reader.heard()
+    reader, writer = peer().run("SET k v").run("CLIENT TRACKING ON"), peer()
+    reader.run(line)
+    reader.received()
+    writer.run("SET k new").run("SET l new")
+    reader.received()
 
 
 def test_databases_share_the_table(peer: NewPeer) -> None:
-    reader, writer = peer().tell("CLIENT TRACKING ON").tell("GET k"), peer()
-    writer.tell("SELECT 1").tell("SET k 1")
+    reader, writer = peer().run("CLIENT TRACKING ON").run("GET k"), peer()
+    writer.run("SELECT 1").run("SET k 1")
     assert reader.invalidated() == [[b"k"]]
 
 
 def test_reads_in_a_transaction_are_tracked(peer: NewPeer) -> None:
-    reader, writer = peer().tell("CLIENT TRACKING ON"), peer()
-    reader.tell("MULTI").tell("SET a 1").tell("GET a").tell("EXEC")
-    writer.tell("MULTI").tell("SET a 2").tell("SET b 2").tell("EXEC")
+    reader, writer = peer().run("CLIENT TRACKING ON"), peer()
+    reader.run("MULTI").run("SET a 1").run("GET a").run("EXEC")
+    writer.run("MULTI").run("SET a 2").run("SET b 2").run("EXEC")
     assert reader.invalidated() == [[b"a"]]
 
 
 def test_served_blocked_clients_cause_invalidations(peer: NewPeer) -> None:
-    reader, pusher, waiter = peer().tell("CLIENT TRACKING ON"), peer(), peer()
-    pusher.tell("CLIENT TRACKING ON").tell("LLEN l")
-    reader.tell("LLEN l")
+    reader, pusher, waiter = peer().run("CLIENT TRACKING ON"), peer(), peer()
+    pusher.run("CLIENT TRACKING ON").run("LLEN l")
+    reader.run("LLEN l")
     waiter.send("BLPOP l 0")
-    pusher.tell("LPUSH l x")
-    assert waiter.heard() == [[b"l", b"x"]]
+    pusher.run("LPUSH l x")
+    assert waiter.received() == [[b"l", b"x"]]
     assert reader.invalidated() == pusher.invalidated() == [[b"l"]]
 
 
@@ -243,32 +243,32 @@ def test_expiry_invalidates_the_key(client: EngineClient) -> None:
 
 
 def test_noloop_suppresses_own_invalidations(peer: NewPeer) -> None:
-    one, other = peer().tell("CLIENT TRACKING ON NOLOOP"), peer().tell("CLIENT TRACKING ON")
+    one, other = peer().run("CLIENT TRACKING ON NOLOOP"), peer().run("CLIENT TRACKING ON")
     for each in (one, other):
-        each.tell("MGET a b")
-    one.tell("SET a 1")
-    other.tell("SET b 1")
+        each.run("MGET a b")
+    one.run("SET a 1")
+    other.run("SET b 1")
     assert (one.invalidated(), other.invalidated()) == ([[b"b"]], [[b"a"], [b"b"]])
-    one.tell("FLUSHALL")
+    one.run("FLUSHALL")
     assert one.invalidated() == [None]
 
 
 def test_resp2_client_needs_a_redirect_to_receive_invalidations(peer: NewPeer) -> None:
-    reader, writer = peer(2).tell("CLIENT TRACKING ON").tell("GET a"), peer()
-    writer.tell("SET a 1").tell("FLUSHALL")
+    reader, writer = peer(2).run("CLIENT TRACKING ON").run("GET a"), peer()
+    writer.run("SET a 1").run("FLUSHALL")
     assert reader.invalidated() == []
-    reader.speak(3)
-    reader.tell("GET a")
-    writer.tell("SET a 1")
+    reader.hello(3)
+    reader.run("GET a")
+    writer.run("SET a 1")
     assert reader.invalidated() == [[b"a"]]
 
 
 def test_tracking_off_stops_invalidations(peer: NewPeer) -> None:
     reader, writer = peer(), peer()
     for stop in ("CLIENT TRACKING OFF", "RESET"):
-        reader.tell("CLIENT TRACKING ON").tell("GET a").tell(stop)
-        writer.tell("SET a 1")
-        reader.tell("CLIENT TRACKINGINFO")
+        reader.run("CLIENT TRACKING ON").run("GET a").run(stop)
+        writer.run("SET a 1")
+        reader.run("CLIENT TRACKINGINFO")
         assert reader.invalidated() == []
 
 
@@ -296,13 +296,13 @@ def test_tracking_off_stops_invalidations(peer: NewPeer) -> None:
 )
 def test_client_caching_matches_redis(peer: NewPeer, mode: str, word: str, lines: str) -> None:
     reader, writer = peer(), peer()
-    reader.tell("CLIENT TRACKING ON " + mode)
+    reader.run("CLIENT TRACKING ON " + mode)
     for line in lines.split("|"):
         line = line.replace("CACHING", "CLIENT CACHING " + word).replace("MODE", mode)
-        reader.tell(line)
+        reader.run(line)
         reader.ours.tick(10)
-    writer.tell("MSET a 1 b 1 c 1")
-    reader.heard()
+    writer.run("MSET a 1 b 1 c 1")
+    reader.received()
 
 
 # Prefixes
@@ -310,20 +310,18 @@ def test_client_caching_matches_redis(peer: NewPeer, mode: str, word: str, lines
 
 def test_broadcasts_are_collected_until_the_batch_ends(peer: NewPeer) -> None:
     every, some, writer = peer(), peer(), peer()
-    every.tell("CLIENT TRACKING ON BCAST")
-    some.tell("CLIENT TRACKING ON BCAST PREFIX user: PREFIX item:")
-    writer.tell("MULTI").tell("MSET user:2 x item:1 x other x user:10 x user: x user x").tell(
-        "EXEC"
-    )
+    every.run("CLIENT TRACKING ON BCAST")
+    some.run("CLIENT TRACKING ON BCAST PREFIX user: PREFIX item:")
+    writer.run("MULTI").run("MSET user:2 x item:1 x other x user:10 x user: x user x").run("EXEC")
     assert every.invalidated() == [[b"item:1", b"other", b"user", b"user:", b"user:10", b"user:2"]]
     assert some.invalidated() == [[b"item:1"], [b"user:", b"user:10", b"user:2"]]
-    some.tell("SET user:1 x")
-    assert some.heard() == [b"OK", [b"invalidate", [b"user:1"]]]
+    some.run("SET user:1 x")
+    assert some.received() == [b"OK", [b"invalidate", [b"user:1"]]]
 
 
 def test_broadcast_with_noloop_omits_own_changes(peer: NewPeer) -> None:
-    one, other = (peer().tell("CLIENT TRACKING ON BCAST NOLOOP PREFIX a") for _ in "12")
-    one.tell("SET a 1").tell("SET b 1")
+    one, other = (peer().run("CLIENT TRACKING ON BCAST NOLOOP PREFIX a") for _ in "12")
+    one.run("SET a 1").run("SET b 1")
     assert (one.invalidated(), other.invalidated()) == ([], [[b"a"]])
 
 
@@ -342,11 +340,11 @@ def test_noloop_considers_the_last_writer_of_a_key(client: EngineClient) -> None
 
 
 def test_prefixes_can_be_added_later(peer: NewPeer) -> None:
-    one = peer().tell("CLIENT TRACKING ON BCAST PREFIX b").tell("CLIENT TRACKING ON BCAST PREFIX a")
-    one.tell("CLIENT TRACKINGINFO").tell("CLIENT TRACKING ON BCAST PREFIX ab")
-    one.tell("CLIENT TRACKING ON BCAST").tell("CLIENT TRACKINGINFO").tell("MSET b 1 a 1 c 1")
-    one.tell("CLIENT TRACKING OFF").tell("CLIENT TRACKING ON BCAST").tell("SET a 1")
-    one.heard()
+    one = peer().run("CLIENT TRACKING ON BCAST PREFIX b").run("CLIENT TRACKING ON BCAST PREFIX a")
+    one.run("CLIENT TRACKINGINFO").run("CLIENT TRACKING ON BCAST PREFIX ab")
+    one.run("CLIENT TRACKING ON BCAST").run("CLIENT TRACKINGINFO").run("MSET b 1 a 1 c 1")
+    one.run("CLIENT TRACKING OFF").run("CLIENT TRACKING ON BCAST").run("SET a 1")
+    one.received()
 
 
 def test_broadcasting_session_stays_on_the_hot_path(client: EngineClient) -> None:
@@ -370,18 +368,18 @@ def test_invalidations_go_to_the_redirect_target(
     peer: NewPeer, tracking: int, receiving: int, options: str
 ) -> None:
     reader, receiver, writer = peer(tracking), peer(receiving), peer()
-    reader.tell("CLIENT", "TRACKING", "ON", "REDIRECT", receiver, *options.split()).tell("GET a")
-    writer.tell("SET a 1")
+    reader.run("CLIENT", "TRACKING", "ON", "REDIRECT", receiver, *options.split()).run("GET a")
+    writer.run("SET a 1")
     assert receiver.invalidated() == ([] if receiving == 2 else [[b"a"]])
     receiver.send("SUBSCRIBE any")
-    receiver.heard()
-    reader.tell("GET a")
-    writer.tell("SET a 1")
+    receiver.received()
+    reader.run("GET a")
+    writer.run("SET a 1")
     assert receiver.invalidated() == [[b"a"]]
-    reader.tell("GET a").tell("SET a 1")
+    reader.run("GET a").run("SET a 1")
     assert receiver.invalidated() == ([] if options == " NOLOOP" else [[b"a"]])
     if tracking == receiving:  # otherwise Redis sends a null in the wrong protocol
-        writer.tell("FLUSHALL")
+        writer.run("FLUSHALL")
         assert receiver.invalidated() == [None]
     assert reader.invalidated() == []
 
@@ -399,20 +397,20 @@ def test_null_uses_the_protocol_of_the_receiver(client: EngineClient) -> None:
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_broken_redirect_is_reported(peer: NewPeer, protocol: int) -> None:
     reader, receiver, writer = peer(protocol), peer(), peer()
-    reader.tell("CLIENT", "TRACKING", "ON", "REDIRECT", receiver).tell("MGET a b c")
+    reader.run("CLIENT", "TRACKING", "ON", "REDIRECT", receiver).run("MGET a b c")
     for number, side in zip(receiver.number, (writer.real, writer.ours), strict=True):
         assert side("CLIENT", "KILL", "ID", number) == 1
-    writer.tell("SET a 1")
-    reader.tell("SET b 1")
-    assert len(reader.heard()) == (5 if protocol == 3 else 3)
-    reader.tell("CLIENT INFO").tell("CLIENT TRACKINGINFO")
+    writer.run("SET a 1")
+    reader.run("SET b 1")
+    assert len(reader.received()) == (5 if protocol == 3 else 3)
+    reader.run("CLIENT INFO").run("CLIENT TRACKINGINFO")
     ours, real = reader.ours.replies(), reader.read
     for info, tracking in (ours, real):
         assert b" flags=tR " in (info[1] if protocol == 3 else info)
         assert b"broken_redirect" in str(tracking).encode()
     reader.read = []
-    reader.tell("CLIENT TRACKING ON").tell("CLIENT TRACKINGINFO").tell("CLIENT GETREDIR")
-    reader.heard()
+    reader.run("CLIENT TRACKING ON").run("CLIENT TRACKINGINFO").run("CLIENT GETREDIR")
+    reader.received()
 
 
 # Invalid options and introspection
@@ -447,8 +445,8 @@ def test_broken_redirect_is_reported(peer: NewPeer, protocol: int) -> None:
 def test_tracking_options_match_redis(peer: NewPeer, protocol: int, lines: str) -> None:
     one = peer(protocol)
     for line in lines.split("|"):
-        one.tell(line)
-        one.heard()
+        one.run(line)
+        one.received()
 
 
 def test_many_prefixes_are_checked_quickly(client: EngineClient) -> None:
@@ -498,10 +496,10 @@ def test_nested_prefixes_of_several_clients_all_match(client: EngineClient) -> N
         listener("CLIENT", "TRACKING", "ON", "BCAST", *words)
     tracking = client.engine.tracking
     tracking._check()
-    for key, heard in (("abcd", "1111"), ("ab", "1110"), ("b", "0110"), ("x", "0010")):
+    for key, messages in (("abcd", "1111"), ("ab", "1110"), ("b", "0110"), ("x", "0010")):
         client("SET", key, 1)
-        told = [listener.replies() for listener in listeners]
-        assert "".join(str(len(each)) for each in told) == heard
+        invalidated = [listener.replies() for listener in listeners]
+        assert "".join(str(len(each)) for each in invalidated) == messages
     for listener in listeners:
         client.engine.disconnect(listener.session)
         tracking._check()
@@ -510,8 +508,8 @@ def test_nested_prefixes_of_several_clients_all_match(client: EngineClient) -> N
 
 def test_second_redirect_matches_redis(peer: NewPeer) -> None:
     one, other = peer(), peer()
-    one.tell("CLIENT", "TRACKING", "ON", "REDIRECT", other, "REDIRECT", "x")
-    one.heard()
+    one.run("CLIENT", "TRACKING", "ON", "REDIRECT", other, "REDIRECT", "x")
+    one.received()
 
 
 def test_tracking_state_is_reported(client: EngineClient) -> None:
@@ -549,13 +547,13 @@ def test_tracking_state_is_reported(client: EngineClient) -> None:
 
 def test_full_table_evicts_keys(peer: NewPeer) -> None:
     one, other = peer(), peer()
-    other.tell("CONFIG SET tracking-table-max-keys 2")
-    one.tell("CLIENT TRACKING ON").tell("MGET a b c d").tell("PING")
-    for heard in (one.ours.replies(), one.read):
-        assert heard[:2] == [b"OK", [None] * 4]
-        assert [each[0] for each in heard[2:4]] == [b"invalidate"] * 2
-        assert heard[4] == b"PONG"
-    other.tell("CONFIG SET tracking-table-max-keys 1000000")
+    other.run("CONFIG SET tracking-table-max-keys 2")
+    one.run("CLIENT TRACKING ON").run("MGET a b c d").run("PING")
+    for messages in (one.ours.replies(), one.read):
+        assert messages[:2] == [b"OK", [None] * 4]
+        assert [each[0] for each in messages[2:4]] == [b"invalidate"] * 2
+        assert messages[4] == b"PONG"
+    other.run("CONFIG SET tracking-table-max-keys 1000000")
 
 
 def test_table_eviction_is_incremental() -> None:
@@ -571,8 +569,8 @@ def test_table_eviction_is_incremental() -> None:
         left.append(len(tracking.keys))
         tracking._check()
     assert left == [1000 - EFFORT_KEYS * n for n in (1, 3, 6)] + [1]
-    told = [key for _, (key,) in client.replies()]
-    assert sorted([*told, *tracking.keys], key=int) == [b"%d" % n for n in range(1000)]
+    invalidated = [key for _, (key,) in client.replies()]
+    assert sorted([*invalidated, *tracking.keys], key=int) == [b"%d" % n for n in range(1000)]
 
 
 # Randomized tests
@@ -592,13 +590,13 @@ LINES = (
 @given(st.lists(st.tuples(st.integers(0, 2), st.sampled_from(LINES.split("|"))), max_size=25))
 def test_random_sequences_match_redis(peer: NewPeer, steps: list[tuple[int, str]]) -> None:
     peers = [peer() for _ in range(3)]
-    peers[0].tell("FLUSHALL")
+    peers[0].run("FLUSHALL")
     for who, line in steps:
-        peers[who].tell(line)
+        peers[who].run(line)
     for each in peers:
         if each.ours.session.multi is not None:
-            each.tell("DISCARD")
-        each.heard()
+            each.run("DISCARD")
+        each.received()
         each.real.close()
         each.ours.engine.disconnect(each.ours.session)
 

@@ -14,19 +14,19 @@ class Recorder(Host):
     """A fake process that records the calls it receives."""
 
     def __init__(self) -> None:
-        self.told: list[object] = []
+        self.calls: list[object] = []
 
     def show(self, text: str) -> None:
-        self.told.append(text)
+        self.calls.append(text)
 
     def sleep(self, duration_s: float) -> None:
-        self.told.append(duration_s)
+        self.calls.append(duration_s)
 
     def crash(self, how: str) -> None:
-        self.told.append(how)
+        self.calls.append(how)
 
     def restart(self, delay_ms: int, orderly: bool) -> None:
-        self.told.append((delay_ms, orderly))
+        self.calls.append((delay_ms, orderly))
 
 
 @pytest.fixture
@@ -207,7 +207,7 @@ def test_debug_listpack_prints_the_entries(twin: Twin) -> None:
     twin("DEBUG", "LISTPACK", "s")
     twin("HSET", "h", "f", "v")
     twin("DEBUG", "LISTPACK", "h")
-    assert twin.ours.engine.host.told == ['{total entries 2}\n0: "f"\n1: "v"\n']
+    assert twin.ours.engine.host.calls == ['{total entries 2}\n0: "f"\n1: "v"\n']
 
 
 def test_htstats_describe_hash_tables(client: EngineClient) -> None:
@@ -272,7 +272,7 @@ def test_process_subcommands_call_the_host(client: EngineClient) -> None:
     client.send("DEBUG", "CRASH-AND-RECOVER", 7)
     assert client.engine.exit_status is None
     client.send("DEBUG", "RESTART", -1)
-    assert host.told == [0.5, 0.0, "segfault", "panic", "assert", "oom", (7, False), (0, True)]
+    assert host.calls == [0.5, 0.0, "segfault", "panic", "assert", "oom", (7, False), (0, True)]
     assert client.engine.exit_status == 0
     assert client.replies() == []
 
@@ -282,7 +282,7 @@ def test_process_subcommands_fail_without_a_process(client: EngineClient) -> Non
     assert client("DEBUG", "SLEEP", 1) == b"ERR this server is not a process of its own"
 
 
-def test_restart_fails_without_the_config_file(client: EngineClient) -> None:
+def test_restart_fails_if_the_config_cannot_be_rewritten(client: EngineClient) -> None:
     def fail() -> None:
         raise OSError(13, "Permission denied")
 

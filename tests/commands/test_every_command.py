@@ -29,7 +29,7 @@ ELSEWHERE = {
     "CLIENT PAUSE": "commands/test_clients.py",
     "QUIT": "commands/test_connection.py",
 }
-"""What ends the server, or begins a stream."""
+"""Commands that stop the server or start a stream, and the files that test them."""
 OWN = frozenset(
     """
     ACL GENPASS|CLUSTER MYID|COMMAND|COMMAND COUNT|COMMAND DOCS|COMMAND INFO|COMMAND LIST|DEBUG
@@ -40,7 +40,7 @@ OWN = frozenset(
     .strip()
     .split("|")
 )
-"""Replies that tell of the server itself."""
+"""Commands whose replies describe the server itself."""
 NEWER_ARITY = ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS")  # 7.0 requires one more argument
 
 

@@ -347,7 +347,7 @@ def test_hsetex_rejects_invalid_arguments(client: EngineClient) -> None:
 
 
 def test_field_ttl_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
-    tell = Observer(client).after
+    observe = Observer(client).after
     do(client, "HSET h a 1 b 2 c 3 d 4")
     at = f"0:HPEXPIREAT h {NOW_MS + 5000}"
     for request, events, commands in (
@@ -382,8 +382,8 @@ def test_field_ttl_commands_emit_events_and_are_propagated(client: EngineClient)
             ["0:MULTI", "0:HDEL h a", "0:HDEL h b", "0:EXEC"],
         ),
     ):
-        told = [f"0:h {event}" for event in events.split()]
-        assert tell(*request.split()) == (told, commands), request
+        expected = [f"0:h {event}" for event in events.split()]
+        assert observe(*request.split()) == (expected, commands), request
 
 
 def test_dirty_counter_counts_changes(client: EngineClient) -> None:

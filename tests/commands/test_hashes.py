@@ -28,7 +28,7 @@ values = st.sampled_from([b"", b"v", b"1234"])
 seeds = st.integers(0, 99)
 
 
-class HashBesideDict(RuleBasedStateMachine):
+class HashModel(RuleBasedStateMachine):
     """Exercises every method while a SCAN is in progress."""
 
     def __init__(self) -> None:
@@ -38,7 +38,7 @@ class HashBesideDict(RuleBasedStateMachine):
         self.deadlines: dict[bytes, int] = {}
         self.hashtable = False
         self.cursor = 0
-        self.owed: set[bytes] = set()
+        self.unscanned: set[bytes] = set()
 
     @rule(field=fields, value=values, keep=st.booleans())
     def set(self, field: bytes, value: bytes, keep: bool) -> None:
@@ -71,7 +71,7 @@ class HashBesideDict(RuleBasedStateMachine):
         assert self.hash.remove(field) == (field in self.twin)
         self.twin.pop(field, None)
         self.deadlines.pop(field, None)
-        self.owed.discard(field)
+        self.unscanned.discard(field)
 
     @precondition(lambda self: self.twin)
     @rule(seed=seeds, count=st.integers(0, 20))
@@ -87,10 +87,12 @@ class HashBesideDict(RuleBasedStateMachine):
     @rule(count=st.integers(1, 4))
     def scan(self, count: int) -> None:
         if self.cursor == 0:
-            self.owed = set(self.twin)
+            self.unscanned = set(self.twin)
         self.cursor, page = self.hash.scan(self.cursor, count)
-        self.owed -= set(page)
-        assert self.cursor or not self.owed, "the scan missed a field that was present throughout"
+        self.unscanned -= set(page)
+        assert self.cursor or not self.unscanned, (
+            "the scan missed a field that was present throughout"
+        )
 
     @rule()
     def copy(self) -> None:
@@ -112,10 +114,10 @@ class HashBesideDict(RuleBasedStateMachine):
         assert self.hashtable or len(self.twin) <= 6
 
 
-HashBesideDict.TestCase.settings = settings(
+HashModel.TestCase.settings = settings(
     max_examples=60, stateful_step_count=30, deadline=None, derandomize=True
 )
-TestHashBesideDict = HashBesideDict.TestCase
+TestHashModel = HashModel.TestCase
 
 
 def test_encoding_depends_on_the_content() -> None:

@@ -28,7 +28,7 @@ def with_opcodes(*opcodes: int) -> bytes:
     return b"HYLL\x01\0\0\0" + bytes(7) + b"\x80" + bytes(opcodes)
 
 
-def odd_sparse(rng: random.Random) -> bytes:
+def non_canonical_sparse(rng: random.Random) -> bytes:
     """Build a valid but non-canonical sparse value: short runs and equal neighbors."""
     left, opcodes = hll.REGISTERS, b""
     while left:
@@ -184,8 +184,8 @@ def test_a_high_rank_makes_a_value_dense(twin: Twin) -> None:
 def test_non_canonical_values_match_redis(twin: Twin) -> None:
     rng = random.Random(4)
     for _ in range(60):
-        twin("SET", "x", odd_sparse(rng))
-        twin("SET", "y", odd_sparse(rng))
+        twin("SET", "x", non_canonical_sparse(rng))
+        twin("SET", "y", non_canonical_sparse(rng))
         twin("PFADD", "x", *(rng.randbytes(5) for _ in range(rng.randrange(30))))
         twin("GET", "x")
         twin("PFCOUNT", "x")

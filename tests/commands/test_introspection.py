@@ -10,7 +10,7 @@ from pyredis.commands.table import command_table
 from tests.support import EngineClient, ReplyError, Status, Twin
 
 OURS = (b"display_text", b"notes")
-"""What 7.0 does not have, and what we do not."""
+"""Fields that only one of Redis 7.0 and pyredis has."""
 
 
 def skeleton(reply: Any) -> Any:

@@ -25,7 +25,7 @@ many = st.lists(values, max_size=30)
 fills = st.sampled_from([-1, 3, 16, 1000])
 
 
-class ListBesideList(RuleBasedStateMachine):
+class ListModel(RuleBasedStateMachine):
     """Every method compared with the model, under a changing size limit."""
 
     def __init__(self) -> None:
@@ -118,7 +118,7 @@ def test_the_type_behaves_like_a_plain_list(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(module, "LONG", 50)
     monkeypatch.setattr(module, "RECOUNT", 25)
     monkeypatch.setattr(module, "_HOPS_MAX", 3)
-    run_state_machine_as_test(ListBesideList, settings=settings(max_examples=40))
+    run_state_machine_as_test(ListModel, settings=settings(max_examples=40))
 
 
 def test_sizes_are_those_of_a_listpack(twin: Twin) -> None:

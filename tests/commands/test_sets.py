@@ -41,7 +41,7 @@ members = st.lists(integers | strings, min_size=1, max_size=12)
 seeds = st.integers(0, 99)
 
 
-class SetBesideSet(RuleBasedStateMachine):
+class SetModel(RuleBasedStateMachine):
     """Exercises every method while a SCAN is in progress."""
 
     def __init__(self) -> None:
@@ -50,7 +50,7 @@ class SetBesideSet(RuleBasedStateMachine):
         self.twin: set[bytes] = set()
         self.form = INTSET
         self.cursor = 0
-        self.owed: set[bytes] = set()
+        self.unscanned: set[bytes] = set()
 
     @rule(added=st.lists(integers, min_size=1, max_size=6) | members)
     def add(self, added: list[bytes]) -> None:
@@ -85,11 +85,13 @@ class SetBesideSet(RuleBasedStateMachine):
     @rule(count=st.integers(1, 4))
     def scan(self, count: int) -> None:
         if self.cursor == 0:
-            self.owed = set(self.twin)
+            self.unscanned = set(self.twin)
         self.cursor, page = self.set.scan(self.cursor, count)
         assert set(page) <= self.twin
-        self.owed -= set(page)
-        assert self.cursor or not self.owed, "the scan missed a member that was present throughout"
+        self.unscanned -= set(page)
+        assert self.cursor or not self.unscanned, (
+            "the scan missed a member that was present throughout"
+        )
 
     @rule()
     def copy(self) -> None:
@@ -99,7 +101,7 @@ class SetBesideSet(RuleBasedStateMachine):
 
     def forget(self, gone: set[bytes]) -> None:
         self.twin -= gone
-        self.owed -= gone
+        self.unscanned -= gone
 
     @invariant()
     def holds(self) -> None:
@@ -116,10 +118,10 @@ class SetBesideSet(RuleBasedStateMachine):
             assert max(map(len, self.twin), default=0) <= 4
 
 
-SetBesideSet.TestCase.settings = settings(
+SetModel.TestCase.settings = settings(
     max_examples=80, stateful_step_count=30, deadline=None, derandomize=True
 )
-TestSetBesideSet = SetBesideSet.TestCase
+TestSetModel = SetModel.TestCase
 
 
 def made(*added: object) -> Set:

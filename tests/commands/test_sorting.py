@@ -112,8 +112,8 @@ def test_sort_emits_events_and_is_propagated(client: EngineClient) -> None:
     observer = Observer(client)
     dirty = client.engine.ks.dirty
     assert observer.after("SORT", "l") == ([], [])
-    told = observer.after("SORT", "l", "STORE", "out")
-    assert told == (["0:out new", "0:out sortstore"], ["0:SORT l STORE out"])
+    effects = observer.after("SORT", "l", "STORE", "out")
+    assert effects == (["0:out new", "0:out sortstore"], ["0:SORT l STORE out"])
     assert client.engine.ks.dirty == dirty + 2
     assert observer.after("SORT", "none", "STORE", "out")[0] == ["0:none keymiss", "0:out del"]
     assert observer.after("SORT", "none", "STORE", "out") == (["0:none keymiss"], [])

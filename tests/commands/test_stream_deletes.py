@@ -138,15 +138,15 @@ def test_delref_removes_references_to_deleted_entries(two_groups: EngineClient) 
 
 def test_deletions_emit_events_and_are_propagated(two_groups: EngineClient) -> None:
     client = two_groups
-    tell = Observer(client).after
+    observe = Observer(client).after
     for nothing in ("XDELEX s ACKED IDS 1 1-0", "XDELEX s IDS 1 9-0", "XACKDEL s g IDS 1 9-0"):
-        assert tell(*nothing.split()) == ([], [])
+        assert observe(*nothing.split()) == ([], [])
     for request, event in (
         ("XACKDEL s g ACKED IDS 1 1-0", ""),
         ("XACKDEL s g IDS 1 2-0", "0:s xdel"),
         ("XDELEX s DELREF IDS 2 1-0 2-0", "0:s xdel"),
     ):
-        assert tell(*request.split()) == ([event] * bool(event), [f"0:{request}"])
+        assert observe(*request.split()) == ([event] * bool(event), [f"0:{request}"])
 
 
 # Trimming
@@ -168,8 +168,8 @@ def ids(client: EngineClient) -> list[int]:
 def test_acked_trims_only_acknowledged_entries(client: EngineClient) -> None:
     fill(client, 5, node=2)
     client("XACK", "s", "g", "1-0", "2-0", "4-0")
-    tell = Observer(client).after
-    assert tell("XTRIM", "s", "MINID", "~", "6-0", "ACKED") == (
+    observe = Observer(client).after
+    assert observe("XTRIM", "s", "MINID", "~", "6-0", "ACKED") == (
         ["0:s xtrim"],
         ["0:XTRIM s MAXLEN = 2 ACKED"],
     )
@@ -190,8 +190,8 @@ def test_trim_stops_at_the_length(client: EngineClient) -> None:
 
 def test_delref_trim_removes_pending_references(client: EngineClient) -> None:
     fill(client, 4, node=2)
-    tell = Observer(client).after
-    assert tell("XTRIM", "s", "MINID", "~", 4, "DELREF")[1] == ["0:XTRIM s MINID = 3-0 DELREF"]
+    observe = Observer(client).after
+    assert observe("XTRIM", "s", "MINID", "~", 4, "DELREF")[1] == ["0:XTRIM s MINID = 3-0 DELREF"]
     assert ids(client) == [3, 4]
     assert client("XPENDING", "s", "g")[0] == 2
     assert client("XTRIM", "s", "MAXLEN", 0, "KEEPREF") == 2
@@ -211,8 +211,8 @@ def test_xadd_trims_with_a_policy(client: EngineClient) -> None:
     assert len(ids(client)) == 6, "all unread"
     client("XREADGROUP", "GROUP", "g", "c", "COUNT", 1, "STREAMS", "s", ">")
     client("XACK", "s", "g", "1-0")
-    tell = Observer(client).after
-    assert tell("XADD", "s", "MAXLEN", "=", 1, "ACKED", "7-0", "f", "v")[1] == [
+    observe = Observer(client).after
+    assert observe("XADD", "s", "MAXLEN", "=", 1, "ACKED", "7-0", "f", "v")[1] == [
         "0:XADD s MAXLEN = 1 ACKED 7-0 f v"
     ]
     assert len(ids(client)) == 6

@@ -21,7 +21,7 @@ from tests.support.observe import Observer
 ids = st.integers(0, 60)
 
 
-class PendingBesideDict(RuleBasedStateMachine):
+class PendingModel(RuleBasedStateMachine):
     """Every method compared with a dict that is sorted for each query."""
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ def _id(pair: tuple[int, Nack]) -> int:
 
 def test_pending_entries_behave_like_a_sorted_dict(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "_BLOCK", 3)
-    run_state_machine_as_test(PendingBesideDict, settings=settings(max_examples=40))
+    run_state_machine_as_test(PendingModel, settings=settings(max_examples=40))
 
 
 def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:

@@ -16,7 +16,7 @@ def fill(twin: Twin | EngineClient, count: int, key: str = "s") -> None:
         twin("XADD", key, f"{number}-0", "field", number)
 
 
-def speak(twin: Twin, protocol: int) -> None:
+def select_protocol(twin: Twin, protocol: int) -> None:
     """Switch both servers to a version of the protocol."""
     twin.real("HELLO", protocol)
     twin.ours.session.resp3 = protocol == 3
@@ -27,7 +27,7 @@ def speak(twin: Twin, protocol: int) -> None:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_xread_matches_redis(twin: Twin, protocol: int) -> None:
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     fill(twin, 120)
     fill(twin, 2, "t")
     twin("SET", "str", 1)
@@ -81,7 +81,7 @@ def test_dirty_counter_counts_changes(client: EngineClient) -> None:
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_xreadgroup_matches_redis(twin: Twin, protocol: int) -> None:
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     fill(twin, 20)
     fill(twin, 3, "t")
     twin("SET", "str", 1)
@@ -270,7 +270,7 @@ def test_deliveries_are_propagated(client: EngineClient) -> None:
 
 
 def test_replica_ends_up_with_the_same_groups(client: EngineClient) -> None:
-    told = Observer(client)
+    observer = Observer(client)
     fill(client, 9)
     client("XGROUP", "CREATE", "s", "g", "0")
     for line in (
@@ -282,7 +282,7 @@ def test_replica_ends_up_with_the_same_groups(client: EngineClient) -> None:
         client(*line.split())
     replica = client.another()
     replica("SELECT", 1)
-    for line in told.propagated():
+    for line in observer.propagated():
         replica(*line.removeprefix("0:").split())
     for question in ("XINFO STREAM s FULL COUNT 0", "XINFO GROUPS s"):
         assert replica(*question.split()) == client(*question.split())

@@ -14,7 +14,7 @@ from pyredis.types.streams import Stream
 from tests.support import EngineClient, ReplyError, Twin, new_client
 from tests.support.observe import Observer
 
-ODD_IDS = [
+UNUSUAL_IDS = [
     b"5", b"5-", b"-5", b"5-5-5", b"-", b"+", b"*", b"5-*", b"*-5", b"", b"(5", b"a", b"5-a",
     b" 5", b"+5", b"05", b"5-+7", b"5--7", b"5--07", b"5- 7", b"5\0x", b"5-7\0x", b"5 ", b"0x5",
     b"18446744073709551615", b"18446744073709551616", b"5-18446744073709551615", b"0-0",
@@ -26,7 +26,7 @@ ODD_IDS = [
 # The type
 
 
-class StreamBesideDict(RuleBasedStateMachine):
+class StreamModel(RuleBasedStateMachine):
     """Every method, against a dict from ID to content."""
 
     def __init__(self) -> None:
@@ -86,7 +86,7 @@ class StreamBesideDict(RuleBasedStateMachine):
 
 
 def test_the_type_behaves_like_a_dict() -> None:
-    run_state_machine_as_test(StreamBesideDict, settings=settings(max_examples=40))
+    run_state_machine_as_test(StreamModel, settings=settings(max_examples=40))
 
 
 # Commands
@@ -106,7 +106,7 @@ def shape(twin: Twin, key: str = "s") -> Any:
 # Adding
 
 
-@pytest.mark.parametrize("entry_id", ODD_IDS)
+@pytest.mark.parametrize("entry_id", UNUSUAL_IDS)
 def test_id_parsing_matches_redis(twin: Twin, entry_id: bytes) -> None:
 
     if entry_id != b"*":
@@ -358,7 +358,7 @@ def test_replicated_trim_may_combine_limit_with_an_exact_threshold(
 def test_stream_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
     observer = Observer(client)
     now_ms = client.clock.now_ms()
-    for command, events, told in (
+    for command, events, propagated in (
         ("XADD s 1-1 a 1", "new xadd", "XADD s 1-1 a 1"),
         ("XADD s 5-* a 1", "xadd", "XADD s 5-0 a 1"),
         ("XADD s MAXLEN ~ 1 6-1 a 1", "xadd", "XADD s MAXLEN = 3 6-1 a 1"),
@@ -377,7 +377,10 @@ def test_stream_commands_emit_events_and_are_propagated(client: EngineClient) ->
         ("XADD s MAXLEN ~ 0 * a 1", "xadd xtrim", f"XADD s MAXLEN = 0 {now_ms}-6 a 1"),
     ):  # fmt: skip
         expected = [f"0:s {event}" for event in events.split()]
-        assert observer.after(*command.split()) == (expected, [f"0:{told}"] if told else [])
+        assert observer.after(*command.split()) == (
+            expected,
+            [f"0:{propagated}"] if propagated else [],
+        )
 
 
 def test_watch_invalidation_matches_redis(twin: Twin) -> None:

@@ -166,7 +166,7 @@ def test_msetex_rejects_invalid_arguments(client: EngineClient) -> None:
 
 
 def test_conditional_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
-    tell = Observer(client).after
+    observe = Observer(client).after
     now_ms = client.clock.now_ms()
     at = now_ms + 10_000
     for request, events, commands in (
@@ -183,5 +183,7 @@ def test_conditional_commands_emit_events_and_are_propagated(client: EngineClien
         ("MSETEX 1 s 1 KEEPTTL", "s set", ["0:MSETEX 1 s 1 KEEPTTL"]),
     ):
         words = events.split()
-        told = [f"0:{key} {event}" for key, event in zip(words[::2], words[1::2], strict=True)]
-        assert tell(*request.split()) == (told, commands), request
+        expected_events = [
+            f"0:{key} {event}" for key, event in zip(words[::2], words[1::2], strict=True)
+        ]
+        assert observe(*request.split()) == (expected_events, commands), request

@@ -77,22 +77,22 @@ def test_expiry_commands_emit_events_and_are_propagated(client: EngineClient) ->
     observer = Observer(client)
     now_ms = client.clock.now_ms()
     client("MSET", "a", 1, "b", 1, "c", 1)
-    tell = observer.after
+    observe = observer.after
     at = f"0:PEXPIREAT a {now_ms + 5000}"
-    assert tell("EXPIRE", "a", 5) == (["0:a expire"], [at])
-    assert tell("PEXPIRE", "a", 5000, "XX") == (["0:a expire"], [f"{at} XX"])
-    assert tell("EXPIRE", "a", 9, "NX") == ([], [])
-    assert tell("PERSIST", "a") == (["0:a persist"], ["0:PERSIST a"])
-    assert tell("PERSIST", "a") == ([], [])
-    assert tell("EXPIRE", "a", 0) == (["0:a del"], ["0:DEL a"])
+    assert observe("EXPIRE", "a", 5) == (["0:a expire"], [at])
+    assert observe("PEXPIRE", "a", 5000, "XX") == (["0:a expire"], [f"{at} XX"])
+    assert observe("EXPIRE", "a", 9, "NX") == ([], [])
+    assert observe("PERSIST", "a") == (["0:a persist"], ["0:PERSIST a"])
+    assert observe("PERSIST", "a") == ([], [])
+    assert observe("EXPIRE", "a", 0) == (["0:a del"], ["0:DEL a"])
     client.engine.config.set([("lazyfree-lazy-expire", "yes")])
-    assert tell("EXPIREAT", "b", 1) == (["0:b del"], ["0:UNLINK b"])
+    assert observe("EXPIREAT", "b", 1) == (["0:b del"], ["0:UNLINK b"])
     client("PEXPIRE", "c", 1)
     client.clock.advance(2)
-    assert tell("GET", "c") == (["0:c expired", "0:c keymiss"], ["0:UNLINK c"])
+    assert observe("GET", "c") == (["0:c expired", "0:c keymiss"], ["0:UNLINK c"])
 
 
-def test_expiring_a_key_does_not_count_as_a_change(client: EngineClient) -> None:
+def test_deleting_an_expired_key_does_not_count_as_a_change(client: EngineClient) -> None:
     client("SET", "a", 1)
     client("PEXPIRE", "a", 1)
     client.clock.advance(2)

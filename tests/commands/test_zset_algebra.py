@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.commands.test_zsets import events, follow, speak, zset_of
+from tests.commands.test_zsets import events, follow, select_protocol, zset_of
 from tests.support import EngineClient, Twin, new_client
 
 INPUTS = [
@@ -51,7 +51,7 @@ def filled(twin: Twin) -> Twin:
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("inputs", INPUTS)
 def test_results_match_redis(filled: Twin, inputs: str, protocol: int) -> None:
-    speak(filled, protocol)
+    select_protocol(filled, protocol)
     for options in OPTIONS:
         filled("ZUNION", *inputs.split(), *options.split())
         filled("ZINTER", *inputs.split(), *options.split())

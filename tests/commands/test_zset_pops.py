@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from tests.commands.test_zsets import A_TO_D, events, follow, speak
+from tests.commands.test_zsets import A_TO_D, events, follow, select_protocol
 from tests.support import EngineClient, NullArray, Twin, new_client
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("name", ["ZPOPMIN", "ZPOPMAX"])
 def test_zpopmin_and_zpopmax_match_redis(twin: Twin, name: str, protocol: int) -> None:
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     twin("SET", "text", "x")
     for key in ("z", "missing", "text"):
         twin("ZADD", key, *A_TO_D) if key == "z" else None
@@ -46,7 +46,7 @@ def test_zpopmin_and_zpopmax_match_redis(twin: Twin, name: str, protocol: int) -
 def test_zmpop_matches_redis(twin: Twin, arguments: str, protocol: int) -> None:
     twin("ZADD", "z", *A_TO_D)
     twin("SET", "text", "x")
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     twin("ZMPOP", *arguments.split())
     twin("ZADD", "z", *A_TO_D)
     if not arguments.startswith("1 missing"):
@@ -59,7 +59,7 @@ def test_zmpop_matches_redis(twin: Twin, arguments: str, protocol: int) -> None:
 def test_blocking_pops_return_available_members_immediately(twin: Twin, protocol: int) -> None:
     twin("ZADD", "z", *A_TO_D)
     twin("SET", "text", "x")
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     for name in ("BZPOPMIN", "BZPOPMAX"):
         twin(name, "missing", "z", "0")
         twin(name, "text", "z", "0")

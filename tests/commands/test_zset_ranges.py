@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from tests.commands.test_zsets import events, follow, speak, zset_of
+from tests.commands.test_zsets import events, follow, select_protocol, zset_of
 from tests.support import EngineClient, Twin, new_client
 
 SCORED = ("1", "a", "2", "b", "2", "c", "3", "d", "4", "e", "inf", "f", "-inf", "g")
@@ -145,7 +145,7 @@ def test_option_combinations_match_redis(filled: Twin, options: str) -> None:
 
 
 def test_resp3_scores_match_redis(filled: Twin) -> None:
-    speak(filled, 3)
+    select_protocol(filled, 3)
     filled("ZRANGE", "z", 0, -1)
     filled("ZRANGE", "z", 0, -1, "WITHSCORES")
     filled("ZRANGEBYSCORE", "z", 1, 2, "WITHSCORES")

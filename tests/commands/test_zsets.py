@@ -196,12 +196,12 @@ READS = [
 def test_read_commands_match_redis(twin: Twin, read: tuple[str, ...], protocol: int) -> None:
     twin("ZADD", "z", *A_TO_D)
     twin("SET", "text", "x")
-    speak(twin, protocol)
+    select_protocol(twin, protocol)
     for key in ("z", "missing", "text"):
         twin(read[0], key, *read[1:])
 
 
-def speak(twin: Twin, protocol: int) -> None:
+def select_protocol(twin: Twin, protocol: int) -> None:
     """Switch both servers to a version of the protocol."""
     if protocol == 3:
         twin.real("HELLO", 3)

@@ -35,7 +35,7 @@ def judge(redis_server: str) -> Iterator[Judge]:
     reference.close()
 
 
-def again_if_late(judge: Judge, steps: list[Step], small: bool) -> None:
+def run_with_retry(judge: Judge, steps: list[Step], small: bool) -> None:
     """Run a sequence, retrying once, because a loaded machine can miss a deadline."""
     try:
         judge.run(steps, small)
@@ -47,14 +47,14 @@ def again_if_late(judge: Judge, steps: list[Step], small: bool) -> None:
 def test_corpus_sequences_match_redis(judge: Judge) -> None:
     for _source, steps in corpus(CORPUS):
         for small in (False, True):
-            again_if_late(judge, steps, small)
+            run_with_retry(judge, steps, small)
 
 
 def test_generated_sequences_match_redis(judge: Judge) -> None:
     generator = Generator(command_table().all())
     for number in range(SEQUENCES):
         rng = Random(f"tests.{number}")
-        again_if_late(judge, generator.sequence(rng), number % 2 == 0)
+        run_with_retry(judge, generator.sequence(rng), number % 2 == 0)
     assert judge.commands > SEQUENCES * 10
 
 

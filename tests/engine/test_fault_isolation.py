@@ -45,10 +45,10 @@ DUE = {
     "pusher": (b":1\r\n",),
     "writer": (b"+OK\r\n$1\r\n2\r\n",),
 }
-"""What each is to get in the end, one way or the other."""
+"""The output that each client must eventually receive."""
 
 BEYOND: Final = (
-    "/engine/work.py:Work.",  # the outermost exception handler
+    "/engine/jobs.py:JobRunner.",  # the outermost exception handler
     "/keyspace/database.py:",  # a command that fails mid-update leaves partial changes
     "/types/",
     "/engine/engine.py:Engine.begin_batch",  # called by the I/O layer: see the second test
@@ -58,7 +58,7 @@ BEYOND: Final = (
 )
 
 
-class Planted(Exception):
+class InjectedError(Exception):
     """The injected exception."""
 
 
@@ -91,13 +91,13 @@ class World:
             inputs = [(client.session, data) for client, data in requests]
             serve(engine, inputs, partial(engine.jobs.on_failure, what="feed"))
             engine.end_batch()
-        except Planted:
+        except InjectedError:
             pass
         engine.take_output()
         for session in engine.take_closing():
             engine.disconnect(session)
 
-    def story(self, during: Callable[[Callable[[], None]], None]) -> list[str]:
+    def workload(self, during: Callable[[Callable[[], None]], None]) -> list[str]:
         """Run the workload with ``during`` active in its middle, and return the problems found."""
         connect = self.server.connect
         names = "writer pusher reader popper late tracker subscriber watcher paused monitor leaver"
@@ -173,7 +173,7 @@ def failing_at(place: str, middle: Callable[[], None]) -> None:
 
     def profile(frame: FrameType, event: str, arg: Any) -> None:
         if event == "call" and called(frame) == place:
-            raise Planted(place)  # raising also uninstalls the profile hook
+            raise InjectedError(place)  # raising also uninstalls the profile hook
 
     sys.setprofile(profile)
     try:
@@ -182,7 +182,7 @@ def failing_at(place: str, middle: Callable[[], None]) -> None:
         sys.setprofile(None)
 
 
-def places(story: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -> list[str]:
+def places(workload: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -> list[str]:
     """Return all functions that the workload calls when nothing fails."""
     found: dict[str, None] = {}
 
@@ -197,7 +197,7 @@ def places(story: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -
         finally:
             sys.setprofile(None)
 
-    assert story(during) == []
+    assert workload(during) == []
     return [each for each in found if not each.startswith(BEYOND)]
 
 
@@ -207,16 +207,16 @@ def places(story: Callable[[Callable[[Callable[[], None]], None]], list[str]]) -
 def test_any_exception_disconnects_at_most_one_client(name: str) -> None:
     table = command_table()
 
-    def story(during: Callable[[Callable[[], None]], None]) -> list[str]:
-        return World(table, **SETTINGS[name]).story(during)
+    def workload(during: Callable[[Callable[[], None]], None]) -> list[str]:
+        return World(table, **SETTINGS[name]).workload(during)
 
-    found = places(story)
+    found = places(workload)
     assert len(found) > 100
-    wrong = {place: story(partial(failing_at, place)) for place in found}
+    wrong = {place: workload(partial(failing_at, place)) for place in found}
     assert {place: problems for place, problems in wrong.items() if problems} == {}
 
 
-class Shell:
+class SocketServer:
     """A server on real sockets whose event loop is stepped manually."""
 
     def __init__(self, table: Table) -> None:
@@ -246,7 +246,7 @@ class Shell:
             if until() or time.monotonic() > end_s:
                 return
 
-    def story(self, during: Callable[[Callable[[], None]], None]) -> list[str]:
+    def workload(self, during: Callable[[Callable[[], None]], None]) -> list[str]:
         """Inject a failure while three clients send requests, one blocks and one disconnects."""
         server, got = self.server, dict.fromkeys(range(5), b"")
         clients = [self.connect() for _ in got]
@@ -290,7 +290,11 @@ class Shell:
 @pytest.mark.pure
 def test_any_exception_in_the_io_layer_disconnects_at_most_one_client() -> None:
     table = command_table()
-    found = [each for each in places(lambda during: Shell(table).story(during)) if "/net/" in each]
+    found = [
+        each
+        for each in places(lambda during: SocketServer(table).workload(during))
+        if "/net/" in each
+    ]
     assert len(found) > 10
-    wrong = {place: Shell(table).story(partial(failing_at, place)) for place in found}
+    wrong = {place: SocketServer(table).workload(partial(failing_at, place)) for place in found}
     assert {place: problems for place, problems in wrong.items() if problems} == {}

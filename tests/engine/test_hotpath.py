@@ -97,7 +97,7 @@ inputs = st.one_of(
 def test_hot_path_matches_the_general_path(
     batches: list[list[tuple[int, bytes]]],
 ) -> None:
-    def outcome(is_careful: bool) -> list[object]:
+    def outcome(is_general: bool) -> list[object]:
         first = new_client()
         engine, clients, feed = first.engine, [first, first.another(), first.another()], Recorder()
         engine.feeds.append(feed)
@@ -108,7 +108,7 @@ def test_hot_path_matches_the_general_path(
             first.clock.advance(1000)
             engine.begin_batch()
             sent = [(clients[number].session, data) for number, data in batch]
-            if is_careful:
+            if is_general:
                 for session, data in sent:
                     engine.feed_general(session, data)
             else:
@@ -123,18 +123,18 @@ def test_hot_path_matches_the_general_path(
             feed.wire,
         ]
 
-    assert outcome(is_careful=False) == outcome(is_careful=True)
+    assert outcome(is_general=False) == outcome(is_general=True)
 
 
 @pytest.mark.parametrize("request_text", ["PING", "GET k", "SET k v", "HSET h f v", "MSET a 1 b 2"])
 @pytest.mark.parametrize("count", [1, 8])
 def test_corrupt_byte_has_the_same_effect_on_all_paths(request_text: str, count: int) -> None:
     good = encode_command(request_text.encode().split())
-    fast, careful = new_client(), new_client()
-    assert fast.raw(good) == careful.raw(good)
+    fast, general = new_client(), new_client()
+    assert fast.raw(good) == general.raw(good)
     for at in range(len(good) + 1):
         data = good * (count - 1) + good[:at] + b"2" + good[at + 1 :]
-        one, other = fast.another(), careful.another()
+        one, other = fast.another(), general.another()
         one.tick()
         other.engine.feed_general(other.session, data)
         assert one.raw(data) == other.take()

@@ -18,7 +18,7 @@ from compat.servers import Follower
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient
 
-STORIES = read((CORPUS / "propagation.txt").read_text("latin-1"))
+SEQUENCES = read((CORPUS / "propagation.txt").read_text("latin-1"))
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +28,7 @@ def judge(redis_server: str) -> Iterator[Judge]:
     reference.close()
 
 
-@pytest.mark.parametrize("steps", STORIES, ids=lambda steps: steps[0].commands[0][0].decode())
+@pytest.mark.parametrize("steps", SEQUENCES, ids=lambda steps: steps[0].commands[0][0].decode())
 def test_stream_matches_redis(judge: Judge, steps: list[Step]) -> None:
     judge.run(steps, small=False)
     assert judge.limits is NORMAL

@@ -105,15 +105,15 @@ def test_readers_blocked_on_a_replica_are_served_by_the_stream() -> None:
 
 
 @pytest.fixture(scope="module")
-def orphan(redis_server: str) -> Iterator[RealRedis]:
+def disconnected_redis(redis_server: str) -> Iterator[RealRedis]:
     server = RealRedis("--replicaof", "127.0.0.1 1")
     yield server
     server.close()
 
 
 @pytest.fixture
-def orphans(orphan: RealRedis) -> Iterator[Twin]:
-    real, ours = orphan.client(), new_client()
+def disconnected_replicas(disconnected_redis: RealRedis) -> Iterator[Twin]:
+    real, ours = disconnected_redis.client(), new_client()
     ours("REPLICAOF", "127.0.0.1", 1)
     yield Twin(real, ours)
     real("CONFIG", "SET", "replica-serve-stale-data", "yes", "replica-read-only", "yes")
@@ -136,9 +136,9 @@ SCRIPTS = (
 @pytest.mark.parametrize("stale", ["yes", "no"])
 @pytest.mark.parametrize("read_only", ["yes", "no"])
 def test_disconnected_replica_rejects_the_same_commands_as_redis(
-    orphans: Twin, stale: str, read_only: str
+    disconnected_replicas: Twin, stale: str, read_only: str
 ) -> None:
-    twin = orphans
+    twin = disconnected_replicas
     twin("CONFIG", "SET", "replica-serve-stale-data", stale, "replica-read-only", read_only)
     for words in (
         "GET a", "SET a 1", "PING", "ECHO a", "PUBLISH a b", "WAIT 0 0", "FAILOVER", "LPOP l",

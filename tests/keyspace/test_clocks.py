@@ -89,14 +89,14 @@ def test_save_point_is_reached_on_time(jump_ms: int) -> None:
 
 @jumps
 def test_writes_are_accepted_as_soon_as_the_aof_is_writable(jump_ms: int) -> None:
-    made = SimServer(SimDisk())
-    made.disk.room_bytes = 0
-    made("SET", "a", "1")
-    assert made("SET", "b", "1").startswith(b"MISCONF")
-    made.disk.room_bytes = None
-    made.clock.time_ms += jump_ms
-    made.tick(1000)
-    assert made("SET", "b", "1") == b"OK"
+    server = SimServer(SimDisk())
+    server.disk.room_bytes = 0
+    server("SET", "a", "1")
+    assert server("SET", "b", "1").startswith(b"MISCONF")
+    server.disk.room_bytes = None
+    server.clock.time_ms += jump_ms
+    server.tick(1000)
+    assert server("SET", "b", "1") == b"OK"
 
 
 @jumps

@@ -21,7 +21,7 @@ from tests.support.observe import Observer
 
 
 @pytest.fixture
-def half_past(client: EngineClient) -> EngineClient:
+def partly_expired(client: EngineClient) -> EngineClient:
     """A client of a server with the hash `h`, in which `a` and `b` have expired and `c` has not."""
     client("HSET", "h", "a", 1, "b", 2, "c", 3)
     client("HPEXPIRE", "h", 10, "FIELDS", 2, "a", "b")
@@ -55,57 +55,59 @@ LISTING = {
 
 
 @pytest.mark.parametrize("request_", NAMING)
-def test_accessing_an_expired_field_deletes_it(half_past: EngineClient, request_: str) -> None:
-    client = half_past
+def test_accessing_an_expired_field_deletes_it(partly_expired: EngineClient, request_: str) -> None:
+    client = partly_expired
     observer = Observer(client)
     assert client(*request_.split()) == NAMING[request_]
     assert observer.events()[0] == "0:h hexpired"
-    assert [told for told in observer.propagated() if "MULTI" not in told][:1] == ["0:HDEL h a"]
+    assert [command for command in observer.propagated() if "MULTI" not in command][:1] == [
+        "0:HDEL h a"
+    ]
     assert client("HTTL", "h", "FIELDS", 1, "a") in ([-2], [-1])
     assert client.engine.ks.expired_fields == 1
     client.engine.ks._check()
 
 
 @pytest.mark.parametrize("request_", LISTING)
-def test_listing_commands_skip_expired_fields(half_past: EngineClient, request_: str) -> None:
-    client = half_past
+def test_listing_commands_skip_expired_fields(partly_expired: EngineClient, request_: str) -> None:
+    client = partly_expired
     observer = Observer(client)
     assert client(*request_.split()) == LISTING[request_]
     assert (observer.events(), observer.propagated()) == ([], [])
     assert client("HLEN", "h") == 3
 
 
-def test_overwrite_and_delete_do_not_check_expiry(half_past: EngineClient) -> None:
-    client = half_past
-    tell = Observer(client).after
-    assert tell("HSET", "h", "a", 5) == (["0:h hset"], ["0:HSET h a 5"])
+def test_overwrite_and_delete_do_not_check_expiry(partly_expired: EngineClient) -> None:
+    client = partly_expired
+    observe = Observer(client).after
+    assert observe("HSET", "h", "a", 5) == (["0:h hset"], ["0:HSET h a 5"])
     assert client("HDEL", "h", "b") == 1
     assert client("HSET", "h", "a", 6) == 0
     assert client("HGETALL", "h") == [b"a", b"6", b"c", b"3"]
 
 
-def test_several_expired_fields_emit_one_event(half_past: EngineClient) -> None:
-    tell = Observer(half_past).after
-    assert tell("HMGET", "h", "a", "c", "b", "a") == (
+def test_several_expired_fields_emit_one_event(partly_expired: EngineClient) -> None:
+    observe = Observer(partly_expired).after
+    assert observe("HMGET", "h", "a", "c", "b", "a") == (
         ["0:h hexpired"],
         ["0:MULTI", "0:HDEL h a", "0:HDEL h b", "0:EXEC"],
     )
 
 
-def test_expiry_of_the_last_field_deletes_the_hash(half_past: EngineClient) -> None:
-    client = half_past
+def test_expiry_of_the_last_field_deletes_the_hash(partly_expired: EngineClient) -> None:
+    client = partly_expired
     client.clock.advance(10_000)
     assert (client("EXISTS", "h"), client("HLEN", "h")) == (1, 3)
-    tell = Observer(client).after
-    tell("HGET", "h", "a"), tell("HGET", "h", "b")
-    assert tell("HGET", "h", "c") == (["0:h hexpired", "0:h del"], ["0:HDEL h c"])
+    observe = Observer(client).after
+    observe("HGET", "h", "a"), observe("HGET", "h", "b")
+    assert observe("HGET", "h", "c") == (["0:h hexpired", "0:h del"], ["0:HDEL h c"])
     assert client("EXISTS", "h") == 0
     assert client("HINCRBY", "h", "c", 1) == 1
     assert client("HTTL", "h", "FIELDS", 1, "c") == [-1]
 
 
-def test_hrandfield_deletes_expired_fields_first(half_past: EngineClient) -> None:
-    client = half_past
+def test_hrandfield_deletes_expired_fields_first(partly_expired: EngineClient) -> None:
+    client = partly_expired
     assert client("HRANDFIELD", "h", 5, "WITHVALUES") == [b"c", b"3"]
     assert (client("HLEN", "h"), client.engine.ks.expired_fields) == (1, 2)
     client.clock.advance(10_000)
@@ -126,8 +128,8 @@ def test_sort_by_an_expired_field_deletes_it(client: EngineClient) -> None:
     assert client("EXISTS", "h1", "h2") == 0
 
 
-def test_field_expiry_invalidates_watch(half_past: EngineClient) -> None:
-    client, other = half_past, half_past.another()
+def test_field_expiry_invalidates_watch(partly_expired: EngineClient) -> None:
+    client, other = partly_expired, partly_expired.another()
     client("WATCH", "h")
     other("HGET", "h", "a")
     client("MULTI")
@@ -138,8 +140,8 @@ def test_field_expiry_invalidates_watch(half_past: EngineClient) -> None:
 # Replicas
 
 
-def test_replica_only_hides_expired_fields(half_past: EngineClient) -> None:
-    client = half_past
+def test_replica_only_hides_expired_fields(partly_expired: EngineClient) -> None:
+    client = partly_expired
     client.engine.ks.may_expire = False
     observer = Observer(client)
     for request_, expected in LISTING.items():
@@ -152,8 +154,8 @@ def test_replica_only_hides_expired_fields(half_past: EngineClient) -> None:
     assert client("HLEN", "h") == 3
 
 
-def test_replicated_commands_ignore_field_expiry(half_past: EngineClient) -> None:
-    client = half_past
+def test_replicated_commands_ignore_field_expiry(partly_expired: EngineClient) -> None:
+    client = partly_expired
     ks = client.engine.ks
     ks.may_expire, ks.ignore_expiry = False, True
     client("HINCRBY", "h", "a", 1)
@@ -255,7 +257,7 @@ fields = st.sampled_from("abc")
 spans_ms = st.integers(0, 20)
 
 
-class FieldsBesideDict(RuleBasedStateMachine):
+class FieldExpiryModel(RuleBasedStateMachine):
     """Commands compared with a dict of fields, and with a replica that receives all changes."""
 
     def __init__(self) -> None:
@@ -371,7 +373,7 @@ class FieldsBesideDict(RuleBasedStateMachine):
                 assert value.deadline(field) == theirs[key].deadline(field)
 
 
-FieldsBesideDict.TestCase.settings = settings(
+FieldExpiryModel.TestCase.settings = settings(
     max_examples=40, stateful_step_count=25, deadline=None, derandomize=True
 )
-TestFieldsBesideDict = FieldsBesideDict.TestCase
+TestFieldExpiryModel = FieldExpiryModel.TestCase

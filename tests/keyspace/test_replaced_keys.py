@@ -28,7 +28,7 @@ REPLACE_ANY = (
     *("MULTI|DEL k|RENAME src k|EXEC", "MULTI|DEL k|COPY src k|EXEC", "DEL k|RENAMENX src k"),
     "MULTI|RENAME src k|SET src x|EXEC",
 )
-SCENES = [
+CASES = [
     pytest.param(kind, wait, replace, id=f"{wait.split()[0]} {replace}")
     for kind, waits in WAITS.items()
     for wait in waits
@@ -38,7 +38,7 @@ SCENES = [
 
 @pytest.mark.sample(60)
 @pytest.mark.parametrize("before", ["SET k x", "SADD k x", "HSET k f x", "RPUSH k x", "ZADD k 1 x"])
-@pytest.mark.parametrize(("kind", "wait", "replace"), SCENES)
+@pytest.mark.parametrize(("kind", "wait", "replace"), CASES)
 def test_blocked_client_is_served(
     client: EngineClient, kind: str, wait: str, replace: str, before: str
 ) -> None:

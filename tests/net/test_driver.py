@@ -642,8 +642,8 @@ def test_accept_failures_are_logged_once(bench: Bench) -> None:
 
 
 def test_exception_closes_only_the_affected_link(bench: Bench) -> None:
-    told: list[str] = []
-    bench.loop.set_exception_handler(lambda loop, context: told.append(str(context["exception"])))
+    logged: list[str] = []
+    bench.loop.set_exception_handler(lambda loop, context: logged.append(str(context["exception"])))
     links = [Connect(number, "127.0.0.1", bench.port) for number in range(3)]
     bench.driver.perform(links)
     bench.run(lambda: len(bench.events) == 3)
@@ -660,6 +660,6 @@ def test_exception_closes_only_the_affected_link(bench: Bench) -> None:
     bench.run(lambda: len(bench.events) >= 6)
     assert Received(2, b"hello") in bench.events
     assert {event.link for event in bench.events if isinstance(event, Lost)} == {0, 1}
-    assert told == ["planted", "planted"]
+    assert logged == ["planted", "planted"]
     for peer in peers:
         peer.close()

@@ -346,8 +346,8 @@ def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) 
     engine = node.engine
     loop = asyncio.new_event_loop()
     server = net.Server(node, engine.config, loop, lambda level, text: None)
-    stranger = Address("192.0.2.7:5000", "192.0.2.1:6379", loopback=False)
-    monkeypatch.setattr(net, "_address", lambda *ignored: stranger)
+    remote = Address("192.0.2.7:5000", "192.0.2.1:6379", loopback=False)
+    monkeypatch.setattr(net, "_address", lambda *ignored: remote)
     for password, beginning in (("", b"-DENIED Redis is running in protected mode"), ("pw", b"")):
         engine.config.set([("requirepass", password)])
         ours, theirs = socket.socketpair()
@@ -414,21 +414,21 @@ def test_many_concurrent_clients_are_served(node: Node) -> None:
 
 
 def test_no_reply_is_sent_before_the_aof_is_written() -> None:
-    made = SimServer(SimDisk(), appendfsync="always")
-    made.disk.faults["sync"] = errno.EIO
+    sim = SimServer(SimDisk(), appendfsync="always")
+    sim.disk.faults["sync"] = errno.EIO
     loop = asyncio.new_event_loop()
-    server = Server(made.node, made.engine.config, loop, lambda level, text: None)
+    server = Server(sim.node, sim.engine.config, loop, lambda level, text: None)
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
-    connection = Connection(ours, made.client.session)
-    made.client.session.wire = connection
+    connection = Connection(ours, sim.client.session)
+    sim.client.session.wire = connection
     server.connections[connection.fd] = connection
     server._poller.add(connection.fd)
     connection.unsent.append(b"an earlier reply")
     connection.want_write = True
     theirs.sendall(encode_command([b"SET", b"a", b"1"]))
     server._on_ready([(connection.fd, READABLE | WRITABLE)])
-    assert made.engine.exit_status == 1
+    assert sim.engine.exit_status == 1
     assert theirs.recv(100) == b"an earlier reply"
     server.close()
     theirs.close()
@@ -439,23 +439,23 @@ def test_no_reply_is_sent_before_the_aof_is_written() -> None:
 def test_any_error_while_loading_stops_the_server(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made = SimServer(SimDisk())
+    server = SimServer(SimDisk())
     broken = MagicMock(side_effect=RuntimeError("of no kind that is expected"))
-    monkeypatch.setattr(made.node.saver, name, broken)
-    said: list[str] = []
+    monkeypatch.setattr(server.node.saver, name, broken)
+    logged: list[str] = []
     loop = asyncio.new_event_loop()
     load_data(
         loop,
         MagicMock(wake=loop.stop),
-        made.node,
-        lambda level, text: said.append(text),
-        lambda: said.append("ready"),
+        server.node,
+        lambda level, text: logged.append(text),
+        lambda: logged.append("ready"),
     )
     loop.run_forever()
     loop.close()
-    assert made.engine.exit_status == 1
-    assert "=== BUG REPORT: loading failed" in said
-    assert "ready" not in said
+    assert server.engine.exit_status == 1
+    assert "=== BUG REPORT: loading failed" in logged
+    assert "ready" not in logged
 
 
 def test_a_killed_client_is_closed_before_the_reply_to_client_kill(node: Node) -> None:

@@ -36,14 +36,14 @@ class Caller:
 
     def __init__(self, host: str, port: int, request: bytes) -> None:
         self.request = request
-        self.heard = b""
+        self.received = b""
         self.actions: list[Action] = [Connect(1, host, port)]
 
     def deliver(self, event: Event) -> None:
         if isinstance(event, Connected):
             self.actions.append(Send(1, self.request))
         elif isinstance(event, Received):
-            self.heard += event.data
+            self.received += event.data
 
     def take_actions(self) -> list[Action]:
         actions, self.actions = self.actions, []
@@ -65,10 +65,10 @@ class ListenerContext(NodeContext):
     node: Listener
 
 
-@command("HEARD", arity=1, since="1.0.0", complexity="O(1)")
-def heard(ctx: ListenerContext) -> list[bytes]:
+@command("REPLIES", arity=1, since="1.0.0", complexity="O(1)")
+def replies(ctx: ListenerContext) -> list[bytes]:
     """Returns the reply that each machine has received."""
-    return [caller.heard for caller in ctx.node.callers]
+    return [caller.received for caller in ctx.node.callers]
 
 
 def table(renamed: object = ()) -> Table:
@@ -98,12 +98,12 @@ def test_custom_server_runs_on_real_sockets() -> None:
     server = Server(node, config, loop, engine.log)
     server.start()
     server.wake()
-    while not all(caller.heard for caller in node.callers):
+    while not all(caller.received for caller in node.callers):
         loop.call_soon(loop.stop)
         loop.run_forever()
     server.close()
     loop.close()
-    assert [caller.heard for caller in node.callers] == ANSWERS
+    assert [caller.received for caller in node.callers] == ANSWERS
 
 
 def test_custom_server_runs_in_the_simulator() -> None:
@@ -111,4 +111,4 @@ def test_custom_server_runs_in_the_simulator() -> None:
     made = machines.SimNode(world, SimNetwork(world, trace), trace, "a", 1, lambda: Program(made))
     made.boot()
     world.run(US_PER_S)
-    assert made.ask_now("HEARD") == ANSWERS
+    assert made.ask_now("REPLIES") == ANSWERS

@@ -137,12 +137,12 @@ def test_shutdown_now_and_zero_timeout_do_not_wait() -> None:
 def test_shutdown_can_be_aborted() -> None:
     group = Group()
     primary, _ = lagging(group)
-    asker = primary.connect()
-    asker.send("SHUTDOWN")
+    requester = primary.connect()
+    requester.send("SHUTDOWN")
     writer = primary.connect()
     writer.send("SET", "b", "1")
     assert primary("SHUTDOWN", "ABORT") == b"OK"
-    assert asker.replies() == [b"ERR Errors trying to SHUTDOWN. Check logs."]
+    assert requester.replies() == [b"ERR Errors trying to SHUTDOWN. Check logs."]
     assert writer.replies() == [b"OK"]
     assert primary("SHUTDOWN", "ABORT") == b"ERR No shutdown in progress."
     group.wait(15_000)
@@ -169,12 +169,12 @@ def test_failed_save_aborts_the_shutdown() -> None:
     group = Group()
     primary, replica = lagging(group)
     primary.disk.faults["write"] = 28
-    asker = primary.connect()
-    asker.send("SHUTDOWN", "SAVE")
+    requester = primary.connect()
+    requester.send("SHUTDOWN", "SAVE")
     group.wire(replica, primary).held = False
     group.settle()
     assert primary.engine.exit_status is None
-    assert asker.replies() == [b"ERR Errors trying to SHUTDOWN. Check logs."]
+    assert requester.replies() == [b"ERR Errors trying to SHUTDOWN. Check logs."]
     assert primary.said("Errors trying to shut down the server.")
     assert primary("SET", "b", "1") == b"OK", "writes are accepted again"
     primary.client.send("SHUTDOWN", "SAVE", "FORCE")

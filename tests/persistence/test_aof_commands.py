@@ -101,8 +101,8 @@ def test_databases_functions_and_expiries_are_written(client: EngineClient) -> N
     client("SET", "a", 1, "PXAT", 4_000_000_000_000)
     client("SELECT", 2)
     client("SET", "b", 1)
-    told: list[int] = []
-    wire = b"".join(write(client.engine.ks.dbs, [b"#!lua name=x"], 17, told.append))
+    reported: list[int] = []
+    wire = b"".join(write(client.engine.ks.dbs, [b"#!lua name=x"], 17, reported.append))
     assert wire.startswith(b"#TS:17\r\n")
     assert [item.argv for item in AofReader().feed(wire) if item.argv] == [
         [b"FUNCTION", b"LOAD", b"#!lua name=x"],
@@ -112,4 +112,4 @@ def test_databases_functions_and_expiries_are_written(client: EngineClient) -> N
         [b"SELECT", b"2"],
         [b"SET", b"b", b"1"],
     ]
-    assert sum(told) == 2
+    assert sum(reported) == 2

@@ -231,12 +231,12 @@ def _wraps_one(found: list[list[bytes]], at: int) -> bool:
 
 def _level(argv: list[bytes]) -> list[bytes]:
     now_ms = time.time() * 1000
-    levelled = [argv[0].upper()]
+    normalized = [argv[0].upper()]
     for arg in argv[1:]:
         if re.fullmatch(rb"\d{13}", arg) and abs(int(arg) - now_ms) < 1_000_000:
             arg = b"<now>"
-        levelled.append(arg.upper() if arg.upper() in _WORDS else arg)
-    return levelled
+        normalized.append(arg.upper() if arg.upper() in _WORDS else arg)
+    return normalized
 
 
 _WORDS = {b"PXAT", b"KEEPTTL", b"ABSTTL", b"REPLACE"}

@@ -21,13 +21,13 @@ def server(**settings: Any) -> SimServer:
     return SimServer(SimDisk(), **settings)
 
 
-def written(made: SimServer) -> bytes:
-    return made.disk.files()[INCREMENT]
+def written(sim: SimServer) -> bytes:
+    return sim.disk.files()[INCREMENT]
 
 
-def after_power_cut(made: SimServer) -> bytes:
+def after_power_cut(sim: SimServer) -> bytes:
     """Return the data that are guaranteed to survive a power loss."""
-    return safe_bytes(made.disk, INCREMENT)
+    return safe_bytes(sim.disk, INCREMENT)
 
 
 def wire(*commands: tuple[bytes, ...]) -> bytes:
@@ -38,12 +38,12 @@ def wire(*commands: tuple[bytes, ...]) -> bytes:
 
 
 def test_the_database_is_selected_when_it_changes() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made("SET", "b", 2)
-    made("SELECT", 3)
-    made("SET", "a", 1)
-    assert written(made) == wire(
+    sim = server()
+    sim("SET", "a", 1)
+    sim("SET", "b", 2)
+    sim("SELECT", 3)
+    sim("SET", "a", 1)
+    assert written(sim) == wire(
         (b"SELECT", b"0"),
         (b"SET", b"a", b"1"),
         (b"SET", b"b", b"2"),
@@ -53,308 +53,308 @@ def test_the_database_is_selected_when_it_changes() -> None:
 
 
 def test_a_batch_is_one_write() -> None:
-    made = server()
-    before = made.disk.actions
-    made.feed(*(("SET", f"k{at}", at) for at in range(50)))
-    assert made.disk.actions == before + 1
+    sim = server()
+    before = sim.disk.actions
+    sim.feed(*(("SET", f"k{at}", at) for at in range(50)))
+    assert sim.disk.actions == before + 1
 
 
 def test_a_transaction_stays_together() -> None:
-    made = server()
-    made.feed(("MULTI",), ("INCR", "a"), ("GET", "a"), ("INCR", "b"), ("EXEC",))
+    sim = server()
+    sim.feed(("MULTI",), ("INCR", "a"), ("GET", "a"), ("INCR", "b"), ("EXEC",))
     commands = (b"INCR", b"a"), (b"INCR", b"b"), (b"EXEC",)
-    assert written(made).endswith(wire((b"MULTI",), (b"SELECT", b"0"), *commands))
+    assert written(sim).endswith(wire((b"MULTI",), (b"SELECT", b"0"), *commands))
 
 
 def test_commands_that_change_no_data_are_not_written() -> None:
-    made = server()
-    made("PUBLISH", "channel", "message")
-    made("GET", "a")
-    made("DEL", "a")
-    assert written(made) == b""
+    sim = server()
+    sim("PUBLISH", "channel", "message")
+    sim("GET", "a")
+    sim("DEL", "a")
+    assert written(sim) == b""
 
 
 def test_expiry_is_written_as_a_deletion() -> None:
-    made = server()
-    made("SET", "a", 1, "PX", 100)
-    made.clock.advance(200)
-    made("GET", "a")
-    assert written(made).endswith(wire((b"DEL", b"a")))
+    sim = server()
+    sim("SET", "a", 1, "PX", 100)
+    sim.clock.advance(200)
+    sim("GET", "a")
+    assert written(sim).endswith(wire((b"DEL", b"a")))
 
 
 def test_timestamps_are_annotated_once_per_second() -> None:
-    made = server(aof_timestamp_enabled="yes")
-    now_s = made.clock.time_ms // 1000
-    made("SET", "a", 1)
-    made("SET", "a", 2)
-    made.clock.advance(1000)
-    made("SET", "a", 3)
-    stamps = [line for line in written(made).split(b"\r\n") if line.startswith(b"#")]
+    sim = server(aof_timestamp_enabled="yes")
+    now_s = sim.clock.time_ms // 1000
+    sim("SET", "a", 1)
+    sim("SET", "a", 2)
+    sim.clock.advance(1000)
+    sim("SET", "a", 3)
+    stamps = [line for line in written(sim).split(b"\r\n") if line.startswith(b"#")]
     assert stamps == [b"#TS:%d" % now_s, b"#TS:%d" % (now_s + 1)]
-    assert written(made).startswith(b"#TS:")
+    assert written(sim).startswith(b"#TS:")
 
 
 # Durability
 
 
 def test_always_syncs_before_the_reply() -> None:
-    made = server(appendfsync="always")
+    sim = server(appendfsync="always")
     for number in range(5):
-        made("SET", "a", number)
-        assert after_power_cut(made) == written(made)
+        sim("SET", "a", number)
+        assert after_power_cut(sim) == written(sim)
 
 
 def test_everysec_syncs_in_the_background_once_a_second() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made.tick(500)
-    assert not made.disk.pending
-    assert after_power_cut(made) == b""
-    made.tick(600)
-    assert len(made.disk.pending) == 1
-    assert info(made, "aof_pending_bio_fsync") == "1"
-    made.disk.finish_syncs()
-    assert after_power_cut(made) == written(made) != b""
-    made.tick(1100)
-    assert not made.disk.pending  # nothing new was written
+    sim = server()
+    sim("SET", "a", 1)
+    sim.tick(500)
+    assert not sim.disk.pending
+    assert after_power_cut(sim) == b""
+    sim.tick(600)
+    assert len(sim.disk.pending) == 1
+    assert info(sim, "aof_pending_bio_fsync") == "1"
+    sim.disk.finish_syncs()
+    assert after_power_cut(sim) == written(sim) != b""
+    sim.tick(1100)
+    assert not sim.disk.pending  # nothing new was written
 
 
 def test_write_waits_at_most_two_seconds_for_a_running_fsync() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made.tick(1100)
-    before = written(made)
-    made("SET", "a", 2)
+    sim = server()
+    sim("SET", "a", 1)
+    sim.tick(1100)
+    before = written(sim)
+    sim("SET", "a", 2)
     for _ in range(19):
-        made.tick(100)
-    assert written(made) == before
-    assert info(made, "aof_buffer_length") == str(len(wire((b"SET", b"a", b"2"))))
-    made.tick(100)
-    assert written(made) == before + wire((b"SET", b"a", b"2"))
-    assert info(made, "aof_delayed_fsync") == "1"
-    assert "Asynchronous AOF fsync is taking too long" in made.log[-1]
+        sim.tick(100)
+    assert written(sim) == before
+    assert info(sim, "aof_buffer_length") == str(len(wire((b"SET", b"a", b"2"))))
+    sim.tick(100)
+    assert written(sim) == before + wire((b"SET", b"a", b"2"))
+    assert info(sim, "aof_delayed_fsync") == "1"
+    assert "Asynchronous AOF fsync is taking too long" in sim.log[-1]
 
 
 def test_postponed_write_proceeds_when_the_fsync_ends() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made.tick(1100)
-    made("SET", "a", 2)
-    made.disk.finish_syncs()
-    made.tick(100)
-    assert written(made).endswith(wire((b"SET", b"a", b"2")))
-    assert info(made, "aof_delayed_fsync") == "0"
+    sim = server()
+    sim("SET", "a", 1)
+    sim.tick(1100)
+    sim("SET", "a", 2)
+    sim.disk.finish_syncs()
+    sim.tick(100)
+    assert written(sim).endswith(wire((b"SET", b"a", b"2")))
+    assert info(sim, "aof_delayed_fsync") == "0"
 
 
 def test_appendfsync_no_never_syncs() -> None:
-    made = server(appendfsync="no")
-    made("SET", "a", 1)
-    made.tick(5000)
-    assert not made.disk.pending
-    assert after_power_cut(made) == b""
+    sim = server(appendfsync="no")
+    sim("SET", "a", 1)
+    sim.tick(5000)
+    assert not sim.disk.pending
+    assert after_power_cut(sim) == b""
 
 
 def test_no_appendfsync_on_rewrite_suspends_syncs() -> None:
-    made = server(no_appendfsync_on_rewrite="yes", appendfsync="always")
-    made("BGSAVE")
-    made("SET", "a", 1)
-    assert after_power_cut(made) == b""
-    made.children.finish()
-    made.tick()
-    assert after_power_cut(made) == written(made)
+    sim = server(no_appendfsync_on_rewrite="yes", appendfsync="always")
+    sim("BGSAVE")
+    sim("SET", "a", 1)
+    assert after_power_cut(sim) == b""
+    sim.children.finish()
+    sim.tick()
+    assert after_power_cut(sim) == written(sim)
 
 
 def test_switching_from_everysec_to_always_syncs_pending_data() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made("CONFIG", "SET", "appendfsync", "always")
-    assert after_power_cut(made) == written(made) != b""
+    sim = server()
+    sim("SET", "a", 1)
+    sim("CONFIG", "SET", "appendfsync", "always")
+    assert after_power_cut(sim) == written(sim) != b""
 
 
 # Failures
 
 
 def test_full_disk_rejects_writes_until_space_is_freed() -> None:
-    made = server()
-    made("SET", "a", 1)
-    good = written(made)
-    made.disk.room_bytes = 10
-    assert made("SET", "b", 2) == b"OK"  # executed before the AOF write failed
-    assert written(made) == good
-    assert made("SET", "c", 3) == ENOSPC_TEXT
-    assert made("PING") == ENOSPC_TEXT
-    assert made("GET", "b") == b"2"
-    assert info(made, "aof_last_write_status") == "err"
-    assert "Short write while writing to the AOF file: (nwritten=10, expected=27)" in made.log
-    lines = len(made.log)
-    made.tick(1100)
-    assert len(made.log) == lines  # the error is logged every 30 seconds
-    made.disk.finish_syncs()  # syncs of earlier writes
-    made.disk.room_bytes = None
-    made.tick(1100)
-    assert written(made) == good + wire((b"SET", b"b", b"2"))
-    assert made("SET", "c", 3) == b"OK"
-    assert "AOF write error looks solved, Redis can write again." in made.log
-    assert info(made, "aof_last_write_status") == "ok"
+    sim = server()
+    sim("SET", "a", 1)
+    good = written(sim)
+    sim.disk.room_bytes = 10
+    assert sim("SET", "b", 2) == b"OK"  # executed before the AOF write failed
+    assert written(sim) == good
+    assert sim("SET", "c", 3) == ENOSPC_TEXT
+    assert sim("PING") == ENOSPC_TEXT
+    assert sim("GET", "b") == b"2"
+    assert info(sim, "aof_last_write_status") == "err"
+    assert "Short write while writing to the AOF file: (nwritten=10, expected=27)" in sim.log
+    lines = len(sim.log)
+    sim.tick(1100)
+    assert len(sim.log) == lines  # the error is logged every 30 seconds
+    sim.disk.finish_syncs()  # syncs of earlier writes
+    sim.disk.room_bytes = None
+    sim.tick(1100)
+    assert written(sim) == good + wire((b"SET", b"b", b"2"))
+    assert sim("SET", "c", 3) == b"OK"
+    assert "AOF write error looks solved, Redis can write again." in sim.log
+    assert info(sim, "aof_last_write_status") == "ok"
 
 
 def test_short_write_that_cannot_be_truncated_is_continued() -> None:
-    made = server()
-    made.disk.room_bytes = 10
-    made.disk.faults["truncate"] = errno.EIO
-    made("SET", "b", 2)
-    assert any("Could not remove short write" in line for line in made.log)
-    made.disk.room_bytes = None
-    made.tick(1100)
-    assert written(made) == wire((b"SELECT", b"0"), (b"SET", b"b", b"2"))
+    sim = server()
+    sim.disk.room_bytes = 10
+    sim.disk.faults["truncate"] = errno.EIO
+    sim("SET", "b", 2)
+    assert any("Could not remove short write" in line for line in sim.log)
+    sim.disk.room_bytes = None
+    sim.tick(1100)
+    assert written(sim) == wire((b"SELECT", b"0"), (b"SET", b"b", b"2"))
 
 
 def test_write_error_is_logged_and_rejects_further_writes() -> None:
-    made = server()
-    made.disk.faults["write"] = errno.EIO
-    made("SET", "a", 1)
-    assert "Error writing to the AOF file: Input/output error" in made.log
-    assert made("SET", "a", 2) == b"MISCONF Errors writing to the AOF file: Input/output error"
+    sim = server()
+    sim.disk.faults["write"] = errno.EIO
+    sim("SET", "a", 1)
+    assert "Error writing to the AOF file: Input/output error" in sim.log
+    assert sim("SET", "a", 2) == b"MISCONF Errors writing to the AOF file: Input/output error"
 
 
 @pytest.mark.parametrize("action", ["write", "sync"])
 def test_write_error_with_always_exits_without_replying(action: str) -> None:
-    made = server(appendfsync="always")
-    made.disk.faults[action] = errno.EIO
-    assert made.feed(("SET", "a", 1)) == []
-    assert made.engine.exit_status == 1
-    assert "Exiting..." in made.log[-1]
+    sim = server(appendfsync="always")
+    sim.disk.faults[action] = errno.EIO
+    assert sim.feed(("SET", "a", 1)) == []
+    assert sim.engine.exit_status == 1
+    assert "Exiting..." in sim.log[-1]
 
 
 def test_write_error_with_always_exits_in_the_middle_of_a_pipeline() -> None:
-    made = server(appendfsync="always")
-    made.disk.faults["write"] = errno.EIO
-    made.feed(("SET", "a", 1), ("BGREWRITEAOF",), ("SET", "b", 2))
-    assert made.engine.exit_status == 1
-    assert made.client.session.closing == "now"
-    assert b"b" not in made.engine.ks.dbs[0].data
+    sim = server(appendfsync="always")
+    sim.disk.faults["write"] = errno.EIO
+    sim.feed(("SET", "a", 1), ("BGREWRITEAOF",), ("SET", "b", 2))
+    assert sim.engine.exit_status == 1
+    assert sim.client.session.closing == "now"
+    assert b"b" not in sim.engine.ks.dbs[0].data
 
 
 def test_background_fsync_failure_triggers_a_rewrite() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made.disk.faults["sync"] = errno.EIO
-    made.tick(1100)
-    made.disk.finish_syncs()
-    made.tick(100)
-    assert made.log.count("Fail to fsync the AOF file: Input/output error") == 1
-    assert made("SET", "a", 2) == b"MISCONF Errors writing to the AOF file: Input/output error"
-    made.disk.faults.clear()
-    made.tick(1100)
-    made.disk.finish_syncs()
-    made.tick(100)
-    assert made("SET", "a", 2) == b"OK"
-    made.tick(100)
-    made.children.finish()  # the new base holds whatever that fsync may have lost
-    made.tick(100)
-    assert "appendonly.aof.2.base.rdb" in names(made.disk)
-    made.tick(100)
-    assert info(made, "aof_rewrite_in_progress") == "0"
+    sim = server()
+    sim("SET", "a", 1)
+    sim.disk.faults["sync"] = errno.EIO
+    sim.tick(1100)
+    sim.disk.finish_syncs()
+    sim.tick(100)
+    assert sim.log.count("Fail to fsync the AOF file: Input/output error") == 1
+    assert sim("SET", "a", 2) == b"MISCONF Errors writing to the AOF file: Input/output error"
+    sim.disk.faults.clear()
+    sim.tick(1100)
+    sim.disk.finish_syncs()
+    sim.tick(100)
+    assert sim("SET", "a", 2) == b"OK"
+    sim.tick(100)
+    sim.children.finish()  # the new base holds whatever that fsync may have lost
+    sim.tick(100)
+    assert "appendonly.aof.2.base.rdb" in names(sim.disk)
+    sim.tick(100)
+    assert info(sim, "aof_rewrite_in_progress") == "0"
 
 
 @pytest.mark.parametrize("policy", ["always", "no"])
 def test_failed_fsync_is_recovered_after_a_policy_change(policy: str) -> None:
-    made = server()
-    made("SET", "a", 1)
-    made.disk.faults["sync"] = errno.EIO
-    made.tick(1100)
-    made.disk.finish_syncs()
-    made.tick(100)
-    made.disk.faults.clear()
-    assert made("SET", "a", 2).startswith(b"MISCONF")
-    made("CONFIG", "SET", "appendfsync", policy)
-    made.tick(1100)
-    made.disk.finish_syncs()
-    made.tick(100)
-    assert made("SET", "a", 2) == b"OK"
+    sim = server()
+    sim("SET", "a", 1)
+    sim.disk.faults["sync"] = errno.EIO
+    sim.tick(1100)
+    sim.disk.finish_syncs()
+    sim.tick(100)
+    sim.disk.faults.clear()
+    assert sim("SET", "a", 2).startswith(b"MISCONF")
+    sim("CONFIG", "SET", "appendfsync", policy)
+    sim.tick(1100)
+    sim.disk.finish_syncs()
+    sim.tick(100)
+    assert sim("SET", "a", 2) == b"OK"
 
 
 def test_rewrite_clears_the_error_of_the_previous_file() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made.disk.faults["sync"] = errno.EIO
-    made.tick(1100)
-    made.disk.finish_syncs()
-    made.tick(100)
-    made.disk.faults.clear()
-    made("BGREWRITEAOF")
-    assert made("SET", "a", 2) == b"OK"
+    sim = server()
+    sim("SET", "a", 1)
+    sim.disk.faults["sync"] = errno.EIO
+    sim.tick(1100)
+    sim.disk.finish_syncs()
+    sim.tick(100)
+    sim.disk.faults.clear()
+    sim("BGREWRITEAOF")
+    assert sim("SET", "a", 2) == b"OK"
 
 
 def test_pending_aof_is_dropped_together_with_its_error() -> None:
-    made = server(appendonly="no")
-    made("CONFIG", "SET", "appendonly", "yes")
-    made.disk.faults["write"] = errno.EIO
-    made("SET", "a", 1)
-    assert made("SET", "a", 2).startswith(b"MISCONF")
-    made.children.finish()
-    made.tick()  # the first base is unusable, so the next rewrite begins
-    assert made("PING") == b"PONG"
+    sim = server(appendonly="no")
+    sim("CONFIG", "SET", "appendonly", "yes")
+    sim.disk.faults["write"] = errno.EIO
+    sim("SET", "a", 1)
+    assert sim("SET", "a", 2).startswith(b"MISCONF")
+    sim.children.finish()
+    sim.tick()  # the first base is unusable, so the next rewrite begins
+    assert sim("PING") == b"PONG"
 
 
 def test_written_data_are_synced_although_further_writes_fail() -> None:
-    made = server()
-    made("SET", "a", 1)
-    made.disk.room_bytes = 0
-    made("SET", "b", 2)
-    made.tick(1100)
-    made.disk.finish_syncs()
-    assert after_power_cut(made) == written(made) != b""
+    sim = server()
+    sim("SET", "a", 1)
+    sim.disk.room_bytes = 0
+    sim("SET", "b", 2)
+    sim.tick(1100)
+    sim.disk.finish_syncs()
+    assert after_power_cut(sim) == written(sim) != b""
 
 
 def test_refused_shutdown_makes_nothing_durable() -> None:
-    made = server()
-    made.disk.room_bytes = 0
-    made("SET", "a", 1)
-    assert made("SHUTDOWN") == b"ERR Errors trying to SHUTDOWN. Check logs."
-    assert made.feed(("WAITAOF", 1, 0, 0)) == []
+    sim = server()
+    sim.disk.room_bytes = 0
+    sim("SET", "a", 1)
+    assert sim("SHUTDOWN") == b"ERR Errors trying to SHUTDOWN. Check logs."
+    assert sim.feed(("WAITAOF", 1, 0, 0)) == []
 
 
 def test_durable_offset_is_reported_to_waitaof() -> None:
-    made = server()
-    assert made.feed(("SET", "a", 1)) == [b"OK"]
-    assert made.feed(("WAITAOF", 1, 0, 0)) == []
-    made.tick(1100)
-    made.disk.finish_syncs()
-    made.tick(100)
-    assert made.client.replies() == [[1, 0]]
+    sim = server()
+    assert sim.feed(("SET", "a", 1)) == [b"OK"]
+    assert sim.feed(("WAITAOF", 1, 0, 0)) == []
+    sim.tick(1100)
+    sim.disk.finish_syncs()
+    sim.tick(100)
+    assert sim.client.replies() == [[1, 0]]
 
 
 def test_debug_flush_sleep_delays_the_write() -> None:
     slept: list[float] = []
-    made = server()
-    made.engine.host.sleep = slept.append  # type: ignore[method-assign, assignment]
-    made("DEBUG", "AOF-FLUSH-SLEEP", 2000)
-    made.node.aof.feed.flush_pause_us = 2000
-    made("SET", "a", 1)
+    sim = server()
+    sim.engine.host.sleep = slept.append  # type: ignore[method-assign, assignment]
+    sim("DEBUG", "AOF-FLUSH-SLEEP", 2000)
+    sim.node.aof.feed.flush_pause_us = 2000
+    sim("SET", "a", 1)
     assert slept == [0.002]
 
 
 @pytest.mark.parametrize("count", [1, 3, 20])
 @pytest.mark.parametrize("cut", [0, 5])
 def test_pipelines_are_written_as_received(count: int, cut: int) -> None:
-    made = server()
+    sim = server()
     commands = [(b"RPUSH", b"list", b"%d" % at) for at in range(count)]
     tail = encode_command((b"RPUSH", b"list", b"last"))
-    made.engine.refresh_all()  # simulate a state change between two batches
-    made.engine.begin_batch()
-    made.engine.feed(made.client.session, wire(*commands) + tail[:cut])
-    made.engine.feed(made.client.session, tail[cut:])
-    made.engine.end_batch()
-    assert written(made) == wire((b"SELECT", b"0"), *commands) + tail
+    sim.engine.refresh_all()  # simulate a state change between two batches
+    sim.engine.begin_batch()
+    sim.engine.feed(sim.client.session, wire(*commands) + tail[:cut])
+    sim.engine.feed(sim.client.session, tail[cut:])
+    sim.engine.end_batch()
+    assert written(sim) == wire((b"SELECT", b"0"), *commands) + tail
 
 
 def test_no_op_requests_in_a_pipeline_are_not_written() -> None:
-    made = server()
-    made.feed(*(("SADD", "set", at % 2) for at in range(10)))
-    made.feed(*(("SETNX", f"k{at % 3}", at) for at in range(10)))
-    assert made("SCARD", "set") == 2
-    assert written(made) == wire(
+    sim = server()
+    sim.feed(*(("SADD", "set", at % 2) for at in range(10)))
+    sim.feed(*(("SETNX", f"k{at % 3}", at) for at in range(10)))
+    assert sim("SCARD", "set") == 2
+    assert written(sim) == wire(
         (b"SELECT", b"0"),
         (b"SADD", b"set", b"0"),
         (b"SADD", b"set", b"1"),

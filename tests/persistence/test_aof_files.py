@@ -21,14 +21,14 @@ from tests.support.simserver import SimServer
 def test_legacy_single_file_is_moved_into_the_aof_directory() -> None:
     disk = SimDisk()
     put(disk, "appendonly.aof", SET_A)
-    made = SimServer(disk)
-    assert made("GET", "a") == b"1"
+    server = SimServer(disk)
+    assert server("GET", "a") == b"1"
     assert "appendonly.aof" not in disk.files()
     assert manifest(disk) == (
         "file appendonly.aof seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n"
     )
-    made("SET", "b", 2)
-    assert again(made)("MGET", "a", "b") == [b"1", b"2"]
+    server("SET", "b", 2)
+    assert again(server)("MGET", "a", "b") == [b"1", b"2"]
 
 
 def test_interrupted_upgrade_is_resumed() -> None:
@@ -40,10 +40,10 @@ def test_interrupted_upgrade_is_resumed() -> None:
 
 
 def test_legacy_file_beside_a_multi_part_aof_is_ignored() -> None:
-    made = SimServer(SimDisk())
-    put(made.disk, "appendonly.aof", SET_A)
-    assert again(made)("DBSIZE") == 0
-    assert made.disk.files()["appendonly.aof"] == SET_A
+    server = SimServer(SimDisk())
+    put(server.disk, "appendonly.aof", SET_A)
+    assert again(server)("DBSIZE") == 0
+    assert server.disk.files()["appendonly.aof"] == SET_A
 
 
 def test_two_servers_can_share_one_directory() -> None:
@@ -63,65 +63,65 @@ def test_two_servers_can_share_one_directory() -> None:
 
 
 def test_history_files_can_be_kept() -> None:
-    made = SimServer(SimDisk(), aof_disable_auto_gc="yes")
-    made("BGREWRITEAOF")
-    made.children.finish()
-    made.tick()
-    assert manifest(made.disk).count("type h") == 2
-    assert len(names(made.disk)) == 5
-    made = again(made)
-    assert len(names(made.disk)) == 3
+    server = SimServer(SimDisk(), aof_disable_auto_gc="yes")
+    server("BGREWRITEAOF")
+    server.children.finish()
+    server.tick()
+    assert manifest(server.disk).count("type h") == 2
+    assert len(names(server.disk)) == 5
+    server = again(server)
+    assert len(names(server.disk)) == 3
 
 
 def test_history_files_are_deleted_as_soon_as_allowed() -> None:
-    made = kept_history()
-    made("CONFIG", "SET", "aof-disable-auto-gc", "no")
-    assert len(names(made.disk)) == 3
-    assert "type h" not in manifest(made.disk)
+    server = kept_history()
+    server("CONFIG", "SET", "aof-disable-auto-gc", "no")
+    assert len(names(server.disk)) == 3
+    assert "type h" not in manifest(server.disk)
 
 
 def kept_history() -> SimServer:
     """Return a server that has not deleted its history files."""
-    made = SimServer(SimDisk(), aof_disable_auto_gc="yes")
-    made("SET", "a", 1)
-    rewrite(made)
-    assert len(names(made.disk)) == 5
-    return made
+    server = SimServer(SimDisk(), aof_disable_auto_gc="yes")
+    server("SET", "a", 1)
+    rewrite(server)
+    assert len(names(server.disk)) == 5
+    return server
 
 
 def test_history_that_cannot_be_deleted_stays_listed() -> None:
-    made = kept_history()
-    made.disk.faults["remove"] = errno.EIO
-    made = again(made)
-    assert made.log[-1] == (
+    server = kept_history()
+    server.disk.faults["remove"] = errno.EIO
+    server = again(server)
+    assert server.log[-1] == (
         "Can't remove appendonly.aof.1.incr.aof, appendonly.aof.1.base.rdb: the next rewrite or "
         "start tries again"
     )
-    assert manifest(made.disk).count("type h") == 2
-    made.disk.faults.clear()
-    made = again(made)
-    assert "type h" not in manifest(made.disk)
-    assert len(names(made.disk)) == 3
-    assert made("GET", "a") == b"1"
+    assert manifest(server.disk).count("type h") == 2
+    server.disk.faults.clear()
+    server = again(server)
+    assert "type h" not in manifest(server.disk)
+    assert len(names(server.disk)) == 3
+    assert server("GET", "a") == b"1"
 
 
 def test_missing_history_file_is_removed_from_the_manifest() -> None:
-    made = kept_history()
-    made.disk.remove(FOLDER + "appendonly.aof.1.base.rdb")
-    made = again(made)
-    assert "type h" not in manifest(made.disk)
-    assert len(names(made.disk)) == 3
+    server = kept_history()
+    server.disk.remove(FOLDER + "appendonly.aof.1.base.rdb")
+    server = again(server)
+    assert "type h" not in manifest(server.disk)
+    assert len(names(server.disk)) == 3
 
 
 def test_no_crash_leaves_an_obsolete_file_permanently() -> None:
     """The process crashes at each disk operation in turn while it deletes its history files."""
     for cut in range(20):
-        made = kept_history()
-        made.disk.kill()
-        made.disk.cut_in = cut
+        server = kept_history()
+        server.disk.kill()
+        server.disk.cut_in = cut
         with contextlib.suppress(PowerCut):
-            SimServer(made.disk, made.clock)
-        made = again(made)
-        assert "type h" not in manifest(made.disk)
-        assert len(names(made.disk)) == 3
-        assert made("GET", "a") == b"1"
+            SimServer(server.disk, server.clock)
+        server = again(server)
+        assert "type h" not in manifest(server.disk)
+        assert len(names(server.disk)) == 3
+        assert server("GET", "a") == b"1"

@@ -23,12 +23,12 @@ def test_failing_commands_are_logged() -> None:
     bad = encode_command((b"LPUSH", b"a", b"1"))
     put(disk, FOLDER + "i", SET_A + bad + encode_command((b"SET", b"b", b"1")))
     put(disk, FOLDER + "appendonly.aof.manifest", b"file i seq 1 type i\n")
-    made = SimServer(disk)
-    assert made("MGET", "a", "b") == [b"1", b"1"]
-    assert made.log[0].startswith("== CRITICAL == This server is sending an error")
-    assert "WRONGTYPE" in made.log[0]
-    assert "'lpush'" in made.log[0]
-    assert made("INFO", "errorstats") == b"# Errorstats\r\n"
+    server = SimServer(disk)
+    assert server("MGET", "a", "b") == [b"1", b"1"]
+    assert server.log[0].startswith("== CRITICAL == This server is sending an error")
+    assert "WRONGTYPE" in server.log[0]
+    assert "'lpush'" in server.log[0]
+    assert server("INFO", "errorstats") == b"# Errorstats\r\n"
 
 
 # Damage
@@ -48,26 +48,26 @@ MULTI = encode_command((b"MULTI",)) + encode_command((b"SET", b"b", b"1"))
 
 @pytest.mark.parametrize("tail", [b"*3\r\n$3\r\nSE", MULTI, MULTI + b"*3\r", b"#TS:1"])
 def test_incomplete_last_file_is_truncated(tail: bytes) -> None:
-    made = load_parts(SET_A, SET_A + tail)
-    assert made("KEYS", "*") == [b"a"]
-    assert f"!!! Truncating the AOF i2 at offset {len(SET_A)} !!!" in made.log
-    assert made.disk.files()[FOLDER + "i2"] == SET_A
-    assert again(made)("KEYS", "*") == [b"a"]
+    server = load_parts(SET_A, SET_A + tail)
+    assert server("KEYS", "*") == [b"a"]
+    assert f"!!! Truncating the AOF i2 at offset {len(SET_A)} !!!" in server.log
+    assert server.disk.files()[FOLDER + "i2"] == SET_A
+    assert again(server)("KEYS", "*") == [b"a"]
 
 
 def test_truncated_file_may_be_followed_by_empty_files() -> None:
-    made = load_parts(SET_A, SET_A + MULTI, b"")
-    assert made.disk.files()[FOLDER + "i2"] == SET_A
-    assert made("SET", "b", 2) == b"OK"
-    assert again(made)("KEYS", "*") == [b"a", b"b"]
+    server = load_parts(SET_A, SET_A + MULTI, b"")
+    assert server.disk.files()[FOLDER + "i2"] == SET_A
+    assert server("SET", "b", 2) == b"OK"
+    assert again(server)("KEYS", "*") == [b"a", b"b"]
 
 
 def test_loader_does_not_read_past_the_end_of_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
     sizes: list[int] = []
     read = SimInput.read
     monkeypatch.setattr(SimInput, "read", lambda file, size: sizes.append(size) or read(file, size))
-    made = load_parts(SET_A + b"*2\r\n$3\r\nGET\r\n$9999999999\r\n")
-    assert made("KEYS", "*") == [b"a"]
+    server = load_parts(SET_A + b"*2\r\n$3\r\nGET\r\n$9999999999\r\n")
+    assert server("KEYS", "*") == [b"a"]
     assert max(sizes) < 1 << 20
 
 
@@ -90,8 +90,8 @@ def test_malformed_bytes_are_fatal_unless_allowed(tail: bytes) -> None:
     assert "all is well up to offset" in str(caught.value)
     with pytest.raises(LoadError):
         load_parts(SET_A + tail, aof_load_corrupt_tail_max_size=3)
-    made = load_parts(SET_A + tail, aof_load_corrupt_tail_max_size=1000)
-    assert made("KEYS", "*") == [b"a"]
+    server = load_parts(SET_A + tail, aof_load_corrupt_tail_max_size=1000)
+    assert server("KEYS", "*") == [b"a"]
     with pytest.raises(LoadError):
         load_parts(SET_A + tail, SET_A, aof_load_corrupt_tail_max_size=1000)
 
@@ -111,18 +111,18 @@ def test_missing_file_is_fatal() -> None:
 
 
 def test_a_damaged_base_is_fatal() -> None:
-    made = SimServer(SimDisk())
-    made("SET", "key", "value")
-    made("BGREWRITEAOF")
-    made.children.finish()
-    made.tick()
+    server = SimServer(SimDisk())
+    server("SET", "key", "value")
+    server("BGREWRITEAOF")
+    server.children.finish()
+    server.tick()
     name = FOLDER + "appendonly.aof.2.base.rdb"
-    data = made.disk.files()[name].replace(b"value", b"wrong")
-    put(made.disk, name, data)
+    data = server.disk.files()[name].replace(b"value", b"wrong")
+    put(server.disk, name, data)
     with pytest.raises(
         LoadError, match=r"Error reading the RDB base file appendonly\.aof\.2\.base\.rdb"
     ):
-        again(made)
+        again(server)
 
 
 def test_bad_manifest_is_fatal_even_with_the_aof_disabled() -> None:
@@ -133,9 +133,9 @@ def test_bad_manifest_is_fatal_even_with_the_aof_disabled() -> None:
 
 
 def test_replayed_commands_are_not_counted_in_the_statistics() -> None:
-    made = SimServer(SimDisk())
-    made("RPUSH", "list", "value")
-    made.tick()
-    restarted = again(made)
+    server = SimServer(SimDisk())
+    server("RPUSH", "list", "value")
+    server.tick()
+    restarted = again(server)
     assert restarted("LLEN", "list") == 1
     assert restarted.engine.table.entries["RPUSH"].calls == 0

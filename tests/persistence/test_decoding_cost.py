@@ -19,7 +19,7 @@ MANY = 300_000
 HEAD = b"".join(listpack.encode_entries([MANY, 0, 1, b"f", 0]))
 ENTRY = b"".join(listpack.encode_entries([2, 0, 0, b"v", 4]))
 
-SWOLLEN = {
+EXPANDING = {
     "list": b"\x12\1\2" + swollen_listpack(b"", b"\1\1", MANY),
     "list of texts": b"\x12\1\2" + swollen_listpack(b"", b"\x82ab\3", MANY),
     "list as ziplist": b"\x0a" + swollen_ziplist(MANY),
@@ -34,9 +34,9 @@ SWOLLEN = {
 }
 
 
-@pytest.mark.parametrize("name", SWOLLEN)
+@pytest.mark.parametrize("name", EXPANDING)
 def test_highly_repetitive_values_are_decoded_cheaply(name: str) -> None:
-    payload = seal(SWOLLEN[name], 12)
+    payload = seal(EXPANDING[name], 12)
     assert len(payload) < 40_000
     assert costs_too_much(payload) == ""
     value = read(payload)

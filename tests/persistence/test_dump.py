@@ -14,7 +14,7 @@ from tests.support import EngineClient, Listener, Twin, new_client
 from tests.support.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS
 from tests.support.simserver import SimServer
 
-NOT_GENUINE = b"ERR DUMP payload version or checksum are wrong"
+BAD_FOOTER = b"ERR DUMP payload version or checksum are wrong"
 BAD = b"ERR Bad data format"
 NAMES = sorted(VALUES)
 
@@ -160,8 +160,8 @@ def test_restore_errors_match_redis(twin: Twin, args: tuple[str, ...]) -> None:
 def test_bad_version_or_checksum_is_rejected(twin: Twin) -> None:
     good = seal(b"\0\1v")
     for payload in (b"", b"x", good[:9], good[:-1], good + b"x", good[:-1] + b"x"):
-        assert twin("RESTORE", "k", 0, payload) == NOT_GENUINE
-    assert twin("RESTORE", "k", 0, seal(b"\0\1v", 200)) == NOT_GENUINE
+        assert twin("RESTORE", "k", 0, payload) == BAD_FOOTER
+    assert twin("RESTORE", "k", 0, seal(b"\0\1v", 200)) == BAD_FOOTER
     for version in (1, 9, 10):
         assert twin("RESTORE", "k", 0, seal(b"\0\1v", version), "REPLACE") == b"OK"
 
@@ -287,6 +287,6 @@ PAYLOADS = _payloads()
     ],
 )
 def test_log_describes_the_damage(body: bytes, words: str) -> None:
-    made = SimServer(SimDisk())
-    assert made("RESTORE", "k", 0, seal(body)) == BAD
-    assert words in made.log[-1]
+    server = SimServer(SimDisk())
+    assert server("RESTORE", "k", 0, seal(body)) == BAD
+    assert words in server.log[-1]

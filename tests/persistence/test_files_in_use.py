@@ -69,15 +69,15 @@ def test_directory_can_change_during_a_background_save(
     new.mkdir()
     monkeypatch.chdir(old)
     server = Server(Directory())  # type: ignore[arg-type]
-    told: list[RdbFile | None] = []
-    server.node.saver.on_save_end.append(told.append)
+    results: list[RdbFile | None] = []
+    server.node.saver.on_save_end.append(results.append)
     server("SET", "a", "1")
     server("BGSAVE")
     monkeypatch.chdir(new)
     server.children.finish()
     server.cron()
-    assert told[0] is not None
-    file = told[0].open()
+    assert results[0] is not None
+    file = results[0].open()
     assert file.size == (old / "dump.rdb").stat().st_size
     file.close()
 
@@ -87,24 +87,24 @@ def movable(old: Path, new: Path, monkeypatch: pytest.MonkeyPatch) -> SimServer:
     old.mkdir()
     new.mkdir()
     monkeypatch.chdir(old)
-    made = SimServer(Directory())  # type: ignore[arg-type]
-    made.engine.config.subscribe(("dir",), lambda: monkeypatch.chdir(new))
+    server = SimServer(Directory())  # type: ignore[arg-type]
+    server.engine.config.subscribe(("dir",), lambda: monkeypatch.chdir(new))
     # The callback that changes the directory must run first.
-    made.engine.config._callbacks["dir"].reverse()
-    made.engine.config.enable_protected_configs = "yes"
-    return made
+    server.engine.config._callbacks["dir"].reverse()
+    server.engine.config.enable_protected_configs = "yes"
+    return server
 
 
 def test_aof_moves_with_the_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
-    made = movable(old, new, monkeypatch)
-    made("SET", "a", "1")
-    assert made("CONFIG", "SET", "dir", str(new)) == b"OK"
-    made("SET", "b", "2")
-    made.children.finish()
-    made.tick()
-    made("SET", "c", "3")
-    made.node.aof.feed.finish()
+    server = movable(old, new, monkeypatch)
+    server("SET", "a", "1")
+    assert server("CONFIG", "SET", "dir", str(new)) == b"OK"
+    server("SET", "b", "2")
+    server.children.finish()
+    server.tick()
+    server("SET", "c", "3")
+    server.node.aof.feed.finish()
     assert SimServer(Directory())("DBSIZE") == 3  # type: ignore[arg-type]
     monkeypatch.chdir(old)
     assert SimServer(Directory())("DBSIZE") == 1  # type: ignore[arg-type]
@@ -114,11 +114,11 @@ def test_rewrite_leaves_nothing_in_the_previous_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
-    made = movable(old, new, monkeypatch)
-    made("BGREWRITEAOF")
-    assert made("CONFIG", "SET", "dir", str(new)) == b"OK"
-    made.children.finish()
-    made.tick()
+    server = movable(old, new, monkeypatch)
+    server("BGREWRITEAOF")
+    assert server("CONFIG", "SET", "dir", str(new)) == b"OK"
+    server.children.finish()
+    server.tick()
     assert not list(old.rglob("temp-*"))
 
 
@@ -142,9 +142,9 @@ def test_debug_waits_until_all_data_are_loaded(words: str) -> None:
 
 def test_loading_the_aof_does_not_replace_the_rdb_file() -> None:
     disk = SimDisk()
-    made = SimServer(disk, save="3600 1")
-    made("SET", "a", "1")
-    made("SAVE")
+    server = SimServer(disk, save="3600 1")
+    server("SET", "a", "1")
+    server("SAVE")
     before = disk.files()["dump.rdb"]
     name = "appendonlydir/appendonly.aof.1.incr.aof"
     file = disk.append(name)
@@ -160,30 +160,30 @@ def test_loading_the_aof_does_not_replace_the_rdb_file() -> None:
 
 @pytest.mark.parametrize("action", ["write", "sync"])
 def test_shutdown_is_refused_while_the_aof_lacks_changes(action: str) -> None:
-    made = SimServer(SimDisk())
-    made.disk.faults[action] = errno.EIO
-    made("SET", "a", "1")
-    assert made("SHUTDOWN", "NOSAVE").startswith(b"ERR Errors trying to SHUTDOWN")
-    assert made.engine.exit_status is None
-    made.disk.faults.clear()
-    made.client.send("SHUTDOWN", "NOSAVE")
-    assert made.engine.exit_status == 0
-    assert SimServer(made.disk)("GET", "a") == b"1"
+    server = SimServer(SimDisk())
+    server.disk.faults[action] = errno.EIO
+    server("SET", "a", "1")
+    assert server("SHUTDOWN", "NOSAVE").startswith(b"ERR Errors trying to SHUTDOWN")
+    assert server.engine.exit_status is None
+    server.disk.faults.clear()
+    server.client.send("SHUTDOWN", "NOSAVE")
+    assert server.engine.exit_status == 0
+    assert SimServer(server.disk)("GET", "a") == b"1"
 
 
 def test_forced_shutdown_with_unwritten_changes_exits_with_an_error() -> None:
-    made = SimServer(SimDisk())
-    made.disk.faults["write"] = errno.EIO
-    made("SET", "a", "1")
-    made.client.send("SHUTDOWN", "FORCE")
-    assert made.engine.exit_status == 1
-    assert "Error writing the last changes to the AOF. Exit anyway." in made.log
+    server = SimServer(SimDisk())
+    server.disk.faults["write"] = errno.EIO
+    server("SET", "a", "1")
+    server.client.send("SHUTDOWN", "FORCE")
+    assert server.engine.exit_status == 1
+    assert "Error writing the last changes to the AOF. Exit anyway." in server.log
 
 
 def test_shutdown_is_refused_before_the_first_base_is_started() -> None:
     """The rewrite is waiting for another child, so the files on disk do not hold the data yet."""
-    made = SimServer(SimDisk(), appendonly="no")
-    made("SET", "a", "1")
-    made("BGSAVE")
-    made("CONFIG", "SET", "appendonly", "yes")
-    assert made("SHUTDOWN").startswith(b"ERR Errors trying to SHUTDOWN")
+    server = SimServer(SimDisk(), appendonly="no")
+    server("SET", "a", "1")
+    server("BGSAVE")
+    server("CONFIG", "SET", "appendonly", "yes")
+    assert server("SHUTDOWN").startswith(b"ERR Errors trying to SHUTDOWN")

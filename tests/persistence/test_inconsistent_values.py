@@ -24,7 +24,7 @@ READ = {
     b"zset": ("ZRANGE", 0, -1, "WITHSCORES"),
 }
 V1, V2 = [b"1-0", [b"f", b"v1"]], [b"2-0", [b"f", b"v2"]]
-SOUND = node(1, 1, 2)
+CONSISTENT = node(1, 1, 2)
 
 # Name, payload and repaired value. These are rejected with sanitize-dump-payload.
 LOOSE: list[tuple[str, bytes, Any]] = [
@@ -43,17 +43,17 @@ LOOSE: list[tuple[str, bytes, Any]] = [
     ("stream: node's count", stream([node(1, 1, 2, count=1)], 2), [V1, V2]),
     ("stream: node's count", stream([node(1, 1, 2, count=3)], 2), [V1, V2]),
     ("stream: entry's size", stream([node(1, 1, 2, entry_size=9)], 2), [V1, V2]),
-    ("stream: nobody's", stream([SOUND], 2, groups=[group([1, 2], {b"c": [1]})]), [V1, V2]),
-    ("stream: nobody's", stream([SOUND], 2, groups=[group([1, 2], {})]), [V1, V2]),
+    ("stream: nobody's", stream([CONSISTENT], 2, groups=[group([1, 2], {b"c": [1]})]), [V1, V2]),
+    ("stream: nobody's", stream([CONSISTENT], 2, groups=[group([1, 2], {})]), [V1, V2]),
 ]  # fmt: skip
 
 # These are always accepted.
 USUAL: list[tuple[str, bytes, Any]] = [
-    ("stream: length", stream([SOUND], 3), [V1, V2]),
-    ("stream: length", stream([SOUND], 1), [V1, V2]),
-    ("stream: length", stream([SOUND], 0), [V1, V2]),
-    ("stream: length", stream([SOUND], 7, kind=19), [V1, V2]),
-    ("stream: last ID", stream([SOUND], 2, last_ms=1), [V1, V2]),
+    ("stream: length", stream([CONSISTENT], 3), [V1, V2]),
+    ("stream: length", stream([CONSISTENT], 1), [V1, V2]),
+    ("stream: length", stream([CONSISTENT], 0), [V1, V2]),
+    ("stream: length", stream([CONSISTENT], 7, kind=19), [V1, V2]),
+    ("stream: last ID", stream([CONSISTENT], 2, last_ms=1), [V1, V2]),
     ("stream: order of nodes", stream([node(2, 2), node(1, 1)], 2), [V1, V2]),
     ("stream: nodes overlap", stream([node(1, 1, 3), node(2, 2)], 3),
      [V1, V2, [b"3-0", [b"f", b"v3"]]]),
@@ -73,11 +73,11 @@ NEVER = [
     b"\x0b" + intset(*[1] * 600),
     b"\x10" + packed(b"a", 1, b"b"),
     stream([], 2),
-    stream([SOUND, SOUND], 4),
-    stream([SOUND], 2, groups=[group([1], {b"c": [1], b"d": [1]})]),
-    stream([SOUND], 2, groups=[group([1], {b"c": [1, 1]})]),
-    stream([SOUND], 2, groups=[group([1], {b"c": [2]})]),
-    stream([SOUND], 2, groups=[group([1, 1], {b"c": [1]})]),
+    stream([CONSISTENT, CONSISTENT], 4),
+    stream([CONSISTENT], 2, groups=[group([1], {b"c": [1], b"d": [1]})]),
+    stream([CONSISTENT], 2, groups=[group([1], {b"c": [1, 1]})]),
+    stream([CONSISTENT], 2, groups=[group([1], {b"c": [2]})]),
+    stream([CONSISTENT], 2, groups=[group([1, 1], {b"c": [1]})]),
 ]
 
 
@@ -135,7 +135,7 @@ def test_sanitization_can_apply_to_clients_only() -> None:
 
 
 def test_pending_entries_without_a_consumer_can_be_claimed(client: EngineClient) -> None:
-    body = stream([SOUND], 2, groups=[group([2, 1], {b"c": [1]})])
+    body = stream([CONSISTENT], 2, groups=[group([2, 1], {b"c": [1]})])
     client("RESTORE", "k", 0, seal(body))
     assert [row[:2] for row in client("XPENDING", "k", "g", "-", "+", 9)] == [
         [b"1-0", b"c"], [b"2-0", b""],
@@ -145,13 +145,13 @@ def test_pending_entries_without_a_consumer_can_be_claimed(client: EngineClient)
 
 
 def test_inconsistent_file_is_loaded_with_a_warning() -> None:
-    records = b"\0\1a\1v", b"\x0f\1s" + stream([SOUND], 3)[1:], b"\x10\1h" + LOOSE[1][1][1:]
+    records = b"\0\1a\1v", b"\x0f\1s" + stream([CONSISTENT], 3)[1:], b"\x10\1h" + LOOSE[1][1][1:]
     disk = SimDisk()
     disk.create("dump.rdb").write(file(*records))
-    made = SimServer(disk, appendonly="no")
-    assert (made("XLEN", "s"), made("HLEN", "h"), made("GET", "a")) == (2, 1, b"v")
-    assert "Key loaded with a remark: h: hash with a field twice" in made.log
-    assert "Keys of the RDB file corrected while loading: 2." in made.log
+    server = SimServer(disk, appendonly="no")
+    assert (server("XLEN", "s"), server("HLEN", "h"), server("GET", "a")) == (2, 1, b"v")
+    assert "Key loaded with a remark: h: hash with a field twice" in server.log
+    assert "Keys of the RDB file corrected while loading: 2." in server.log
     hidden = SimServer(disk, appendonly="no", hide_user_data_from_log="yes")
     assert not any("remark" in line for line in hidden.log)
 

@@ -76,12 +76,12 @@ def replies(client: WireClient) -> dict[str, Any]:
 
 @pytest.mark.needs("redis-server")
 def test_replies_while_loading_match_redis(folder: Path) -> None:
-    told = []
+    results = []
     for _, client in both(folder):
         loading(client)
-        told.append(replies(client))
-    assert told[0]["0 PING"] == LOADING
-    assert told[1] == told[0]
+        results.append(replies(client))
+    assert results[0]["0 PING"] == LOADING
+    assert results[1] == results[0]
 
 
 def grows(client: WireClient, name: str) -> bool:
@@ -93,17 +93,17 @@ def grows(client: WireClient, name: str) -> bool:
 @pytest.mark.needs("redis-server")
 def test_loading_progress_matches_redis(folder: Path) -> None:
     size = (folder / "dump.rdb").stat().st_size
-    told = []
+    results = []
     for _, client in both(folder):
         found = loading(client)
-        told.append(found)
+        results.append(found)
         assert found["loading_total_bytes"] == str(size)
         percent = 100 * int(found["loading_loaded_bytes"]) / size
         assert float(found["loading_loaded_perc"]) == pytest.approx(percent, abs=0.01)
         assert grows(client, "loading_loaded_bytes")
         assert grows(client, "rdb_last_load_keys_loaded")
-    assert told[1].keys() == told[0].keys()
-    assert told[1]["loading_rdb_used_mem"] == told[0]["loading_rdb_used_mem"]
+    assert results[1].keys() == results[0].keys()
+    assert results[1]["loading_rdb_used_mem"] == results[0]["loading_rdb_used_mem"]
 
 
 @pytest.mark.needs("redis-server")

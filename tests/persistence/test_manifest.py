@@ -76,8 +76,8 @@ def test_any_file_name_round_trips(name: str) -> None:
         else name.encode("utf-8", "replace")
     )
     name = raw.decode("utf-8", "surrogateescape")
-    made = Manifest().with_legacy_file(name)
-    assert decode(made.encode()) == made
+    manifest = Manifest().with_legacy_file(name)
+    assert decode(manifest.encode()) == manifest
 
 
 def test_manifest_follows_the_steps_of_a_rewrite() -> None:
@@ -108,10 +108,10 @@ def test_stored_manifest_can_be_loaded() -> None:
     folder = disk.sub("appendonlydir")
     folder.make()
     assert load(folder, NAME) is None
-    made = decode(FULL)
-    made.store(folder, NAME)
+    manifest = decode(FULL)
+    manifest.store(folder, NAME)
     assert disk.files() == {"appendonlydir/appendonly.aof.manifest": FULL}
-    assert load(folder, NAME) == made
+    assert load(folder, NAME) == manifest
 
 
 @pytest.mark.parametrize("action", ["create", "write", "sync", "rename"])

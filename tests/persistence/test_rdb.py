@@ -170,16 +170,16 @@ def test_data_too_new_for_the_version_are_written_and_reported_once() -> None:
     for name in ("h1", "h2"):
         client("HSET", name, "f", "v")
         client("HEXPIRE", name, 1000, "FIELDS", 1, "f")
-    told: list[str] = []
+    reported: list[str] = []
     for version in (9, 10, 12):
         options = Options(version)
-        data = b"".join(write(client.engine.ks.dbs, options=options, on_newer=told.append))
+        data = b"".join(write(client.engine.ks.dbs, options=options, on_newer=reported.append))
         load([data], other.engine.config, 16).install(other.engine.ks)
         assert other("HTTL", "h2", "FIELDS", 1, "f") == [1000]
-    assert told == ["TTLs of fields, in key 'h1'"] * 2
-    told.clear()
-    list(write([], functions=[b"#!lua"] * 2, options=Options(9), on_newer=told.append))
-    assert told == ["functions"]
+    assert reported == ["TTLs of fields, in key 'h1'"] * 2
+    reported.clear()
+    list(write([], functions=[b"#!lua"] * 2, options=Options(9), on_newer=reported.append))
+    assert reported == ["functions"]
 
 
 def test_small_integer_set_keeps_its_non_intset_encoding() -> None:
@@ -403,9 +403,9 @@ def test_the_log_names_empty_keys() -> None:
     disk = SimDisk()
     disk.create("dump.rdb").write(file(b"\1\1e\0", b"\4\1h\0", b"\0\1a\1v"))
     for hidden in ("no", "yes"):
-        made = SimServer(disk, appendonly="no", hide_user_data_from_log=hidden)
-        assert ("rdbLoadObject skipping empty key: h" in made.log) == (hidden == "no")
-        assert any(line.endswith("keys expired: 0, empty keys skipped: 2.") for line in made.log)
+        server = SimServer(disk, appendonly="no", hide_user_data_from_log=hidden)
+        assert ("rdbLoadObject skipping empty key: h" in server.log) == (hidden == "no")
+        assert any(line.endswith("keys expired: 0, empty keys skipped: 2.") for line in server.log)
 
 
 # Fragmentation
@@ -421,7 +421,7 @@ def test_file_can_be_loaded_byte_by_byte() -> None:
     loader = Loader(LIMITS, 16)
     for at in range(len(data)):
         loader.feed(data[at : at + 1])
-    assert whole_again(loader.finish()) == data_digest(client.engine.ks.dbs)
+    assert installed_digest(loader.finish()) == data_digest(client.engine.ks.dbs)
 
 
 def test_file_can_be_loaded_in_random_chunks(client: EngineClient) -> None:
@@ -433,10 +433,10 @@ def test_file_can_be_loaded_in_random_chunks(client: EngineClient) -> None:
         loader = Loader(LIMITS, 16)
         for start, stop in zip([0, *cuts], [*cuts, len(data)], strict=True):
             loader.feed(data[start:stop])
-        assert whole_again(loader.finish()) == data_digest(client.engine.ks.dbs)
+        assert installed_digest(loader.finish()) == data_digest(client.engine.ks.dbs)
 
 
-def whole_again(dataset: Dataset) -> bytes:
+def installed_digest(dataset: Dataset) -> bytes:
     """Install a dataset and return its digest."""
     ks = Keyspace(16, random.Random(0))
     dataset.install(ks)

@@ -55,7 +55,7 @@ def mount(tmp_path: Path) -> Iterator[Mount]:
         if not holder.stdout.readline() or not made.run(
             "mount", "--bind", str(tmp_path), str(tmp_path)
         ):
-            pytest.skip("no mount namespace can be had here")
+            pytest.skip("cannot create a mount namespace")
         yield made
     finally:
         holder.kill()
@@ -65,15 +65,15 @@ def mount(tmp_path: Path) -> Iterator[Mount]:
 @pytest.mark.needs("redis-server")
 def test_writes_are_refused_and_nothing_is_lost(mount: Mount) -> None:
     logs: list[str] = []
-    stories: list[list[Any]] = []
+    transcripts: list[list[Any]] = []
     for start in (real, running):
         with start(mount.folder, *SAVING, within=mount.within) as server:
-            stories.append(list(story(mount, server.client())))
+            transcripts.append(list(transcript(mount, server.client())))
             if start is running:
                 server.process.kill()
                 logs = server.process.communicate()[0].decode().split("\n")
         assert os.listdir(mount.folder) == ["dump.rdb"]
-    assert stories[1] == stories[0]
+    assert transcripts[1] == transcripts[0]
     for text in (
         "Failed opening the temp RDB file temp-",
         "Background saving error",
@@ -84,7 +84,7 @@ def test_writes_are_refused_and_nothing_is_lost(mount: Mount) -> None:
         assert any(text in line for line in logs), text
 
 
-def story(mount: Mount, client: WireClient) -> Iterator[Any]:
+def transcript(mount: Mount, client: WireClient) -> Iterator[Any]:
     """Yield the replies that both servers must agree on."""
     yield client("SET", "a", 1)
     yield client("SAVE")

@@ -105,7 +105,7 @@ def test_keys_are_binary_safe(client: EngineClient) -> None:
         assert client("GET", key) == key + b"!"
 
 
-def test_a_million_arguments_are_parsed_from_small_chunks(client: EngineClient) -> None:
+def test_huge_request_is_parsed_from_small_chunks(client: EngineClient) -> None:
     count = 100_000
     data = encode_command([b"DEL"] + [b"k%d" % i for i in range(count)])
     client("SET", "k77", "x")

@@ -28,7 +28,7 @@ def fill(member: Member, count: int = 50) -> None:
     member("SELECT", 0)
 
 
-def held_pair(group: Group, **settings: object) -> tuple[Member, Member]:
+def stalled_pair(group: Group, **settings: object) -> tuple[Member, Member]:
     """Return a primary and a replica whose full sync is stalled in the child process."""
     primary, replica = group.add("primary", **settings), group.add("replica")
     fill(primary)
@@ -40,7 +40,7 @@ def held_pair(group: Group, **settings: object) -> tuple[Member, Member]:
     return primary, replica
 
 
-def let_go(group: Group, primary: Member) -> None:
+def finish_sync(group: Group, primary: Member) -> None:
     """Let the stalled child process finish."""
     primary.children.room = None
     primary.children.auto = True

@@ -14,8 +14,8 @@ from tests.replication.helpers import (
     KINDS,
     downstream_phases,
     fill,
-    held_pair,
-    let_go,
+    finish_sync,
+    stalled_pair,
 )
 from tests.support.group import Group
 
@@ -41,14 +41,14 @@ def test_full_sync_is_followed_by_the_stream(settings: dict[str, str]) -> None:
 @pytest.mark.parametrize("settings", KINDS)
 def test_writes_during_a_full_sync_follow_the_snapshot(settings: dict[str, str]) -> None:
     group = Group()
-    primary, replica = held_pair(group, **settings)
+    primary, replica = stalled_pair(group, **settings)
     offset = primary.replication.history.offset
     primary("SET", "late", "1")
     primary("SELECT", 3)
     primary("SET", "late", "3")
     primary("SELECT", 0)
     assert primary.replication.history.offset > offset
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
     assert replica("GET", "late") == b"1"
     assert replica.digest() == primary.digest()
@@ -126,13 +126,13 @@ def test_zero_delay_starts_the_sync_immediately() -> None:
 
 def test_replica_joins_a_disk_based_sync_in_progress() -> None:
     group = Group()
-    primary, first = held_pair(group, **DISK)
+    primary, first = stalled_pair(group, **DISK)
     primary("SET", "between", "1")
     second = group.add("second")
     second.follow(primary)
     primary("SET", "after", "1")
     assert downstream_phases(primary) == [Phase.WAIT_END, Phase.WAIT_END]
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
     assert len(primary.children.jobs) == 1
     assert first.digest() == second.digest() == primary.digest()
@@ -159,7 +159,7 @@ def test_unrelated_bgsave_is_not_reused_for_a_full_sync(settings: dict[str, str]
 @pytest.mark.parametrize("save", ["", "900 1"])
 def test_snapshot_is_canceled_when_no_replica_waits_for_it(save: str) -> None:
     group = Group()
-    primary, first = held_pair(group, save=save, **DISK)
+    primary, first = stalled_pair(group, save=save, **DISK)
     second = group.add("second")
     second.follow(primary)
     first("REPLICAOF", "NO", "ONE")
@@ -174,22 +174,22 @@ def test_snapshot_is_canceled_when_no_replica_waits_for_it(save: str) -> None:
 
 def test_flushall_cancels_a_diskless_sync() -> None:
     group = Group()
-    primary, replica = held_pair(group)
+    primary, replica = stalled_pair(group)
     primary("FLUSHALL")
     assert primary.children.killed
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
     assert replica.digest() == primary.digest()
 
 
 def test_replica_does_not_join_a_diskless_sync_in_progress() -> None:
     group = Group()
-    primary, first = held_pair(group)
+    primary, first = stalled_pair(group)
     second = group.add("second")
     second.follow(primary)
     group.wait(2000)
     assert downstream_phases(primary) == [Phase.WAIT_END, Phase.WAIT_START]
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
     assert len(primary.children.jobs) == 2
     assert first.digest() == second.digest() == primary.digest()
@@ -212,7 +212,7 @@ def test_full_sync_waits_for_an_aof_rewrite() -> None:
 @pytest.mark.parametrize("settings", KINDS)
 def test_replica_dying_during_a_sync_does_not_affect_others(settings: dict[str, str]) -> None:
     group = Group()
-    primary, first = held_pair(group, **settings)
+    primary, first = stalled_pair(group, **settings)
     assert downstream_phases(primary) == [Phase.WAIT_END]
     group.refusing.add("primary")
     group.cut(first, primary)
@@ -221,7 +221,7 @@ def test_replica_dying_during_a_sync_does_not_affect_others(settings: dict[str, 
         assert primary.children.killed, "no replica is left to receive the snapshot"
         assert primary.children.on_readable is None, "the pipe of the child is no longer polled"
     group.refusing.clear()
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
     assert first.digest() == primary.digest()
 
@@ -251,7 +251,7 @@ def test_shared_sync_continues_when_the_slower_replica_dies() -> None:
 @pytest.mark.parametrize("settings", KINDS)
 def test_replica_retries_after_the_child_is_killed(settings: dict[str, str]) -> None:
     group = Group()
-    primary, replica = held_pair(group, **settings)
+    primary, replica = stalled_pair(group, **settings)
     group.refusing.add("primary")
     primary.children.finish(signal=9)
     primary.children.auto = True
@@ -322,9 +322,9 @@ def test_snapshot_with_an_invalid_stream_database_is_accepted(
     stream_db: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The stream selects a database before its next command, so the snapshot is usable."""
-    told = Replication.aux_fields
+    original = Replication.aux_fields
     monkeypatch.setattr(
-        Replication, "aux_fields", lambda role: {**told(role), "repl-stream-db": stream_db}
+        Replication, "aux_fields", lambda role: {**original(role), "repl-stream-db": stream_db}
     )
     group = Group()
     primary, replica = group.add("primary"), group.add("replica")

@@ -108,11 +108,11 @@ def test_partial_resync_requires_a_common_history(
     held = backlog(lost + 1, len(ours) - lost)
     names = {"ours": history.replid, "origin": old, "strange": "e" * 40}
     accepted = not history.why_no_partial_resync(held, names[which], asked)
-    asker = {
+    requester = {
         "ours": (ours + [("ours", n) for n in range(len(ours) + 1, 200)])[: max(0, asked - 1)],
         "origin": (origin + beyond)[: max(0, asked - 1)],
         "strange": [("strange", 0)],
     }[which]
-    is_beginning = ours[: len(asker)] == asker and len(asker) == asked - 1
+    is_beginning = ours[: len(requester)] == requester and len(requester) == asked - 1
     bytes_are_left = lost < asked <= len(ours) + 1
     assert accepted == (is_beginning and bytes_are_left)

@@ -30,12 +30,12 @@ MOVING = [b"MOVING", 2, b"10.0.0.2:6379"]
 
 def test_subscribed_client_is_redirected_to_the_new_primary() -> None:
     primary, _ = Group().pair()
-    told, reader, plain = listener(primary), listener(primary), primary.connect()
+    notified, reader, plain = listener(primary), listener(primary), primary.connect()
     primary("FAILOVER", "TIMEOUT", 2500)
-    assert notices(told) == notices(reader) == [[b"FAILING_OVER", 3], MOVING]
-    told.send("SET", "a", 1)
-    assert told.closed
-    assert told.raw() == b""
+    assert notices(notified) == notices(reader) == [[b"FAILING_OVER", 3], MOVING]
+    notified.send("SET", "a", 1)
+    assert notified.closed
+    assert notified.raw() == b""
     assert reader("GET", "a") is None
     assert plain("SET", "a", 1) == ReplyError(READONLY)
 
@@ -103,10 +103,10 @@ def test_no_redirect_to_a_port_that_the_client_library_would_ignore() -> None:
 
 def test_notified_client_that_returns_to_resp2_gets_the_usual_error() -> None:
     primary, _ = Group().pair()
-    told = listener(primary)
+    notified = listener(primary)
     primary("FAILOVER")
     late = listener(primary)
-    for client in (told, late):
+    for client in (notified, late):
         client.send("HELLO", 2)
         client.raw()
         assert client("SET", "a", 1) == ReplyError(READONLY)

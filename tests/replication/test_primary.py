@@ -13,8 +13,8 @@ from tests.replication.helpers import (
     LIMIT,
     downstream_phases,
     fill,
-    held_pair,
-    let_go,
+    finish_sync,
+    stalled_pair,
 )
 from tests.support.group import Group
 
@@ -71,7 +71,7 @@ def test_backlog_overflow_forces_a_full_sync() -> None:
 
 def test_bytes_retained_for_one_replica_can_serve_another() -> None:
     group = Group()
-    primary, waiting = held_pair(group, repl_backlog_size="16kb", **DISK)
+    primary, waiting = stalled_pair(group, repl_backlog_size="16kb", **DISK)
     primary.children.auto = True
     before = int(primary.info()["master_repl_offset"])
     for _ in range(40):
@@ -79,7 +79,7 @@ def test_bytes_retained_for_one_replica_can_serve_another() -> None:
     assert int(primary.info()["repl_backlog_first_byte_offset"]) <= before + 1
     assert primary.replication.primary.backlog is not None
     assert primary.replication.primary.backlog.holds(before + 1)
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
     assert waiting.digest() == primary.digest()
     primary("SET", "big", "x" * 1000)
@@ -132,7 +132,7 @@ def test_a_ttl_of_zero_keeps_the_backlog() -> None:
 
 def test_the_stream_held_for_a_full_sync_is_counted_once_and_evicts_nothing() -> None:
     group = Group()
-    primary, _ = held_pair(group, repl_backlog_size="16kb", **DISK)
+    primary, _ = stalled_pair(group, repl_backlog_size="16kb", **DISK)
     before = int(primary.info("memory")["used_memory"])
     primary("CONFIG", "SET", "maxmemory", before + 500_000, "maxmemory-policy", "allkeys-lru")
     for _ in range(100):
@@ -168,11 +168,11 @@ def test_pings_advance_the_offset_and_newlines_do_not() -> None:
 def test_invalid_request_from_a_replica_is_logged() -> None:
     primary = Group().add("primary")
     primary("SET", "a", "1")
-    asker = primary.connect()
-    assert asker("PSYNC", "id", "x") == b"ERR value is not an integer or out of range"
+    requester = primary.connect()
+    assert requester("PSYNC", "id", "x") == b"ERR value is not an integer or out of range"
     assert primary.said("asks for synchronization but with a wrong offset")
-    asker.send("PSYNC", "id", "-1")
-    asker.send("GET", "a")
+    requester.send("PSYNC", "id", "-1")
+    requester.send("GET", "a")
     assert primary.said(
         "== CRITICAL == This master is sending an error to its replica: "
         "'ERR Replica can't interact with the keyspace' after processing the command 'get'"
@@ -314,12 +314,12 @@ def test_stream_buffered_during_a_full_sync_counts_toward_the_limit(
     settings: dict[str, str],
 ) -> None:
     group = Group()
-    primary, _ = held_pair(group, repl_backlog_size="16kb", **LIMIT, **settings)
+    primary, _ = stalled_pair(group, repl_backlog_size="16kb", **LIMIT, **settings)
     for _ in range(100):
         primary("SET", "big", "x" * 1000)
     group.wait(200)
     assert primary.said("overcoming of output buffer limits")
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
 
 
@@ -455,14 +455,14 @@ def test_repl_disable_tcp_nodelay_applies_to_replica_links(setting: str) -> None
 @pytest.mark.parametrize("settings", KINDS)
 def test_full_sync_is_reported_as_a_background_save(settings: dict[str, str]) -> None:
     group = Group()
-    primary, _ = held_pair(group, **settings)
+    primary, _ = stalled_pair(group, **settings)
     group.wait(2000)
     info = primary.info("persistence")
     assert info["rdb_bgsave_in_progress"] == "1"
     assert info["rdb_current_bgsave_time_sec"] == "3"
     expected = b"ERR Background save already in progress"
     assert primary("BGSAVE") == primary("SAVE") == expected
-    let_go(group, primary)
+    finish_sync(group, primary)
     group.wait_for_links()
     info = primary.info("persistence")
     assert info["rdb_bgsave_in_progress"] == "0"

@@ -47,7 +47,7 @@ FRESH = ("PSYNC", "?", "-1")
 
 
 @dataclass
-class Facts:
+class StubServer:
     """A stub of the server that the state machine queries."""
 
     masteruser: str = ""
@@ -72,11 +72,11 @@ class Facts:
         return self.fsynced
 
 
-class Story:
+class Harness:
     """A state machine with a manual clock, and the effects it has emitted since the last check."""
 
     def __init__(self, **facts: object) -> None:
-        self.facts = Facts(**facts)  # type: ignore[arg-type]
+        self.facts = StubServer(**facts)  # type: ignore[arg-type]
         self.machine = Replica(self.facts)
         self.now_ms = START_MS
         self.link = 0
@@ -85,40 +85,40 @@ class Story:
         self.loads = True  # whether a received snapshot is loaded immediately
         self.out: list[object] = []
 
-    def follow(self, failover: bool = False) -> Story:
-        self.take(self.machine.follow(self.now_ms, "primary", 6379, failover))
+    def follow(self, failover: bool = False) -> Harness:
+        self.record(self.machine.follow(self.now_ms, "primary", 6379, failover))
         return self
 
-    def open(self) -> Story:
+    def open(self) -> Harness:
         self.follow()
-        self.take(self.machine.step(self.now_ms, Connected(self.link)))
-        self.look()
+        self.record(self.machine.step(self.now_ms, Connected(self.link)))
+        self.take_effects()
         return self
 
-    def hear(self, *pieces: bytes) -> list[object]:
+    def deliver(self, *pieces: bytes) -> list[object]:
         """Deliver bytes from the primary and return the resulting effects."""
         for piece in pieces:
-            self.take(self.machine.step(self.now_ms, Received(self.link, piece)))
-        return self.look()
+            self.record(self.machine.step(self.now_ms, Received(self.link, piece)))
+        return self.take_effects()
 
     def lose(self, reason: str = "reset") -> list[object]:
-        self.take(self.machine.step(self.now_ms, Lost(self.link, reason)))
-        return self.look()
+        self.record(self.machine.step(self.now_ms, Lost(self.link, reason)))
+        return self.take_effects()
 
     def wait(self, duration_ms: int) -> list[object]:
         """Advance the clock, delivering ticks when they are due, as a driver would."""
         end_ms = self.now_ms + duration_ms
         while (due_ms := self.machine.deadline()) is not None and due_ms <= end_ms:
             self.now_ms = max(self.now_ms, due_ms)
-            self.take(self.machine.step(self.now_ms, Tick()))
+            self.record(self.machine.step(self.now_ms, Tick()))
         self.now_ms = end_ms
-        return self.look()
+        return self.take_effects()
 
-    def look(self) -> list[object]:
+    def take_effects(self) -> list[object]:
         out, self.out = self.out, []
         return out
 
-    def take(self, outcomes: list[Outcome]) -> None:
+    def record(self, outcomes: list[Outcome]) -> None:
         """Record effects: sent commands become tuples; snapshot and stream chunks are joined."""
         for each in outcomes:
             if isinstance(each, Log):
@@ -148,23 +148,23 @@ class Story:
                     self.held = False
                     self.link = each.link
                 if isinstance(each, SnapshotEnd) and self.loads:
-                    self.take(self.machine.loaded(self.now_ms, True))
+                    self.record(self.machine.loaded(self.now_ms, True))
 
-    def to_psync(self) -> Story:
+    def to_psync(self) -> Harness:
         self.open()
-        self.hear(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")
+        self.deliver(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")
         return self
 
-    def to_stream(self, offset: int = 10) -> Story:
+    def to_stream(self, offset: int = 10) -> Harness:
         self.facts.request = (REPLID, offset + 1)
         self.facts.offset = offset
         self.to_psync()
-        self.hear(b"+CONTINUE\r\n")
+        self.deliver(b"+CONTINUE\r\n")
         return self
 
-    def to_transfer(self) -> Story:
+    def to_transfer(self) -> Harness:
         self.to_psync()
-        self.hear(f"+FULLRESYNC {REPLID} 7\r\n$5\r\nab".encode())
+        self.deliver(f"+FULLRESYNC {REPLID} 7\r\n$5\r\nab".encode())
         return self
 
 
@@ -172,27 +172,29 @@ class Story:
 
 
 def test_full_sync_handshake_follows_the_protocol() -> None:
-    story = Story()
-    assert story.follow().look() == [Connect(1, "primary", 6379)]
-    story.take(story.machine.step(START_MS, Connected(1, Address("primary:6379", "10.0.0.1:5"))))
-    assert story.look() == [PING]
-    assert story.hear(b"+PONG\r\n") == [PORT, CAPA, VERSION]
-    assert story.hear(b"+OK\r\n+OK\r\n") == []
-    assert story.hear(b"+OK\r\n") == [FRESH]
-    assert story.hear(f"+FULLRESYNC {REPLID} 7\r\n".encode()) == [FullSync(REPLID, 7)]
-    assert story.machine.syncing
-    assert story.hear(b"\n", b"\n") == []
-    assert story.hear(b"$5\r\nab") == [SnapshotStart(5), SnapshotData(b"ab")]
-    story.facts.offset = 7
-    assert story.hear(b"cdePING\r\n") == [
+    harness = Harness()
+    assert harness.follow().take_effects() == [Connect(1, "primary", 6379)]
+    harness.record(
+        harness.machine.step(START_MS, Connected(1, Address("primary:6379", "10.0.0.1:5")))
+    )
+    assert harness.take_effects() == [PING]
+    assert harness.deliver(b"+PONG\r\n") == [PORT, CAPA, VERSION]
+    assert harness.deliver(b"+OK\r\n+OK\r\n") == []
+    assert harness.deliver(b"+OK\r\n") == [FRESH]
+    assert harness.deliver(f"+FULLRESYNC {REPLID} 7\r\n".encode()) == [FullSync(REPLID, 7)]
+    assert harness.machine.syncing
+    assert harness.deliver(b"\n", b"\n") == []
+    assert harness.deliver(b"$5\r\nab") == [SnapshotStart(5), SnapshotData(b"ab")]
+    harness.facts.offset = 7
+    assert harness.deliver(b"cdePING\r\n") == [
         SnapshotData(b"cde"),
         SnapshotEnd(),
         ("REPLCONF", "ACK", "7"),
         Stream(b"PING\r\n"),
     ]
-    assert story.machine.link_up
-    assert story.hear(b"more") == [Stream(b"more")]
-    assert story.logs == [
+    assert harness.machine.link_up
+    assert harness.deliver(b"more") == [Stream(b"more")]
+    assert harness.logs == [
         "Connecting to MASTER primary:6379",
         "MASTER <-> REPLICA sync started",
         "Non blocking connect for SYNC fired the event.",
@@ -205,9 +207,9 @@ def test_full_sync_handshake_follows_the_protocol() -> None:
 
 
 def test_snapshot_with_an_eof_mark_is_accepted() -> None:
-    story = Story(loads_directly=True).to_psync()
+    harness = Harness(loads_directly=True).to_psync()
     mark = b"m" * 40
-    assert story.hear(
+    assert harness.deliver(
         f"+FULLRESYNC {REPLID} 7\r\n".encode(), b"$EOF:%b\r\nab%b" % (mark, mark)
     ) == [
         FullSync(REPLID, 7),
@@ -218,30 +220,30 @@ def test_snapshot_with_an_eof_mark_is_accepted() -> None:
     ]
     assert (
         "MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to parser"
-        in story.logs
+        in harness.logs
     )
 
 
 def test_partial_resync_continues_the_stream() -> None:
-    story = Story(request=(REPLID, 11)).open()
-    assert story.hear(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == ("PSYNC", REPLID, "11")
-    assert f"Trying a partial resynchronization (request {REPLID}:11)." in story.logs
-    assert story.hear(f"+CONTINUE {OTHER}\r\nSTREAM".encode()) == [
+    harness = Harness(request=(REPLID, 11)).open()
+    assert harness.deliver(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == ("PSYNC", REPLID, "11")
+    assert f"Trying a partial resynchronization (request {REPLID}:11)." in harness.logs
+    assert harness.deliver(f"+CONTINUE {OTHER}\r\nSTREAM".encode()) == [
         Continue(OTHER),
         Stream(b"STREAM"),
     ]
-    assert story.machine.link_up
+    assert harness.machine.link_up
 
 
 @pytest.mark.parametrize("word", [b"+CONTINUE\r\n", b"+CONTINUE short\r\n"])
 def test_continue_without_a_replication_id_is_accepted(word: bytes) -> None:
-    assert Story(request=(REPLID, 11)).to_psync().hear(word) == [Continue("")]
+    assert Harness(request=(REPLID, 11)).to_psync().deliver(word) == [Continue("")]
 
 
 def test_handshake_sends_all_configured_options() -> None:
     facts = {"masteruser": "replica", "masterauth": "sécret", "replica_announce_ip": "192.0.2.9"}
-    story = Story(**facts, replica_announce_port=7000).open()
-    assert story.hear(b"+PONG\r\n") == [
+    harness = Harness(**facts, replica_announce_port=7000).open()
+    assert harness.deliver(b"+PONG\r\n") == [
         ("AUTH", "replica", "sécret"),
         ("REPLCONF", "listening-port", "7000"),
         ("REPLCONF", "ip-address", "192.0.2.9"),
@@ -249,13 +251,13 @@ def test_handshake_sends_all_configured_options() -> None:
         VERSION,
     ]
     for _ in range(4):
-        assert story.hear(b"+OK\r\n") == []
-    assert story.hear(b"+OK\r\n") == [FRESH]
+        assert harness.deliver(b"+OK\r\n") == []
+    assert harness.deliver(b"+OK\r\n") == [FRESH]
 
 
 def test_auth_without_a_user_sends_only_the_password() -> None:
-    assert Story(masterauth="pw").open().hear(b"+PONG\r\n")[0] == ("AUTH", "pw")
-    assert Story(masteruser="alone").open().hear(b"+PONG\r\n")[0] == PORT
+    assert Harness(masterauth="pw").open().deliver(b"+PONG\r\n")[0] == ("AUTH", "pw")
+    assert Harness(masteruser="alone").open().deliver(b"+PONG\r\n")[0] == PORT
 
 
 @pytest.mark.parametrize(
@@ -263,30 +265,30 @@ def test_auth_without_a_user_sends_only_the_password() -> None:
     [b"-NOAUTH Authentication required.", b"-NOPERM no", b"-ERR operation not permitted", b"+x"],
 )
 def test_acceptable_ping_replies_continue_the_handshake(reply: bytes) -> None:
-    assert Story().open().hear(reply + b"\r\n") == [PORT, CAPA, VERSION]
+    assert Harness().open().deliver(reply + b"\r\n") == [PORT, CAPA, VERSION]
 
 
 @pytest.mark.parametrize("reply", [b"-LOADING wait", b"-ERR other", b"$4\r\nPONG", b":1"])
 def test_other_ping_replies_abort_the_handshake(reply: bytes) -> None:
-    story = Story().open()
+    harness = Harness().open()
     text = "Error reply to PING from master: '" + reply.split(b"\r")[0].decode() + "'"
-    assert story.hear(reply + b"\r\n") == [Close(1), Failed(text)]
-    assert story.logs[-1] == text
-    assert story.wait(999) == []
-    assert story.wait(1) == [Connect(2, "primary", 6379)]
+    assert harness.deliver(reply + b"\r\n") == [Close(1), Failed(text)]
+    assert harness.logs[-1] == text
+    assert harness.wait(999) == []
+    assert harness.wait(1) == [Connect(2, "primary", 6379)]
 
 
 def test_rejected_auth_aborts_the_handshake_but_rejected_replconf_does_not() -> None:
-    story = Story(masterauth="pw", replica_announce_ip="1.2.3.4").open()
-    story.hear(b"+PONG\r\n")
-    assert story.hear(b"-WRONGPASS no\r\n+OK\r\n+OK\r\n") == [
+    harness = Harness(masterauth="pw", replica_announce_ip="1.2.3.4").open()
+    harness.deliver(b"+PONG\r\n")
+    assert harness.deliver(b"-WRONGPASS no\r\n+OK\r\n+OK\r\n") == [
         Close(1),
         Failed("Unable to AUTH to MASTER: -WRONGPASS no"),
     ]
-    story = Story(masterauth="pw", replica_announce_ip="1.2.3.4").open()
-    story.hear(b"+PONG\r\n")
-    assert story.hear(b"+OK\r\n-ERR a\r\n-ERR b\r\n-ERR c\r\n-ERR d\r\n") == [FRESH]
-    assert story.logs[-4:-1] == [
+    harness = Harness(masterauth="pw", replica_announce_ip="1.2.3.4").open()
+    harness.deliver(b"+PONG\r\n")
+    assert harness.deliver(b"+OK\r\n-ERR a\r\n-ERR b\r\n-ERR c\r\n-ERR d\r\n") == [FRESH]
+    assert harness.logs[-4:-1] == [
         "(Non critical) Master does not understand REPLCONF listening-port: -ERR a",
         "(Non critical) Master does not understand REPLCONF ip-address: -ERR b",
         "(Non critical) Master does not understand REPLCONF capa: -ERR c",
@@ -295,29 +297,29 @@ def test_rejected_auth_aborts_the_handshake_but_rejected_replconf_does_not() -> 
 
 @pytest.mark.parametrize("reply", [b"-NOMASTERLINK Can't SYNC", b"-LOADING Redis is loading"])
 def test_psync_is_retried_if_the_primary_cannot_sync_yet(reply: bytes) -> None:
-    story = Story().to_psync()
-    story.now_ms += 300
-    assert [type(each) for each in story.hear(reply + b"\r\n")] == [Close, Failed]
-    assert "should be in the future: " + reply.decode() in story.logs[-1]
-    assert story.machine.deadline() == START_MS + 1000
-    assert story.wait(700) == [Connect(2, "primary", 6379)]
+    harness = Harness().to_psync()
+    harness.now_ms += 300
+    assert [type(each) for each in harness.deliver(reply + b"\r\n")] == [Close, Failed]
+    assert "should be in the future: " + reply.decode() in harness.logs[-1]
+    assert harness.machine.deadline() == START_MS + 1000
+    assert harness.wait(700) == [Connect(2, "primary", 6379)]
 
 
 @pytest.mark.parametrize(
     "reply", [b"-ERR unknown command `PSYNC`", b"-NOPERM no permission", b"?what"]
 )
 def test_replica_falls_back_to_sync_without_psync(reply: bytes) -> None:
-    story = Story().to_psync()
-    assert story.hear(reply + b"\r\n") == [("SYNC",), FullSync("", -1)]
-    assert story.logs[-1] == "Retrying with SYNC..."
-    assert story.hear(b"$2\r\nab") == [SnapshotStart(2), SnapshotData(b"ab"), SnapshotEnd()]
-    assert story.wait(5000) == []  # a primary without PSYNC does not accept ACKs
+    harness = Harness().to_psync()
+    assert harness.deliver(reply + b"\r\n") == [("SYNC",), FullSync("", -1)]
+    assert harness.logs[-1] == "Retrying with SYNC..."
+    assert harness.deliver(b"$2\r\nab") == [SnapshotStart(2), SnapshotData(b"ab"), SnapshotEnd()]
+    assert harness.wait(5000) == []  # a primary without PSYNC does not accept ACKs
 
 
 def test_attempt_fails_if_sync_is_rejected_too() -> None:
-    story = Story().to_psync()
-    story.hear(b"-NOPERM no\r\n")
-    assert story.hear(b"-NOPERM no sync\r\n") == [
+    harness = Harness().to_psync()
+    harness.deliver(b"-NOPERM no\r\n")
+    assert harness.deliver(b"-NOPERM no sync\r\n") == [
         Close(1),
         Failed("MASTER aborted replication with an error: NOPERM no sync"),
     ]
@@ -325,14 +327,14 @@ def test_attempt_fails_if_sync_is_rejected_too() -> None:
 
 @pytest.mark.parametrize("line", ["+FULLRESYNC", f"+FULLRESYNC {REPLID}", "+FULLRESYNC x 1"])
 def test_fullresync_without_a_replication_id_is_rejected(line: str) -> None:
-    story = Story().to_psync()
-    assert [type(each) for each in story.hear(line.encode() + b"\r\n")] == [Close, Failed]
-    assert story.logs[-1] == "Master replied with wrong +FULLRESYNC syntax."
+    harness = Harness().to_psync()
+    assert [type(each) for each in harness.deliver(line.encode() + b"\r\n")] == [Close, Failed]
+    assert harness.logs[-1] == "Master replied with wrong +FULLRESYNC syntax."
 
 
 def test_unterminated_reply_line_is_rejected() -> None:
-    story = Story().open()
-    out = story.hear(b"+" * 40_000, b"+" * 40_000)
+    harness = Harness().open()
+    out = harness.deliver(b"+" * 40_000, b"+" * 40_000)
     assert [type(each) for each in out] == [Close, Failed]
 
 
@@ -355,12 +357,12 @@ SCRIPTS = [
 @settings(max_examples=40)
 @given(places=st.lists(st.integers(0, 200), max_size=8))
 def test_effects_do_not_depend_on_fragmentation(script: bytes, places: list[int]) -> None:
-    whole, cut, bytewise = Story().open(), Story().open(), Story().open()
-    expected = whole.hear(script)
+    whole, cut, bytewise = Harness().open(), Harness().open(), Harness().open()
+    expected = whole.deliver(script)
     bounds = [0, *sorted(place % len(script) for place in places), len(script)]
     pieces = [script[a:b] for a, b in itertools.pairwise(bounds) if a < b]
-    assert cut.hear(*pieces) == expected
-    assert bytewise.hear(*(script[at : at + 1] for at in range(len(script)))) == expected
+    assert cut.deliver(*pieces) == expected
+    assert bytewise.deliver(*(script[at : at + 1] for at in range(len(script)))) == expected
     assert cut.logs == bytewise.logs == whole.logs
     assert cut.machine.state is whole.machine.state
 
@@ -369,198 +371,207 @@ def test_effects_do_not_depend_on_fragmentation(script: bytes, places: list[int]
 
 
 def test_ack_is_sent_every_second() -> None:
-    story = Story().to_stream(offset=10)
-    assert story.wait(999) == []
-    assert story.wait(1) == [("REPLCONF", "ACK", "10")]
-    story.facts.offset, story.facts.fsynced = 25, 20
-    assert story.wait(2000) == [("REPLCONF", "ACK", "25", "FACK", "20")] * 2
-    story.now_ms += 500
-    story.take(story.machine.ack(story.now_ms))  # requested by GETACK
-    assert story.look() == [("REPLCONF", "ACK", "25", "FACK", "20")]
-    assert story.wait(999) == []
+    harness = Harness().to_stream(offset=10)
+    assert harness.wait(999) == []
+    assert harness.wait(1) == [("REPLCONF", "ACK", "10")]
+    harness.facts.offset, harness.facts.fsynced = 25, 20
+    assert harness.wait(2000) == [("REPLCONF", "ACK", "25", "FACK", "20")] * 2
+    harness.now_ms += 500
+    harness.record(harness.machine.ack(harness.now_ms))  # requested by GETACK
+    assert harness.take_effects() == [("REPLCONF", "ACK", "25", "FACK", "20")]
+    assert harness.wait(999) == []
 
 
 def test_ack_without_a_link_sends_nothing() -> None:
-    assert Story().machine.ack(START_MS) == []
-    assert Story().to_transfer().machine.ack(START_MS) == []
+    assert Harness().machine.ack(START_MS) == []
+    assert Harness().to_transfer().machine.ack(START_MS) == []
 
 
 def test_idle_primary_times_out() -> None:
-    story = Story(repl_timeout=5).to_stream()
-    assert [each for each in story.wait(4999) if not isinstance(each, tuple)] == []
-    story.hear(b"\n")
-    out = story.wait(5000)
+    harness = Harness(repl_timeout=5).to_stream()
+    assert [each for each in harness.wait(4999) if not isinstance(each, tuple)] == []
+    harness.deliver(b"\n")
+    out = harness.wait(5000)
     assert out[-3:] == [Close(1), Failed("timeout"), Connect(2, "primary", 6379)]
-    assert story.machine.down_since_ms == story.now_ms
-    assert "MASTER timeout: no data nor PING received..." in story.logs
-    assert story.logs[-2] == "Reconnecting to MASTER primary:6379"
+    assert harness.machine.down_since_ms == harness.now_ms
+    assert "MASTER timeout: no data nor PING received..." in harness.logs
+    assert harness.logs[-2] == "Reconnecting to MASTER primary:6379"
 
 
 def test_connection_attempt_times_out() -> None:
-    story = Story(repl_timeout=5).follow()
-    story.look()
-    assert story.wait(4999) == []
-    assert story.wait(1) == [Close(1), Failed("timeout"), Connect(2, "primary", 6379)]
-    assert "Timeout connecting to the MASTER..." in story.logs
+    harness = Harness(repl_timeout=5).follow()
+    harness.take_effects()
+    assert harness.wait(4999) == []
+    assert harness.wait(1) == [Close(1), Failed("timeout"), Connect(2, "primary", 6379)]
+    assert "Timeout connecting to the MASTER..." in harness.logs
 
 
 def test_handshake_and_transfer_time_out() -> None:
-    for story in (Story(repl_timeout=5).open(), Story(repl_timeout=5).to_psync()):
-        assert story.wait(5000)[:2] == [Close(1), Failed("timeout")]
-    story = Story(repl_timeout=5).to_transfer()
+    for harness in (Harness(repl_timeout=5).open(), Harness(repl_timeout=5).to_psync()):
+        assert harness.wait(5000)[:2] == [Close(1), Failed("timeout")]
+    harness = Harness(repl_timeout=5).to_transfer()
     for _ in range(3):
-        assert story.wait(4000) == []
-        story.hear(b"x")
-    story = Story(repl_timeout=5).to_psync()
-    story.hear(f"+FULLRESYNC {REPLID} 7\r\n".encode())
+        assert harness.wait(4000) == []
+        harness.deliver(b"x")
+    harness = Harness(repl_timeout=5).to_psync()
+    harness.deliver(f"+FULLRESYNC {REPLID} 7\r\n".encode())
     for _ in range(5):
-        assert story.wait(4000) == []
-        story.hear(b"\n")  # the primary is still creating the snapshot
-    assert story.wait(5000)[:2] == [Close(1), Failed("timeout")]
-    assert any(text.startswith("Timeout receiving bulk data") for text in story.logs)
+        assert harness.wait(4000) == []
+        harness.deliver(b"\n")  # the primary is still creating the snapshot
+    assert harness.wait(5000)[:2] == [Close(1), Failed("timeout")]
+    assert any(text.startswith("Timeout receiving bulk data") for text in harness.logs)
 
 
 def test_attempts_are_a_second_apart_however_fast_they_fail() -> None:
-    story = Story().follow()
-    story.look()
+    harness = Harness().follow()
+    harness.take_effects()
     for number in range(1, 4):
-        story.now_ms += 10
-        assert story.lose("Connection refused") == [Failed("Connection refused")]
-        assert story.logs[-1] == "Error condition on socket for SYNC: Connection refused"
-        assert story.wait(989) == []
-        assert story.wait(1) == [Connect(number + 1, "primary", 6379)]
+        harness.now_ms += 10
+        assert harness.lose("Connection refused") == [Failed("Connection refused")]
+        assert harness.logs[-1] == "Error condition on socket for SYNC: Connection refused"
+        assert harness.wait(989) == []
+        assert harness.wait(1) == [Connect(number + 1, "primary", 6379)]
 
 
 def test_lost_stream_is_reconnected_immediately() -> None:
-    story = Story().to_stream()
-    story.wait(1500)
-    assert story.lose() == [Failed("reset")]
-    assert story.machine.down_since_ms == story.now_ms
-    assert story.wait(0) == [Connect(2, "primary", 6379)]
+    harness = Harness().to_stream()
+    harness.wait(1500)
+    assert harness.lose() == [Failed("reset")]
+    assert harness.machine.down_since_ms == harness.now_ms
+    assert harness.wait(0) == [Connect(2, "primary", 6379)]
 
 
 # While the snapshot is loading
 
 
 def test_the_stream_is_held_back_while_a_snapshot_is_loaded() -> None:
-    story = Story().to_transfer()
-    story.loads = False
-    assert story.hear(b"cdeone") == [SnapshotData(b"cde"), SnapshotEnd()]
-    assert story.machine.state is State.LOADING
-    assert story.held, "reading is paused"
-    assert story.hear(b"two") == []
-    assert story.wait(2500) == ["newline", "newline"]
+    harness = Harness().to_transfer()
+    harness.loads = False
+    assert harness.deliver(b"cdeone") == [SnapshotData(b"cde"), SnapshotEnd()]
+    assert harness.machine.state is State.LOADING
+    assert harness.held, "reading is paused"
+    assert harness.deliver(b"two") == []
+    assert harness.wait(2500) == ["newline", "newline"]
     # No timeout while the replica itself has paused reading.
-    assert story.wait(100_000) != [Close(1)]
-    story.look()
-    story.facts.offset = 7
-    story.take(story.machine.loaded(story.now_ms, True))
-    assert not story.held
-    assert story.look() == [("REPLCONF", "ACK", "7"), Stream(b"onetwo")]
-    assert story.wait(1000) == [("REPLCONF", "ACK", "7")]
+    assert harness.wait(100_000) != [Close(1)]
+    harness.take_effects()
+    harness.facts.offset = 7
+    harness.record(harness.machine.loaded(harness.now_ms, True))
+    assert not harness.held
+    assert harness.take_effects() == [("REPLCONF", "ACK", "7"), Stream(b"onetwo")]
+    assert harness.wait(1000) == [("REPLCONF", "ACK", "7")]
 
 
 def test_link_loss_while_loading_keeps_the_snapshot() -> None:
-    story = Story().to_transfer()
-    story.loads = False
-    story.hear(b"cdeone")
-    assert story.lose() == []
-    assert story.wait(3000) == []
-    story.facts.request = (REPLID, 8)
-    story.take(story.machine.loaded(story.now_ms, True))
+    harness = Harness().to_transfer()
+    harness.loads = False
+    harness.deliver(b"cdeone")
+    assert harness.lose() == []
+    assert harness.wait(3000) == []
+    harness.facts.request = (REPLID, 8)
+    harness.record(harness.machine.loaded(harness.now_ms, True))
     reason = "the link was lost while the snapshot was loaded"
-    assert story.look() == [Stream(b"one"), Failed(reason)]
-    assert story.wait(0) == [Connect(2, "primary", 6379)]
+    assert harness.take_effects() == [Stream(b"one"), Failed(reason)]
+    assert harness.wait(0) == [Connect(2, "primary", 6379)]
 
 
 def test_unusable_snapshot_fails_the_attempt() -> None:
-    story = Story().to_transfer()
-    story.now_ms += 2000
-    story.take(story.machine.loaded(story.now_ms, False))  # for example, the disk is full
-    assert story.look() == [Close(1), Failed("the snapshot could not be used")]
-    assert story.wait(0) == [Connect(2, "primary", 6379)]
-    assert story.logs[-2] == "Reconnecting to MASTER primary:6379 after failure"
+    harness = Harness().to_transfer()
+    harness.now_ms += 2000
+    harness.record(harness.machine.loaded(harness.now_ms, False))  # for example, the disk is full
+    assert harness.take_effects() == [Close(1), Failed("the snapshot could not be used")]
+    assert harness.wait(0) == [Connect(2, "primary", 6379)]
+    assert harness.logs[-2] == "Reconnecting to MASTER primary:6379 after failure"
 
 
 def test_unreadable_snapshot_stops_the_retries() -> None:
-    story = Story().to_transfer()
-    story.take(story.machine.suspend(story.now_ms, "an array cannot be read"))
-    assert story.look() == [Close(1), Failed("an array cannot be read")]
-    assert story.machine.deadline() is None
-    assert story.wait(1_000_000) == []
-    story.take(story.machine.follow(story.now_ms, "primary", 6379))
-    assert story.look() == [Connect(2, "primary", 6379)]
+    harness = Harness().to_transfer()
+    harness.record(harness.machine.suspend(harness.now_ms, "an array cannot be read"))
+    assert harness.take_effects() == [Close(1), Failed("an array cannot be read")]
+    assert harness.machine.deadline() is None
+    assert harness.wait(1_000_000) == []
+    harness.record(harness.machine.follow(harness.now_ms, "primary", 6379))
+    assert harness.take_effects() == [Connect(2, "primary", 6379)]
 
 
 def test_interrupted_transfer_fails_the_attempt() -> None:
-    story = Story().to_transfer()
-    assert story.lose() == [Failed("reset")]
-    assert story.logs[-1] == "I/O error trying to sync with MASTER: connection lost"
+    harness = Harness().to_transfer()
+    assert harness.lose() == [Failed("reset")]
+    assert harness.logs[-1] == "I/O error trying to sync with MASTER: connection lost"
 
 
 def test_link_loss_in_the_handshake_fails_the_attempt() -> None:
-    story = Story().open()
-    assert story.lose("") == [Failed("the link was lost")]
-    assert story.logs[-1] == "Master did not respond to command during SYNC handshake"
-    story = Story().to_psync()
-    story.lose()
-    assert story.logs[-1] == "Master did not reply to PSYNC, will try later"
+    harness = Harness().open()
+    assert harness.lose("") == [Failed("the link was lost")]
+    assert harness.logs[-1] == "Master did not respond to command during SYNC handshake"
+    harness = Harness().to_psync()
+    harness.lose()
+    assert harness.logs[-1] == "Master did not reply to PSYNC, will try later"
 
 
 # External requests
 
 
 def test_changing_the_primary_closes_the_link_and_reconnects() -> None:
-    story = Story().to_stream()
-    story.take(story.machine.follow(story.now_ms, "other", 1))
-    assert story.look() == [Close(1), Failed("another primary was chosen"), Connect(2, "other", 1)]
-    stale = story.machine.step(story.now_ms, Received(1, b"old stream"))
-    stale += story.machine.step(story.now_ms, Connected(1))
-    stale += story.machine.step(story.now_ms, Lost(1))
+    harness = Harness().to_stream()
+    harness.record(harness.machine.follow(harness.now_ms, "other", 1))
+    assert harness.take_effects() == [
+        Close(1),
+        Failed("another primary was chosen"),
+        Connect(2, "other", 1),
+    ]
+    stale = harness.machine.step(harness.now_ms, Received(1, b"old stream"))
+    stale += harness.machine.step(harness.now_ms, Connected(1))
+    stale += harness.machine.step(harness.now_ms, Lost(1))
     assert stale == []
-    assert story.machine.state is State.CONNECTING
+    assert harness.machine.state is State.CONNECTING
 
 
 def test_removing_the_primary_closes_the_link() -> None:
-    story = Story().to_transfer()
-    story.take(story.machine.unfollow())
-    assert story.look() == [Close(1), Failed("the link is not wanted any more")]
-    assert story.machine.deadline() is None
-    assert not story.machine.due(story.now_ms)
-    assert story.machine.step(story.now_ms, Tick()) == story.machine.unfollow() == []
-    assert story.machine.drop(story.now_ms, "x") == []
-    assert story.follow().look() == [Connect(2, "primary", 6379)]
+    harness = Harness().to_transfer()
+    harness.record(harness.machine.unfollow())
+    assert harness.take_effects() == [Close(1), Failed("the link is not wanted any more")]
+    assert harness.machine.deadline() is None
+    assert not harness.machine.due(harness.now_ms)
+    assert harness.machine.step(harness.now_ms, Tick()) == harness.machine.unfollow() == []
+    assert harness.machine.drop(harness.now_ms, "x") == []
+    assert harness.follow().take_effects() == [Connect(2, "primary", 6379)]
 
 
 def test_invalid_stream_drops_the_link() -> None:
-    story = Story().to_stream()
-    story.take(story.machine.drop(story.now_ms, "Protocol error"))
-    assert story.look() == [Close(1), Failed("Protocol error")]
-    assert story.machine.drop(story.now_ms, "again") == []
-    assert story.wait(1000) == [Connect(2, "primary", 6379)]
+    harness = Harness().to_stream()
+    harness.record(harness.machine.drop(harness.now_ms, "Protocol error"))
+    assert harness.take_effects() == [Close(1), Failed("Protocol error")]
+    assert harness.machine.drop(harness.now_ms, "again") == []
+    assert harness.wait(1000) == [Connect(2, "primary", 6379)]
 
 
 def test_accepted_psync_failover_is_reported() -> None:
-    story = Story(request=(REPLID, 11))
-    story.follow(failover=True)
-    story.lose()
-    story.wait(1000)  # the flag persists across attempts that fail before PSYNC
-    story.take(story.machine.step(story.now_ms, Connected(story.link)))
-    assert story.hear(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == ("PSYNC", REPLID, "11", "FAILOVER")
-    assert story.hear(f"+CONTINUE {OTHER}\r\n".encode()) == [Continue(OTHER)]
-    story.lose()
-    story.wait(1000)
-    story.take(story.machine.step(story.now_ms, Connected(story.link)))
-    assert story.hear(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == ("PSYNC", REPLID, "11")
+    harness = Harness(request=(REPLID, 11))
+    harness.follow(failover=True)
+    harness.lose()
+    harness.wait(1000)  # the flag persists across attempts that fail before PSYNC
+    harness.record(harness.machine.step(harness.now_ms, Connected(harness.link)))
+    assert harness.deliver(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == (
+        "PSYNC",
+        REPLID,
+        "11",
+        "FAILOVER",
+    )
+    assert harness.deliver(f"+CONTINUE {OTHER}\r\n".encode()) == [Continue(OTHER)]
+    harness.lose()
+    harness.wait(1000)
+    harness.record(harness.machine.step(harness.now_ms, Connected(harness.link)))
+    assert harness.deliver(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")[-1] == ("PSYNC", REPLID, "11")
 
 
 @pytest.mark.parametrize("line", ["-ERR no such history", "-LOADING wait", "-NOPERM no"])
 def test_rejected_psync_failover_is_reported(line: str) -> None:
-    story = Story(request=(REPLID, 11))
-    story.follow(failover=True)
-    story.take(story.machine.step(story.now_ms, Connected(1)))
-    story.hear(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")
-    out = story.hear(line.encode() + b"\r\n")
+    harness = Harness(request=(REPLID, 11))
+    harness.follow(failover=True)
+    harness.record(harness.machine.step(harness.now_ms, Connected(1)))
+    harness.deliver(b"+PONG\r\n+OK\r\n+OK\r\n+OK\r\n")
+    out = harness.deliver(line.encode() + b"\r\n")
     assert out[0] == FailoverRefused(line)
     assert [type(each) for each in out[1:]] == [Close, Failed]
 
@@ -584,7 +595,7 @@ def test_transitions_match_the_state_table() -> None:
 
 
 def test_transitions_outside_the_table_are_rejected() -> None:
-    machine = Replica(Facts())
+    machine = Replica(StubServer())
     with pytest.raises(AssertionError):
         machine._set_state(State.CONNECTED)
     with pytest.raises(AssertionError):
@@ -595,18 +606,18 @@ WORDS = [
     b"+PONG\r\n", b"+OK\r\n", b"\n", b"$3\r\nabc", f"+FULLRESYNC {REPLID} 1\r\n".encode(),
     b"+CONTINUE\r\n", b"-ERR\r\n", b"-LOADING\r\n", b"xyz", b"$9\r\nab",
 ]  # fmt: skip
-HAPPENINGS = ["open", "lost", "tick", "follow", "unfollow", "loaded", "spoiled", "ack", "drop"]
-HAPPENINGS += ["stale", "back", "on"]
+EVENTS = ["open", "lost", "tick", "follow", "unfollow", "loaded", "spoiled", "ack", "drop"]
+EVENTS += ["stale", "back", "on"]
 
 
 @settings(max_examples=300)
-@given(st.lists(st.sampled_from([*HAPPENINGS, *WORDS]), max_size=40))
-def test_invariants_hold_for_any_sequence_of_events(happenings: list[str | bytes]) -> None:
+@given(st.lists(st.sampled_from([*EVENTS, *WORDS]), max_size=40))
+def test_invariants_hold_for_any_sequence_of_events(events: list[str | bytes]) -> None:
     """At most one link exists, a closed link is never used, and a next step is always due."""
-    machine, now_ms = Replica(Facts()), START_MS
+    machine, now_ms = Replica(StubServer()), START_MS
     link: int | None = None
     is_open = held = False
-    for what in happenings:
+    for what in events:
         out: list[Outcome] = []
         if what == "follow":
             out = machine.follow(now_ms, "h", 1)
@@ -656,7 +667,7 @@ def test_invariants_hold_for_any_sequence_of_events(happenings: list[str | bytes
 
 
 def test_link_down_time_starts_when_the_primary_is_changed() -> None:
-    machine = Replica(Facts())
+    machine = Replica(StubServer())
     machine.follow(1000, "primary", 6379)
     assert machine.down_since_ms is None
     machine.state = State.CONNECTED

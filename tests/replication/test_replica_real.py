@@ -33,7 +33,7 @@ from pyredis.replication.outcomes import (
     Stream,
 )
 from pyredis.replication.replica import Replica
-from tests.replication.test_replica import Facts
+from tests.replication.test_replica import StubServer
 from tests.support import RealRedis, WireClient, free_port
 
 pytestmark = pytest.mark.needs("redis-server")
@@ -45,7 +45,7 @@ class Follower:
     """A minimal driver with blocking sockets and a manual clock; it does not parse the data."""
 
     def __init__(self, port: int, **facts: object) -> None:
-        self.facts = Facts(port=7777, **facts)  # type: ignore[arg-type]
+        self.facts = StubServer(port=7777, **facts)  # type: ignore[arg-type]
         self.machine = Replica(self.facts)
         self.now_ms = 1_000_000
         self.sockets: dict[int, socket.socket] = {}
@@ -306,12 +306,12 @@ def test_psync_failover_requires_the_matching_replication_id() -> None:
         assert isinstance(refused.effects[0], FailoverRefused)
         assert target.client()("ROLE")[0] == b"slave"
         follower.cut()
-        heir = Follower(target.port, request=follower.facts.request).follow(failover=True)
-        heir.until_up()
+        successor = Follower(target.port, request=follower.facts.request).follow(failover=True)
+        successor.until_up()
         assert target.client()("ROLE")[0] == b"master"
-        assert isinstance(heir.effects[0], Continue)
-        assert heir.effects[0].replid not in ("", follower.facts.request[0])
-        heir.close()
+        assert isinstance(successor.effects[0], Continue)
+        assert successor.effects[0].replid not in ("", follower.facts.request[0])
+        successor.close()
 
 
 def test_unresponsive_server_times_out() -> None:

@@ -14,7 +14,7 @@ LOADS = ["disabled", "on-empty-db", "swapdb"]
 SENDS = ["yes", "no"]
 
 
-def about_to_copy(
+def before_full_sync(
     group: Group, load: str, send: str = "yes", **settings: object
 ) -> tuple[Member, Member]:
     """Return a primary, and a node with its own data that is about to become a replica."""
@@ -33,7 +33,7 @@ def about_to_copy(
 @pytest.mark.parametrize("empty", [True, False])
 def test_full_sync_succeeds_in_every_load_mode(load: str, send: str, empty: bool) -> None:
     group = Group()
-    primary, replica = about_to_copy(group, load, send)
+    primary, replica = before_full_sync(group, load, send)
     if empty:
         replica("FLUSHALL")
     rng = random.Random(1)
@@ -54,7 +54,7 @@ def test_full_sync_succeeds_in_every_load_mode(load: str, send: str, empty: bool
 @pytest.mark.parametrize("at", [0, 1, 50, 200, 700, 1500, 2500, 3300])
 def test_interrupted_transfer_keeps_the_old_data(load: str, send: str, at: int) -> None:
     group = Group()
-    primary, replica = about_to_copy(group, load, send)
+    primary, replica = before_full_sync(group, load, send)
     old = replica.digest()
     group.piece = lambda: 10
     group.room = len("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n") + at
@@ -107,7 +107,7 @@ def test_old_data_are_served_during_the_transfer() -> None:
 
 def test_data_of_another_history_are_kept_but_not_served() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "swapdb")
+    primary, replica = before_full_sync(group, "swapdb")
     primary.children.room = 1000
     replica.follow(primary)
     info = replica.info("persistence")
@@ -121,7 +121,7 @@ def test_data_of_another_history_are_kept_but_not_served() -> None:
 @pytest.mark.parametrize("load", ["disabled", "on-empty-db"])
 def test_clients_receive_a_loading_error_during_the_load(load: str) -> None:
     group = Group()
-    primary, replica = about_to_copy(group, load)
+    primary, replica = before_full_sync(group, load)
     replica("FLUSHALL")
     primary.children.room = 1000
     replica.follow(primary)
@@ -133,7 +133,7 @@ def test_clients_receive_a_loading_error_during_the_load(load: str) -> None:
 
 def test_info_shows_the_progress_of_the_transfer() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "disabled", "no")
+    primary, replica = before_full_sync(group, "disabled", "no")
     group.room = 1000
     replica.follow(primary)
     group.wait(500)
@@ -155,7 +155,7 @@ def test_info_shows_the_progress_of_the_transfer() -> None:
 @pytest.mark.parametrize("action", ["create", "write", "sync", "rename", "open"])
 def test_disk_failure_aborts_the_sync_and_removes_the_temporary_file(action: str) -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "disabled")
+    primary, replica = before_full_sync(group, "disabled")
     replica.disk.faults[action] = errno.EIO
     old = replica.digest()
     replica.follow(primary)
@@ -172,15 +172,15 @@ def test_disk_failure_aborts_the_sync_and_removes_the_temporary_file(action: str
 @pytest.mark.parametrize("load", LOADS)
 def test_damaged_snapshot_is_rejected_and_the_sync_is_retried(load: str) -> None:
     group = Group()
-    primary, replica = about_to_copy(group, load)
+    primary, replica = before_full_sync(group, load)
     old = replica.digest()
     chunks = primary.node.saver.chunks
 
-    def spoiled(*args: object, **options: object) -> object:
+    def corrupted(*args: object, **options: object) -> object:
         data = b"".join(chunks(*args, **options))  # type: ignore[arg-type]
         return iter([data[:500] + b"\xff" + data[501:]])
 
-    primary.node.saver.chunks = spoiled  # type: ignore[assignment, method-assign]
+    primary.node.saver.chunks = corrupted  # type: ignore[assignment, method-assign]
     replica.follow(primary)
     group.wait(2500)
     assert not replica.replication.link_up
@@ -193,15 +193,15 @@ def test_damaged_snapshot_is_rejected_and_the_sync_is_retried(load: str) -> None
 def test_damaged_snapshot_file_is_deleted() -> None:
     """The next start must not find a file that cannot be loaded."""
     group = Group()
-    primary, replica = about_to_copy(group, "disabled", save="3600 1")
+    primary, replica = before_full_sync(group, "disabled", save="3600 1")
     replica("SAVE")
     chunks = primary.node.saver.chunks
 
-    def spoiled(*args: object, **options: object) -> object:
+    def corrupted(*args: object, **options: object) -> object:
         data = b"".join(chunks(*args, **options))  # type: ignore[arg-type]
         return iter([data[:500] + b"\xff" + data[501:]])
 
-    primary.node.saver.chunks = spoiled  # type: ignore[assignment, method-assign]
+    primary.node.saver.chunks = corrupted  # type: ignore[assignment, method-assign]
     replica.follow(primary)
     group.wait(1500)
     group.refusing.add("primary")
@@ -231,7 +231,7 @@ def test_sub_replicas_keep_their_data_as_long_as_the_middle_node_does(load: str)
 
 def test_full_sync_restarts_the_aof_of_the_replica() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "disabled", appendonly="yes")
+    primary, replica = before_full_sync(group, "disabled", appendonly="yes")
     replica.follow(primary)
     group.wait_for_links()
     primary("SET", "after", "1")
@@ -246,7 +246,7 @@ def test_full_sync_restarts_the_aof_of_the_replica() -> None:
 
 def test_full_sync_includes_functions() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "swapdb")
+    primary, replica = before_full_sync(group, "swapdb")
     code = "#!lua name=%s\nredis.register_function('%s', function() return 1 end)"
     primary("FUNCTION", "LOAD", code % ("new", "new"))
     replica("FUNCTION", "LOAD", code % ("old", "old"))
@@ -257,7 +257,7 @@ def test_full_sync_includes_functions() -> None:
 
 def test_replaced_data_can_be_freed_lazily() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "swapdb", replica_lazy_flush="yes")
+    primary, replica = before_full_sync(group, "swapdb", replica_lazy_flush="yes")
     for number in range(300):
         replica("SET", f"old{number}", "x")
     replica.follow(primary)
@@ -270,7 +270,7 @@ def test_replaced_data_can_be_freed_lazily() -> None:
 
 def test_full_sync_cancels_a_background_save_on_the_replica() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "disabled", save="3600 1")
+    primary, replica = before_full_sync(group, "disabled", save="3600 1")
     replica.children.auto = False
     replica("BGSAVE")
     replica.follow(primary)
@@ -289,7 +289,7 @@ def test_full_sync_cancels_a_background_save_on_the_replica() -> None:
 def test_link_loss_during_the_load_causes_no_second_full_sync() -> None:
     """The link is lost while a completely received snapshot is loading."""
     group = Group()
-    primary, replica = about_to_copy(group, "disabled")
+    primary, replica = before_full_sync(group, "disabled")
     load = replica.replication._load_snapshot
     replica.replication._load_snapshot = lambda: None  # type: ignore[method-assign]
     replica.replication.deadline = lambda: None  # type: ignore[method-assign]
@@ -306,7 +306,7 @@ def test_link_loss_during_the_load_causes_no_second_full_sync() -> None:
 
 def test_key_load_delay_applies_to_each_key() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "disabled")
+    primary, replica = before_full_sync(group, "disabled")
     replica("CONFIG", "SET", "key-load-delay", 50_000)
     replica("CONFIG", "SET", "loading-process-events-interval-bytes", 1024)
     keys = sum(len(db.data) for db in primary.engine.ks.dbs)
@@ -328,7 +328,7 @@ def test_key_load_delay_applies_to_each_key() -> None:
 
 def test_failure_to_keep_the_snapshot_file_preserves_the_old_functions() -> None:
     group = Group()
-    primary, replica = about_to_copy(group, "disabled")
+    primary, replica = before_full_sync(group, "disabled")
     code = "#!lua name={0}\nredis.register_function('{0}', function() return 1 end)"
     primary("FUNCTION", "LOAD", code.format("theirs"))
     replica("FUNCTION", "LOAD", code.format("ours"))

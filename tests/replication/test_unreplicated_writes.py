@@ -88,48 +88,48 @@ WAYS = (
 def test_local_writes_of_a_promoted_replica_reach_the_other_nodes(
     write: Callable[[Member], None],
 ) -> None:
-    made = trio(replica_read_only="no")
-    _, primary, first, _ = made
+    nodes = trio(replica_read_only="no")
+    _, primary, first, _ = nodes
     primary("SET", "brief", "1")
     primary("SELECT", "1")
     primary("SET", "in another database", "1")
     primary("SELECT", "0")
-    made[0].settle()
+    nodes[0].settle()
     write(first)
-    promote_and_compare(made)
+    promote_and_compare(nodes)
 
 
 def test_promotion_without_local_writes_needs_no_full_sync() -> None:
-    made = trio(replica_read_only="no")
-    first = made[2]
+    nodes = trio(replica_read_only="no")
+    first = nodes[2]
     first("GET", "common")
     first("PFCOUNT", "none")
-    promote_and_compare(made)
+    promote_and_compare(nodes)
     assert first.info("stats")["sync_full"] == "0"
 
 
 def test_writes_in_the_promoting_transaction_are_replicated() -> None:
-    made = trio(replica_read_only="no")
-    first = made[2]
+    nodes = trio(replica_read_only="no")
+    first = nodes[2]
     first.client.pipeline("MULTI", "SET before 1", "REPLICAOF NO ONE", "SET behind 1", "EXEC")
-    promote_and_compare(made)
-    assert made[1]("MGET", "before", "behind") == [b"1", b"1"]
+    promote_and_compare(nodes)
+    assert nodes[1]("MGET", "before", "behind") == [b"1", b"1"]
 
 
 def test_writes_between_two_role_changes_are_replicated() -> None:
-    made = trio()
-    group, primary, _, second = made
+    nodes = trio()
+    group, primary, _, second = nodes
     primary.client.pipeline(
         "MULTI", "SET a 1", "REPLICAOF nobody 1", "SET b 1", "REPLICAOF NO ONE", "SET c 1", "EXEC"
     )
     group.wait_for_links()
     assert second("MGET", "a", "b", "c") == [b"1", b"1", b"1"]
-    promote_and_compare(made)
+    promote_and_compare(nodes)
 
 
 def test_writes_after_the_demotion_are_discarded() -> None:
-    made = trio()
-    group, primary, first, _ = made
+    nodes = trio()
+    group, primary, first, _ = nodes
     first("REPLICAOF", "NO", "ONE")
     primary.client.pipeline("MULTI", f"REPLICAOF {first.host} {first.port}", "SET own 1", "EXEC")
     group.wait_for_links()

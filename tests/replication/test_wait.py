@@ -35,7 +35,7 @@ def test_wait_in_a_transaction_does_not_count_its_own_writes() -> None:
     assert primary("EVAL", "return redis.call('WAITAOF', 0, 1, 0)", 0) == [0, 1]
 
 
-def test_waitaof_reports_the_local_fsync(client: EngineClient) -> None:
+def test_waitaof_validates_its_arguments_and_times_out(client: EngineClient) -> None:
     assert client("WAITAOF", 0, 0, 0) == [0, 0]
     assert client("WAITAOF", 2, 0, 0) == b"ERR value is out of range, value must between 0 and 1"
     assert client("WAITAOF", 0, -1, 0) == b"ERR value is out of range, must be positive"
@@ -50,20 +50,20 @@ def test_waitaof_reports_the_local_fsync(client: EngineClient) -> None:
 
 
 def test_command_after_waitaof_runs_immediately() -> None:
-    made = SimServer(SimDisk(), appendfsync="always")
-    assert made.feed(("SET", "a", 1), ("WAITAOF", 1, 0, 0), ("GET", "a")) == [b"OK", [1, 0]]
-    assert made.engine.deadline_ms() == made.clock.monotonic_ms
-    made.client.tick()
-    assert made.client.replies() == [b"1"]
+    server = SimServer(SimDisk(), appendfsync="always")
+    assert server.feed(("SET", "a", 1), ("WAITAOF", 1, 0, 0), ("GET", "a")) == [b"OK", [1, 0]]
+    assert server.engine.deadline_ms() == server.clock.monotonic_ms
+    server.client.tick()
+    assert server.client.replies() == [b"1"]
 
 
 def test_waitaof_fails_when_the_aof_is_disabled_while_waiting() -> None:
-    made = SimServer(SimDisk(), appendfsync="no")
-    made("SET", "a", 1)
-    waiting = made.connect()
-    waiting.session.write_offset = made.client.session.write_offset
+    server = SimServer(SimDisk(), appendfsync="no")
+    server("SET", "a", 1)
+    waiting = server.connect()
+    waiting.session.write_offset = server.client.session.write_offset
     waiting.send("WAITAOF", 1, 0, 0)
     assert waiting.replies() == []
-    made("CONFIG", "SET", "appendonly", "no")
+    server("CONFIG", "SET", "appendonly", "no")
     error = b"ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
     assert waiting.replies() == [error]

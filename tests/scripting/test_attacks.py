@@ -26,7 +26,7 @@ for script in ast.literal_eval(sys.stdin.read()):
 """
 
 
-def run_apart(scripts: list[str], memory_mb: int = 256) -> list[str]:
+def run_in_child(scripts: list[str], memory_mb: int = 256) -> list[str]:
     """Run scripts in sequence in one child process, and return their replies."""
     done = subprocess.run(
         [sys.executable, "-c", CHILD, str(memory_mb)],
@@ -37,7 +37,9 @@ def run_apart(scripts: list[str], memory_mb: int = 256) -> list[str]:
         timeout=100,
     )
     replies = done.stdout.splitlines()
-    assert len(replies) == len(scripts), f"{scripts[len(replies)]!r} was the end: {done.stderr}"
+    assert len(replies) == len(scripts), (
+        f"{scripts[len(replies)]!r} ended the process: {done.stderr}"
+    )
     return replies
 
 
@@ -80,7 +82,7 @@ DEADLY = {
 
 
 def test_process_survives_every_script() -> None:
-    for (script, expected), reply in zip(DEADLY.items(), run_apart(list(DEADLY)), strict=True):
+    for (script, expected), reply in zip(DEADLY.items(), run_in_child(list(DEADLY)), strict=True):
         assert expected in reply, script
 
 
@@ -99,7 +101,7 @@ def stack_writer(named: int) -> str:
 
 
 def test_named_parameters_before_varargs_are_safe() -> None:
-    *replies, refused = run_apart([stack_writer(named) for named in range(1, NAMED_MAX + 2)])
+    *replies, refused = run_in_child([stack_writer(named) for named in range(1, NAMED_MAX + 2)])
     expected = [repr([1, named, 2, named + 1, named + 2]) for named in range(1, NAMED_MAX + 1)]
     assert replies == expected
     assert "can have no more than 7 named parameters" in refused
@@ -158,7 +160,7 @@ FULL = [
 def test_out_of_memory_is_an_error_not_a_hang() -> None:
     alive = "return 'alive'"
     scripts = [each for last in FULL for each in (FILLED + last, alive)]
-    replies = run_apart(scripts, memory_mb=12)
+    replies = run_in_child(scripts, memory_mb=12)
     assert set(replies[1::2]) == {"b'alive'"}
     errors = [reply for reply in replies[::2] if "not enough memory" in reply]
     assert len(errors) >= len(FULL) - 3, replies[::2]

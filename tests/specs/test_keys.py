@@ -76,7 +76,7 @@ def requests(spec: Spec, rng: random.Random) -> list[list[bytes]]:
 
 
 MISLED = ("XREAD", "XREADGROUP", "GEORADIUS", "GEORADIUSBYMEMBER")
-"""Where random words make Redis find keys that the command does not use, and miss others."""
+"""Commands for which random arguments make Redis report the wrong keys."""
 
 
 def test_extracted_keys_match_redis(

@@ -39,9 +39,9 @@ def test_passwords_are_redacted(client: EngineClient, request_: str, in_transact
     other.send(*request_.split())
     if in_transaction:
         other.send("EXEC")
-    told = monitor.take() + repr(client.engine.stats.slow_calls).encode()
-    assert b"(redacted)" in told
-    assert b"hunter2" not in told
+    output = monitor.take() + repr(client.engine.stats.slow_calls).encode()
+    assert b"(redacted)" in output
+    assert b"hunter2" not in output
 
 
 def test_other_arguments_are_not_redacted(client: EngineClient) -> None:

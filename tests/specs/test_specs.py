@@ -57,7 +57,7 @@ def test_spec_matches_redis(name: str, reference: WireClient) -> None:
         assert theirs_piece in theirs["arguments"]
         theirs["arguments"] = theirs["arguments"].replace(theirs_piece, our_piece)
     for field, (value, _reason) in CHANGED.get(name, {}).items():
-        assert theirs.get(field) != value, f"{field}: no difference any more"
+        assert theirs.get(field) != value, f"{field}: the listed difference no longer exists"
         theirs[field] = value
     assert ours == theirs
 

@@ -31,7 +31,7 @@ SCRIPTS = "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO".split()
 
 
 TRAPS = b"streams store STOREDIST keys by Get limit COUNT group auth 1".split()
-"""Names of groups, and of keys that are streams. A question mark stands for any of them below."""
+"""Option keywords, used as names of groups and streams. Below, "?" stands for any of them."""
 
 MISLEADING = {
     "SORT": ["list:1", "BY ?", "GET ?", "LIMIT 0 1", "ALPHA", "STORE list:2", "STORE ?"],
@@ -42,7 +42,7 @@ MISLEADING = {
     "XREADGROUP": ["", "GROUP ? ?", "COUNT 1", "STREAMS stream:1 >", "STREAMS ? stream:2 > 0"],
     "MIGRATE": ["h 1 ? 0 9", "COPY", "AUTH ?", "AUTH2 ? ?", "KEYS list:1 ?"],
 }
-"""For commands whose keys are behind options: how they begin, and what may follow."""
+"""For commands whose keys follow options: the leading arguments, and the possible options."""
 
 
 class Recorder(dict[bytes, Any]):

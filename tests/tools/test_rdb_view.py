@@ -173,14 +173,14 @@ def commands(path: Path) -> tuple[int, bytes, str]:
 
 
 def test_command_output_recreates_the_data(dump: Path) -> None:
-    status, data, said = commands(dump)
-    assert (status, said) == (0, "")
-    made = again(data * 2)
-    rewritten = b"".join(write(made.engine.ks.dbs))
+    status, data, stderr = commands(dump)
+    assert (status, stderr) == (0, "")
+    server = again(data * 2)
+    rewritten = b"".join(write(server.engine.ks.dbs))
     assert len(rewritten) == len(dump.read_bytes())
-    assert made("SELECT", 2) == b"OK"
-    assert made("HPEXPIRETIME", "h", "FIELDS", 2, "f", "g") == [-1, LATE_MS]
-    assert made("XPENDING", "x", "g")[0] == 1
+    assert server("SELECT", 2) == b"OK"
+    assert server("HPEXPIRETIME", "h", "FIELDS", 2, "f", "g") == [-1, LATE_MS]
+    assert server("XPENDING", "x", "g")[0] == 1
 
 
 @pytest.mark.sample(1)
@@ -198,8 +198,8 @@ def test_most_keys_of_a_damaged_file_are_recovered(tmp_path: Path, size: int, le
         at = rng.randrange(200, len(data) - 500)
         path.write_bytes(data[:at] + rng.randbytes(size) + data[at + size :])
         salvage = Salvage(str(path))
-        made = again(b"".join(salvage.commands(lambda db, key: True)))
-        names = set(made("KEYS", "*"))
+        server = again(b"".join(salvage.commands(lambda db, key: True)))
+        names = set(server("KEYS", "*"))
         assert len(names & set(client("KEYS", "*"))) >= least
         assert len(names) <= 602
         assert salvage.gaps
@@ -207,9 +207,9 @@ def test_most_keys_of_a_damaged_file_are_recovered(tmp_path: Path, size: int, le
 
 def test_truncated_file_is_partially_recovered(dump: Path) -> None:
     dump.write_bytes(dump.read_bytes()[:-60])
-    status, data, said = commands(dump)
+    status, data, stderr = commands(dump)
     assert status == 1
     assert again(data)("GET", "user:1") == b"Ada"
-    assert "are lost: unexpected end of data" in said
+    assert "are lost: unexpected end of data" in stderr
     dump.write_bytes(b"no dump at all")
     assert commands(dump) == (1, b"", f"{dump}: wrong signature: this is no RDB file at offset 0\n")

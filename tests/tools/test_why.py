@@ -21,9 +21,9 @@ def test_why_queries_all_cluster_nodes(tmp_path: Path, capsys: pytest.CaptureFix
         assert "state\n  all:\n    fail: " in capsys.readouterr().out
         other.kill()
         assert main(["why", place(one)], "pyredis") == 0
-        told = capsys.readouterr().out
-        assert f"{place(other)} did not answer" in told
-        assert f"state\n  {place(one)}:\n" in told
+        output = capsys.readouterr().out
+        assert f"{place(other)} did not answer" in output
+        assert f"state\n  {place(one)}:\n" in output
 
 
 def test_why_queries_all_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -35,9 +35,9 @@ def test_why_queries_all_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture
     with closing(new_process(SENTINELS[OURS], tmp_path / "one", HOST, free_port(), lines)) as one:
         one.start()
         assert main(["why", place(one)], "pyredis") == 0
-        told = capsys.readouterr().out
-        assert told.startswith(f"Group shop\n  {HOST}:{gone} did not answer")
-        assert f"failover\n  {place(one)}:\n" in told
+        output = capsys.readouterr().out
+        assert output.startswith(f"Group shop\n  {HOST}:{gone} did not answer")
+        assert f"failover\n  {place(one)}:\n" in output
         one("SENTINEL", "REMOVE", "shop")
         assert main(["why", place(one)], "pyredis") == 1
         assert "nor a Sentinel with a group" in capsys.readouterr().err

@@ -12,7 +12,7 @@ names = st.integers(0, 12).map(lambda number: b"n%d" % number)
 times = st.integers(0, 30)
 
 
-class DeadlinesBesideDict(RuleBasedStateMachine):
+class DeadlinesModel(RuleBasedStateMachine):
     """A state machine that exercises every method."""
 
     def __init__(self) -> None:
@@ -48,10 +48,10 @@ class DeadlinesBesideDict(RuleBasedStateMachine):
         assert self.deadlines.next_ms() == min(self.twin.values(), default=None)
 
 
-DeadlinesBesideDict.TestCase.settings = settings(
+DeadlinesModel.TestCase.settings = settings(
     max_examples=60, stateful_step_count=30, deadline=None, derandomize=True
 )
-TestDeadlinesBesideDict = DeadlinesBesideDict.TestCase
+TestDeadlinesModel = DeadlinesModel.TestCase
 
 
 def test_frequently_changed_deadline_leaves_few_stale_entries() -> None:

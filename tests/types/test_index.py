@@ -20,7 +20,7 @@ starts = st.integers(0, 400)
 counts = st.integers(1, 200)
 
 
-class IndexBesideSet(RuleBasedStateMachine):
+class IndexModel(RuleBasedStateMachine):
     """Random writes, samples and sweeps, with one scan in progress at a time."""
 
     def __init__(self) -> None:
@@ -28,7 +28,7 @@ class IndexBesideSet(RuleBasedStateMachine):
         self.live: set[bytes] = set()
         self.index = KeyIndex()
         self.cursor = 0
-        self.owed: set[bytes] | None = None  # present since the scan began, not yet returned
+        self.unscanned: set[bytes] | None = None  # present since the scan began, not yet returned
 
     @rule(start=starts, count=counts)
     def add(self, start: int, count: int) -> None:
@@ -43,8 +43,8 @@ class IndexBesideSet(RuleBasedStateMachine):
             if key in self.live:
                 self.live.remove(key)
                 self.index.discard(key)
-                if self.owed is not None:
-                    self.owed.discard(key)
+                if self.unscanned is not None:
+                    self.unscanned.discard(key)
 
     @rule(seed=st.integers(0, 99), count=st.integers(0, 200))
     def pop(self, seed: int, count: int) -> None:
@@ -52,34 +52,34 @@ class IndexBesideSet(RuleBasedStateMachine):
         for _ in range(min(count, len(self.live))):
             key = self.index.pop(rng)
             self.live.remove(key)
-            if self.owed is not None:
-                self.owed.discard(key)
+            if self.unscanned is not None:
+                self.unscanned.discard(key)
 
     @rule()
     def clear(self) -> None:
         self.live.clear()
         self.index.clear()
-        if self.owed is not None:
-            self.owed.clear()
+        if self.unscanned is not None:
+            self.unscanned.clear()
 
-    @precondition(lambda self: self.owed is None)
+    @precondition(lambda self: self.unscanned is None)
     @rule(count=st.integers(1, 50))
     def begin_walk(self, count: int) -> None:
-        self.owed = set(self.live)
+        self.unscanned = set(self.live)
         self.cursor = 0
         self.take_page(count)
 
-    @precondition(lambda self: self.owed is not None)
+    @precondition(lambda self: self.unscanned is not None)
     @rule(count=st.integers(1, 50))
     def take_page(self, count: int) -> None:
-        assert self.owed is not None
+        assert self.unscanned is not None
         self.cursor, page = self.index.scan(self.cursor, count)
         assert set(page) <= self.live
         assert len(page) == len(set(page)) <= count
-        self.owed -= set(page)
+        self.unscanned -= set(page)
         if self.cursor == 0:
-            assert not self.owed, "the scan missed a key that was present throughout"
-            self.owed = None
+            assert not self.unscanned, "the scan missed a key that was present throughout"
+            self.unscanned = None
 
     @rule(budget=st.integers(1, 100))
     def tidy(self, budget: int) -> None:
@@ -99,10 +99,10 @@ class IndexBesideSet(RuleBasedStateMachine):
         self.index._check(self.live)
 
 
-IndexBesideSet.TestCase.settings = settings(
+IndexModel.TestCase.settings = settings(
     max_examples=60, stateful_step_count=30, deadline=None, derandomize=True
 )
-TestIndexBesideSet = IndexBesideSet.TestCase
+TestIndexModel = IndexModel.TestCase
 
 
 def test_scan_walks_from_the_right_and_ends_at_zero() -> None:

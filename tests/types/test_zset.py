@@ -32,7 +32,7 @@ parts = st.integers(0, 12)  # twelfths of the set, so that ranks are in range fo
 seeds = st.integers(0, 99)
 
 
-class ZSetBesideDict(RuleBasedStateMachine):
+class ZSetModel(RuleBasedStateMachine):
     """Every method compared with the model, both as a list and in tiny blocks."""
 
     def __init__(self) -> None:
@@ -147,7 +147,7 @@ class ZSetBesideDict(RuleBasedStateMachine):
         assert self.zset.rank(b"stranger") is None
 
 
-class TestBesideDict(ZSetBesideDict.TestCase):  # type: ignore[misc, valid-type]
+class TestZSetModel(ZSetModel.TestCase):  # type: ignore[misc, valid-type]
     settings = settings(max_examples=150, stateful_step_count=30, deadline=None, derandomize=True)
 
 
