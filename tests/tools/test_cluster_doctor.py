@@ -61,8 +61,8 @@ def test_nothing_is_repaired_while_an_unreachable_node_may_hold_keys() -> None:
     source.lines[B], target.lines[A] = target.myself, source.myself
     assert steps([target], b=1) == ["unreachable"]  # the owner has the other keys
     assert steps([source], a=1) == ["unreachable"]  # some keys may have reached the target
-    heir = view(C, 1)
-    assert steps([target, heir], c=1) == ["opened", "b STABLE"]  # the owner's replica has them
+    successor = view(C, 1)
+    assert steps([target, successor], c=1) == ["opened", "b STABLE"]  # the owner's replica has them
     source.lines[B] = Line(B, "h", 1, frozenset(("slave",)), C, 1, True)
     assert steps([source], a=1) == ["opened", "a STABLE"]
 
@@ -129,8 +129,8 @@ def test_interrupted_migrations_are_repaired(
             other("ASKING")  # as if the source died before deleting the key it had sent
             assert other("SET", f"{TAGS[2]}3", "an old value") == b"OK"
             assert main(["cluster", "doctor", place], "pyredis") == 1
-            told = capfd.readouterr().out
-            assert f"Slot 2 is open: some keys have moved.\n  keys at {place}: 2\n" in told
+            output = capfd.readouterr().out
+            assert f"Slot 2 is open: some keys have moved.\n  keys at {place}: 2\n" in output
             assert main(["cluster", "doctor", place, "--repair"], "pyredis") == 0
         else:
             cli("fix", place)

@@ -135,9 +135,9 @@ def test_sentinel_group_starts_fails_over_and_stops(
     assert pyredis_up("switch", "node-1") == 0
     assert group.ask("GET", "a") == b"2"
     assert group.ask("CONFIG", "GET", "replica-priority") == [b"replica-priority", b"100"]
-    said = capsys.readouterr()
-    assert said.err == ""
-    assert said.out.splitlines() == [
+    captured = capsys.readouterr()
+    assert captured.err == ""
+    assert captured.out.splitlines() == [
         "node-1 is killed",
         "node-1 is running",
         "sentinel-1 is paused",
@@ -167,13 +167,13 @@ def test_cluster_starts_and_can_be_operated(
     assert pyredis_up("restart", "node-4") == 0
     group.wait_for("node-4  is back")
     assert pyredis_up("kill", "primary") == 1
-    said = capsys.readouterr()
-    assert said.out.splitlines() == [
+    captured = capsys.readouterr()
+    assert captured.out.splitlines() == [
         "node-4 is a primary now",
         "node-4 is killed",
         "node-4 is running",
     ]
-    assert said.err.startswith("There is no node primary, but node-1, ")
+    assert captured.err.startswith("There is no node primary, but node-1, ")
 
 
 @pytest.mark.slow
@@ -182,8 +182,8 @@ def test_two_groups_run_side_by_side(start: Start, capsys: pytest.CaptureFixture
     assert pasted(groups[0], "import redis")["r"].set("a", "1")  # type: ignore[attr-defined]
     assert pyredis_up("kill", "node-1") == 1
     addresses = {f"127.0.0.1:{group.port}" for group in groups}
-    told = capsys.readouterr().err.removeprefix("node-1 is in several groups: use ").strip()
-    assert set(told.split(" or ")) == addresses
+    message = capsys.readouterr().err.removeprefix("node-1 is in several groups: use ").strip()
+    assert set(message.split(" or ")) == addresses
     assert pyredis_up("kill", f"127.0.0.1:{groups[0].port}") == 0
     assert groups[1].ask("PING") == "PONG"
     groups[0].wait_for("node-1  killed")
