@@ -25,6 +25,8 @@ class Defects:
         self, log: Callable[[str], None], hides: Callable[[], bool], clock_ns: Callable[[], int]
     ) -> None:
         """``log`` writes a warning; ``hides`` returns whether user data must be omitted from it."""
+        self.observers: list[Callable[[str], None]] = []
+        """Callbacks that get the first line of each report. The simulator fails the run."""
         self._log = log
         self._hides = hides
         self._clock_ns = clock_ns
@@ -47,11 +49,17 @@ class Defects:
             return
         self._reported[key] = now_ns, 0
         if count:
-            self._log(f"=== BUG REPORT: {what} failed again, {count} times since the last report")
+            self.log(f"=== BUG REPORT: {what} failed again, {count} times since the last report")
         else:
             lines = traceback_lines(self._hides(), error)
-            for line in (f"=== BUG REPORT: {what} failed{detail}: {lines[-1]}", *lines):
-                self._log(line)
+            self.log(f"=== BUG REPORT: {what} failed{detail}: {lines[-1]}", *lines)
+
+    def log(self, summary: str, *details: str) -> None:
+        """Log a report of a bug or an inconsistency without a rate limit, and notify observers."""
+        for line in (summary, *details):
+            self._log(line)
+        for observer in self.observers:
+            observer(summary)
 
 
 def name_of(job: Callable[..., object]) -> str:

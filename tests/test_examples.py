@@ -28,6 +28,7 @@ NAMES = (
     "ARCHITECTURE.md",
     "sentinel/README.md",
     "cluster/README.md",
+    "pyredis/lab/README.md",
     "pyredis/replication/README.md",
 )
 EXAMPLES = {

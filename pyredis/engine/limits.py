@@ -107,8 +107,7 @@ def abort_replica(engine: Engine, session: Session, reply: object) -> None:
         f"{session.replica.name}",
     )
     if isinstance(reply, Error):
-        engine.log(
-            "warning",
+        engine.jobs.defects.log(
             "== CRITICAL == This master is sending an error to its replica: "
             f"'{reply.text.decode('utf-8', 'backslashreplace')}' after processing the command "
             f"'{command}'",

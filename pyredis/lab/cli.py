@@ -161,7 +161,7 @@ def _add_run(run: argparse.ArgumentParser) -> None:
     run.add_argument(
         "--keep",
         type=Path,
-        metavar="FOLDER",
+        metavar="DIR",
         help="with --real: keep the servers' files and logs in this directory",
     )
     _add_without(run)
@@ -257,8 +257,8 @@ def _run(options: argparse.Namespace) -> int:
         raise LabError("--seeds cannot be combined with --real, --trace or --verbose")
     text, scenario = _read(options.file)
     runner = _runner(scenario.kind, options.without)
-    servers = _servers(options.server, scenario)
-    pyredis_servers = [name for name in scenario.machines if name not in servers]
+    programs = _parse_programs(options.server, scenario)
+    pyredis_servers = [name for name in scenario.servers if name not in programs]
     check_config(scenario, pyredis_servers, runner.kind)
     if options.seeds is not None:
         return _run_many(options, runner, scenario)
@@ -266,7 +266,7 @@ def _run(options: argparse.Namespace) -> int:
         keep=options.trace is not None, on_record=_print_record if options.verbose else None
     )
     if options.real:
-        outcome = _run_real(options, scenario, runner.kind, trace, servers)
+        outcome = _run_real(options, scenario, runner.kind, trace, programs)
     else:
         outcome = runner.run(scenario, options.seed, trace)
     if options.trace is not None:
@@ -288,9 +288,9 @@ def _run(options: argparse.Namespace) -> int:
     return 0 if outcome.succeeded else 1
 
 
-def _servers(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
+def _parse_programs(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
     """Parse the ``--server`` options into the command line to run instead of pyredis, by node."""
-    servers: dict[str, list[str]] = {}
+    programs: dict[str, list[str]] = {}
     for option in options:
         names, equals, program = option.rpartition("=")
         try:
@@ -302,10 +302,10 @@ def _servers(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
         if names == "sentinels" and scenario.sentinels:
             names = ",".join(scenario.sentinels)
         for name in names.split(",") if equals else scenario.nodes:
-            if name not in scenario.machines:
+            if name not in scenario.servers:
                 raise LabError(f"--server {option}: unknown node {name!r}")
-            servers[name] = command
-    return servers
+            programs[name] = command
+    return programs
 
 
 def _run_real(
@@ -313,18 +313,18 @@ def _run_real(
     scenario: Scenario,
     kind: Kind,
     trace: Trace,
-    servers: dict[str, list[str]],
+    programs: dict[str, list[str]],
 ) -> Outcome:
     from pyredis.lab.real.run import Setup, SimulationOnlyError, run_real
     from pyredis.local import StartError
 
-    for name in scenario.machines if options.keep else ():
+    for name in scenario.servers if options.keep else ():
         if (options.keep / name).exists():
             raise LabError(f"--keep {options.keep}: {name} already exists")
     patience_s = _PATIENCE_S if options.patience is None else options.patience
     try:
         with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
-            setup = Setup(kind, servers, options.keep, patience_s, on_progress)
+            setup = Setup(kind, programs, options.keep, patience_s, on_progress)
             return run_real(scenario, options.seed, setup, trace)
     except (SimulationOnlyError, StartError) as error:
         raise LabError(f"{options.file}: {error}") from error
@@ -397,7 +397,7 @@ def _replay(options: argparse.Namespace) -> int:
         raise LabError(f"{options.file}: a run on real processes cannot be repeated")
     scenario = parse_scenario(header["scenario"], header["source"])
     runner = _runner(scenario.kind, str(header.get("without", "")))
-    check_config(scenario, scenario.machines, runner.kind)
+    check_config(scenario, scenario.servers, runner.kind)
     trace = Trace(keep=True)
     outcome = runner.run(scenario, header["seed"], trace)
     if outcome.trace_hash == header["hash"]:
@@ -420,7 +420,7 @@ def _replay(options: argparse.Namespace) -> int:
 def _shrink(options: argparse.Namespace) -> int:
     scenario = _read(options.file)[1]
     runner = _runner(scenario.kind, options.without)
-    check_config(scenario, scenario.machines, runner.kind)
+    check_config(scenario, scenario.servers, runner.kind)
 
     def run(smaller: Scenario) -> Outcome:
         return runner.run(smaller, options.seed)

@@ -40,8 +40,7 @@ class Divergence:
     def _record_error(self, error: str, command: str) -> None:
         engine, config = self._engine, self._engine.config
         engine.stats.unexpected_errors += 1
-        engine.log(
-            "warning",
+        engine.jobs.defects.log(
             "== CRITICAL == This replica is sending an error to its master: "
             f"'{error}' after processing the command '{command}'",
         )

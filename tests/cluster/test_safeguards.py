@@ -90,7 +90,7 @@ always from 11050ms until 14s a2 INFO replication role == slave
 end 14s
 """,
     ),
-    "never-leads": (
+    "no-failover": (
         "choice",
         f"{SMALL}config a2: cluster-replica-no-failover yes\nat 4s kill a1\nend 7s\n",
     ),

@@ -139,17 +139,18 @@ class _Refusing:
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self._history, name, value)
 
-    def refusal(self, backlog: object, replid: str, offset: int) -> str:
+    def why_no_partial_resync(self, backlog: object, replid: str, offset: int) -> str:
         return "no"
 
 
-def test_replica_that_rejects_the_stream_is_a_defect() -> None:
+@pytest.mark.parametrize("loglevel", ["notice", "nothing"])
+def test_replica_that_rejects_the_stream_is_a_defect(loglevel: str) -> None:
     def plant(simulation: Simulation) -> None:
         simulation.nodes["b"].ask_now("CONFIG", "SET", "replica-read-only", "no")
         simulation.nodes["b"].ask_now("SET", "odd", "1")
         simulation.nodes["a"].ask_now("RPUSH", "odd", "x")
 
-    violation = broken(plant)
+    violation = broken(plant, f"config b: loglevel {loglevel}")
     assert violation.kind == "defect"
     assert "CRITICAL" in violation.text
 

@@ -8,7 +8,10 @@ import msgpack
 import pytest
 
 from pyredis.lab.cli import SHIPPED, main
+from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.report import MIN_SEEDS
 from pyredis.lab.runner import Runner
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Trace
 from pyredis.tools.cli import main as pyredis
 
@@ -180,6 +183,20 @@ def test_campaigns(capsys: pytest.CaptureFixture[str]) -> None:
     )
     first = [outcome.trace_hash for outcome in Runner().run_campaign(range(21, 24))]
     assert first == [outcome.trace_hash for outcome in Runner().run_campaign(range(21, 24))]
+
+
+def test_a_campaign_fails_if_a_check_hardly_applies(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    idle = parse_scenario("nodes a\nend 100ms")
+    monkeypatch.setattr(Kind, "random_scenario", lambda kind, seed: idle)
+    assert main(["campaign", "--seeds", f"1..{MIN_SEEDS}"]) == 1
+    printed = capsys.readouterr()
+    *tables, verdict, total = printed.out.splitlines()
+    assert ["down", "100.0%", str(MIN_SEEDS)] in [line.split() for line in tables]
+    assert verdict.startswith("FAILED: these checks applied in less than 5% of the seeds: equal")
+    assert total == f"{MIN_SEEDS} seeds, 0 failed"
+    assert printed.err.endswith(" ms per seed\n")
 
 
 def test_the_lab_is_part_of_the_pyredis_command(capsys: pytest.CaptureFixture[str]) -> None:

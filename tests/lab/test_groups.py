@@ -57,7 +57,7 @@ def test_errors_name_the_line(line: str, expected: str) -> None:
 def test_invalid_sentinel_directive_is_found_before_the_run() -> None:
     scenario = parse_scenario(f"{GROUP}config s: sentinel quorum mymaster 3\n", "some.txt")
     with pytest.raises(ScenarioError, match=r"line 6: sentinel quorum .* Unrecognized"):
-        check_config(scenario, scenario.machines, SENTINELS)
+        check_config(scenario, scenario.servers, SENTINELS)
 
 
 def test_a_simulation_rejects_a_scenario_of_another_kind() -> None:

@@ -32,7 +32,7 @@ def unobserved(name: str, *argv: str) -> Plant:
     """Return a defect by which a server executes a command that the checkers do not see."""
 
     def plant(simulation: Simulation) -> None:
-        node = simulation.machines[name]
+        node = simulation.servers[name]
         observer, node.on_request = node.on_request, None
         node.ask_now(*map(simulation.resolve, argv))
         node.on_request = observer
@@ -44,9 +44,9 @@ def stops_replicating(name: str) -> Plant:
     """Return a defect by which a server's stream stops although the connections stay open."""
 
     def plant(simulation: Simulation) -> None:
-        for side in simulation.nodes[name].host.sides:
-            if side.state in simulation.nodes[name].parts.replication.primary.replicas:
-                side.peer.owner = _Sink()  # type: ignore[assignment]
+        for endpoint in simulation.nodes[name].host.endpoints:
+            if endpoint.state in simulation.nodes[name].parts.replication.primary.replicas:
+                endpoint.peer.owner = _Sink()  # type: ignore[assignment]
 
     return plant
 

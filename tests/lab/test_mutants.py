@@ -115,15 +115,15 @@ def failover() -> Iterator[tuple[int, Scenario]]:
 @pytest.mark.parametrize(
     ("place", "mutant", "runs", "kinds"),
     [
-        ((History, "refusal"), refuse_every_psync, campaign, {"full-sync"}),
+        ((History, "why_no_partial_resync"), refuse_every_psync, campaign, {"full-sync"}),
         (
-            (History, "refusal"),
+            (History, "why_no_partial_resync"),
             accept_any_replication_id,
             campaign,
             {"same-stream", "equal-data", "defect"},
         ),
         (
-            (History, "rename"),
+            (History, "shift_replid"),
             extend_old_replication_id,
             campaign,
             {"same-stream", "equal-data", "lost-write"},

@@ -25,25 +25,25 @@ class Program:
         self.data = b""
         self.ends: list[int] = []  # the offset after each delivery
         self.events: list[str] = []
-        self.sides: list[Endpoint] = []
+        self.endpoints: list[Endpoint] = []
 
-    def accept(self, side: Endpoint) -> None:
-        side.owner = self
-        self.sides.append(side)
+    def accept(self, endpoint: Endpoint) -> None:
+        endpoint.owner = self
+        self.endpoints.append(endpoint)
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         self.events.append("opened")
 
-    def received(self, side: Endpoint, data: bytes) -> None:
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
         self.data += data
         self.ends.append(len(self.data))
         if self.reads:
-            side.acknowledge(len(data))
+            endpoint.acknowledge(len(data))
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         self.events.append(reason)
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         self.events.append("drained")
 
 
@@ -55,7 +55,7 @@ class Net:
         self.network = SimNetwork(self.world, Trace())
         self.server, self.client = Program(), Program()
         self.network.host("s").ports[6379] = self.server.accept
-        self.side = self.connect()
+        self.endpoint = self.connect()
         self.run_ms(100)
 
     def connect(self, target: str = "s", port: int = 6379) -> Endpoint:
@@ -66,7 +66,7 @@ class Net:
 
     @property
     def other(self) -> Endpoint:
-        return self.server.sides[-1]
+        return self.server.endpoints[-1]
 
 
 @pytest.fixture
@@ -80,7 +80,7 @@ def test_bytes_arrive_in_order_in_any_pieces() -> None:
         net = Net(seed)
         sent = b"".join(b"%05d" % n for n in range(50))
         for n in range(50):
-            net.side.send(b"%05d" % n)
+            net.endpoint.send(b"%05d" % n)
             net.run_ms(1)
         net.run_ms(100)
         assert net.server.data == sent
@@ -91,7 +91,7 @@ def test_bytes_arrive_in_order_in_any_pieces() -> None:
 def test_reordered_packets_are_delivered_together() -> None:
     net = Net()
     for n in range(50):
-        net.side.send(b"%05d" % n)
+        net.endpoint.send(b"%05d" % n)
     assert net.server.data == b""
     net.run_ms(100)
     assert net.server.data == b"".join(b"%05d" % n for n in range(50))
@@ -99,8 +99,8 @@ def test_reordered_packets_are_delivered_together() -> None:
 
 
 def test_close_reaches_the_peer_after_the_last_byte(net: Net) -> None:
-    net.side.send(b"bye")
-    net.side.close()
+    net.endpoint.send(b"bye")
+    net.endpoint.close()
     net.run_ms(100)
     assert net.server.data == b"bye"
     assert net.server.events == [CLOSED]
@@ -111,7 +111,7 @@ def test_close_reaches_the_peer_after_the_last_byte(net: Net) -> None:
 
 
 def test_reset_notifies_both_ends_and_drops_data_in_flight(net: Net) -> None:
-    net.side.send(b"lost")
+    net.endpoint.send(b"lost")
     assert net.network.cut("c", "s") == 1
     assert net.client.events == ["opened", RESET]
     assert net.server.events == [RESET]
@@ -129,8 +129,8 @@ def test_connecting_to_a_closed_port_or_unknown_host_fails(net: Net) -> None:
 def test_a_partition_holds_bytes_back_until_a_retransmission(net: Net) -> None:
     net.network.block("c", "s")
     net.network.block("s", "c")
-    net.side.send(b"held ")
-    net.side.send(b"back")
+    net.endpoint.send(b"held ")
+    net.endpoint.send(b"back")
     net.run_ms(5000)
     assert net.server.data == b""
     net.network.heal()
@@ -142,7 +142,7 @@ def test_a_partition_holds_bytes_back_until_a_retransmission(net: Net) -> None:
 
 def test_a_partition_may_be_one_way(net: Net) -> None:
     net.network.block("c", "s")
-    net.side.send(b"stuck")
+    net.endpoint.send(b"stuck")
     net.other.send(b"passes")
     net.run_ms(1000)
     assert net.client.data == b"passes"
@@ -152,7 +152,7 @@ def test_a_partition_may_be_one_way(net: Net) -> None:
 def test_a_blocked_connection_times_out(net: Net) -> None:
     net.network.settings.give_up_us = 20 * US_PER_S
     net.network.block("c", "s")
-    net.side.send(b"x")
+    net.endpoint.send(b"x")
     net.run_ms(19_000)
     assert net.client.events == ["opened"]
     net.run_ms(2000)
@@ -162,7 +162,7 @@ def test_a_blocked_connection_times_out(net: Net) -> None:
 def test_a_sender_without_acknowledgements_times_out(net: Net) -> None:
     net.network.settings.give_up_us = 5 * US_PER_S
     net.network.block(["s"], ["c"])
-    net.side.send(b"x")
+    net.endpoint.send(b"x")
     net.run_ms(4900)
     assert net.server.data == b"x"
     assert net.client.events == ["opened"]
@@ -202,7 +202,7 @@ def test_peers_get_a_reset_when_the_host_has_power_again(net: Net) -> None:
     host.powered = False
     net.run_ms(1000)
     assert net.client.events == ["opened"]
-    net.side.send(b"hello?")
+    net.endpoint.send(b"hello?")
     net.run_ms(10_000)
     assert net.client.events == ["opened"]
     host.powered = True
@@ -213,21 +213,21 @@ def test_peers_get_a_reset_when_the_host_has_power_again(net: Net) -> None:
 def test_a_slow_reader_gets_no_more_than_the_window(net: Net) -> None:
     net.network.settings.window_bytes = 100
     net.server.reads = False
-    net.side.send(b"a" * 250)
+    net.endpoint.send(b"a" * 250)
     net.run_ms(100)
     assert len(net.server.data) == 100
-    assert net.side.unsent_bytes == 150
+    assert net.endpoint.unsent_bytes == 150
     net.server.reads = True
     net.other.acknowledge(100)
     net.run_ms(1000)
     assert net.server.data == b"a" * 250
-    assert net.side.unsent_bytes == 0
+    assert net.endpoint.unsent_bytes == 0
     assert net.client.events == ["opened", "drained"]
 
 
 def test_a_route_has_a_rate_and_may_lose_packets(net: Net) -> None:
     net.network.settings.rate_bytes_s = 1000
-    net.side.send(b"x" * 500)
+    net.endpoint.send(b"x" * 500)
     net.run_ms(400)
     assert net.server.data == b""
     net.run_ms(200)
@@ -235,7 +235,7 @@ def test_a_route_has_a_rate_and_may_lose_packets(net: Net) -> None:
     net.network.settings.rate_bytes_s = 0
     net.network.settings.loss_ppm = 300_000
     for _ in range(20):
-        net.side.send(b"y")
+        net.endpoint.send(b"y")
     net.run_ms(100)
     assert len(net.server.data) < 520
     net.run_ms(60_000)
@@ -245,13 +245,13 @@ def test_a_route_has_a_rate_and_may_lose_packets(net: Net) -> None:
 def test_a_slow_route_delays_one_direction_until_it_is_healed() -> None:
     net = Net()
     net.network.delay(["c"], ["s"], 300 * US_PER_MS)
-    net.side.send(b"late")
+    net.endpoint.send(b"late")
     net.other.send(b"back")
     net.run_ms(290)
     assert (net.server.data, net.client.data) == (b"", b"back")
     assert not net.network.is_fault_free("c", "s", net.world.now_us)
     net.network.heal()
     net.run_ms(20)
-    net.side.send(b"!")
+    net.endpoint.send(b"!")
     net.run_ms(5)
     assert net.server.data == b"late!"

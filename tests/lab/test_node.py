@@ -72,7 +72,7 @@ def test_kill_loses_unsaved_data_but_shutdown_does_not(lab: Lab) -> None:
     assert str(lab("GET", "k")).startswith("LOADING")
     lab.run_ms(100)
     assert lab("GET", "k") == b"2"
-    assert lab.node.life == 3
+    assert lab.node.incarnation == 3
 
 
 def test_bgsave_saves_the_data_as_of_the_fork(lab: Lab) -> None:

@@ -71,19 +71,19 @@ class Watcher:
             self.node.files.replace(self.node.path, role)
             self.node.log("notice", f"a is a {role.decode()}")
 
-    def accepted(self, side: Endpoint) -> None:
-        side.send(self.node.files.read(self.node.path))
+    def accepted(self, endpoint: Endpoint) -> None:
+        endpoint.send(self.node.files.read(self.node.path))
 
-    def opened(self, side: Endpoint) -> None:
-        self.links.opened(side)
+    def opened(self, endpoint: Endpoint) -> None:
+        self.links.opened(endpoint)
 
-    def received(self, side: Endpoint, data: bytes) -> None:
-        self.links.received(side, data)
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
+        self.links.received(endpoint, data)
 
-    def lost(self, side: Endpoint, reason: str) -> None:
-        self.links.lost(side, reason)
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
+        self.links.lost(endpoint, reason)
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         """Do nothing: the send queue never fills."""
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
@@ -102,16 +102,16 @@ class Client:
     def __init__(self) -> None:
         self.data = b""
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Do nothing."""
 
-    def received(self, side: Endpoint, data: bytes) -> None:
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
         self.data += data
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         self.data += reason.encode()
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         """Do nothing: the client sends no data."""
 
 
@@ -170,7 +170,7 @@ def test_a_program_can_be_paused_and_restarted(pair: Pair) -> None:
     pair.run_ms(1000)
     assert pair.watcher.program is not first
     assert pair.log == ["a is a master", "a is a slave"]  # the role was in its file
-    assert pair.watcher.life == 2
+    assert pair.watcher.incarnation == 2
 
 
 def test_exceptions_of_a_program_are_reported_as_defects(pair: Pair) -> None:

@@ -87,7 +87,7 @@ class Program(EngineProgram):
         return ListenerKind()
 
     def start(self) -> None:
-        self._machine.listen(self.config.port)
+        self._sim_node.listen(self.config.port)
 
 
 def test_custom_server_runs_on_real_sockets() -> None:

@@ -43,7 +43,7 @@ def crash_before(node: SimSentinelNode, step: int, loses_power: bool) -> None:
     steps = itertools.count()
 
     def on_action(action: str) -> None:
-        if next(steps) == step and node.life == 1:
+        if next(steps) == step and node.incarnation == 1:
             raise ProcessEnd("killed")
 
     if loses_power:

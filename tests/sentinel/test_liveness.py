@@ -70,7 +70,7 @@ def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
     assert failure(outcome) == ("liveness", 39.0)
-    assert outcome.violations[0].text.endswith("all name a, but c is a primary too")
+    assert outcome.violations[0].text.endswith("all Sentinels name a, but c is a primary too")
 
 
 def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:

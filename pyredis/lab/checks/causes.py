@@ -40,10 +40,10 @@ class LossAnalysis:
     """The search for the cause of the loss of one write."""
 
     def __init__(
-        self, copies: Copies, succession: FailoverModel, client: SimClient, number: int
+        self, copies: Copies, failover_model: FailoverModel, client: SimClient, number: int
     ) -> None:
         self._copies = copies
-        self._failover_model = succession
+        self._failover_model = failover_model
         self._client = client
         self._number = number
         self._write = client.name, number

@@ -20,7 +20,7 @@ class CheckedRun(Protocol):
     world: World
     network: SimNetwork
     nodes: dict[str, SimDataNode]
-    machines: dict[str, SimNode]  # the data nodes and the Sentinels
+    servers: dict[str, SimNode]  # the data nodes and the Sentinels
     clients: dict[str, SimClient]
 
     def node_at(self, host: str, port: str) -> str:

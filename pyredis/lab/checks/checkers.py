@@ -54,10 +54,10 @@ server delays writes to the file because a sync is slow, when the process ends."
 class Checkers:
     """All checks of one run."""
 
-    def __init__(self, succession: FailoverModel, report: Callable[[Violation], None]) -> None:
-        run = succession.run
+    def __init__(self, failover_model: FailoverModel, report: Callable[[Violation], None]) -> None:
+        run = failover_model.run
         nodes = run.nodes
-        self.judge = LossChecker(succession, partial(self.fail, "lost-write"))
+        self.loss_checker = LossChecker(failover_model, partial(self.fail, "lost-write"))
         self.findings: dict[str, Findings] = {}  # at the end, by client
         self.checks_made = dict.fromkeys(CHECKS, 0)
         self._now_us: Callable[[], int] = lambda: run.world.now_us
@@ -76,14 +76,14 @@ class Checkers:
         self._copied: dict[str, int] = {}  # the boot number of the last full sync
         self._on_disk: dict[str, bool] = {}  # the files matched the data at the last exit
         self._full_syncs: dict[str, int] = {}
-        self._full_syncs_checked: dict[tuple[str, int, int], None] = {}  # node, life, session
+        self._full_syncs_checked: dict[tuple[str, int, int], None] = {}  # node, boot, session
         for node in nodes.values():
             node.on_history = self.on_history
             node.on_end = self.on_end
             node.on_ready = self.on_ready
             node.on_copy = self.on_copy
-            node.on_batch = self.judge.copies.observe
-            node.on_request = self.judge.copies.on_command
+            node.on_batch = self.loss_checker.copies.observe
+            node.on_request = self.loss_checker.copies.on_command
             node.on_defect = lambda text: self.fail("defect", text)
 
     def fail(self, kind: str, text: str) -> None:
@@ -100,7 +100,7 @@ class Checkers:
 
     def on_copy(self, node: SimDataNode) -> None:
         """Record that a replica has completed a full synchronization."""
-        self._copied[node.name] = node.life
+        self._copied[node.name] = node.incarnation
 
     def _check_full_syncs(self, node: SimDataNode) -> None:
         """Check that a partial resynchronization was impossible for each full sync just granted."""
@@ -113,7 +113,7 @@ class Checkers:
             replica = self._nodes.get(session.wire.peer.host.name)
             if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or replica is None:
                 continue
-            case = node.name, node.life, session.id
+            case = node.name, node.incarnation, session.id
             if case in self._full_syncs_checked or replica.state is ProcessState.DOWN:
                 continue
             self._full_syncs_checked[case] = None
@@ -133,7 +133,7 @@ class Checkers:
 
     def on_end(self, node: SimDataNode) -> None:
         """Save the ledgers of a server that is exiting, to compare them after its restart."""
-        self.judge.copies.on_end(node)
+        self.loss_checker.copies.on_end(node)
         self._before[node.name] = ledgers(node.engine)
         self._disks[node.name] = node.disk
         aof = node.parts.aof
@@ -142,7 +142,7 @@ class Checkers:
         # After a full sync the files are still those of the old data, until the next base file is
         # written. A restart before that brings the old data back, perhaps of another history.
         self._on_disk[node.name] = (
-            self._copied.get(node.name) != node.life
+            self._copied.get(node.name) != node.incarnation
             or (aof.state == ON and not aof.rewriting)
             or node.saved_all
         )
@@ -154,7 +154,9 @@ class Checkers:
         """Check that a server that has loaded its files has the writes that it had to keep."""
         self.checks_made["defect"] += 1
         before = self._before.get(node.name)
-        self.judge.copies.on_ready(node, "" if before is None else self._describe_restart(node))
+        self.loss_checker.copies.on_ready(
+            node, "" if before is None else self._describe_restart(node)
+        )
         if before is None or not self._on_disk[node.name] or self._is_erased(node):
             return
         self.checks_made["restart"] += 1
@@ -209,7 +211,7 @@ class Checkers:
             if node.resumed_us > limit_us:  # a paused process cannot sync
                 limit_us -= node.resumed_us - node.paused_us
         acknowledged = self._clients[client].acknowledged if client in self._clients else {}
-        arrived_us = self.judge.copies.of[node.name].arrived_us.get(client, {})
+        arrived_us = self.loss_checker.copies.of[node.name].arrived_us.get(client, {})
         for number in missing:
             mark = acknowledged.get(number)
             if mark is None:
@@ -229,9 +231,9 @@ class Checkers:
                 )
                 return
 
-    def mark(self, side: Endpoint) -> ReplyPosition:
+    def mark(self, endpoint: Endpoint) -> ReplyPosition:
         """Return the replication state of a server that is replying; implements ``Observer``."""
-        node = side.owner
+        node = endpoint.owner
         assert isinstance(node, SimDataNode)
         history = node.parts.replication.history
         return ReplyPosition(node.name, self._now_us(), history.replid, history.offset)
@@ -262,7 +264,7 @@ class Checkers:
             )
 
     def _holds(self, node: SimDataNode, key: bytes, number: int) -> bool:
-        if node.life == 0:
+        if node.incarnation == 0:
             return False
         if node.state is ProcessState.DOWN:
             return self._held_before(node, key, number)
@@ -370,11 +372,13 @@ class Checkers:
         """
         self._last_digest.clear()  # a defect may have changed data without the offset
         self.sample()
-        self.findings = {name: self.judge.findings(each) for name, each in self._clients.items()}
+        self.findings = {
+            name: self.loss_checker.findings(each) for name, each in self._clients.items()
+        }
         self.checks_made["lost-write"] += sum(
             len(each.acknowledged) for each in self._clients.values()
         )
-        self.checks_made["takeover"] = self.judge.copies.takeovers
+        self.checks_made["takeover"] = self.loss_checker.copies.takeovers
         for found in self.findings.values():
             for lost in found.lost:
                 if lost.cause == VIOLATION and not self._has_lost:

@@ -144,17 +144,17 @@ class Copies:
 
     def __init__(
         self,
-        succession: FailoverModel,
+        failover_model: FailoverModel,
         on_write: Callable[[DataCopy, SimClient], None],
         on_violation: Callable[[str], None],
     ) -> None:
         """``on_write`` is called when a primary has executed a write of a client."""
-        run = succession.run
+        run = failover_model.run
         self.of = {name: DataCopy(node) for name, node in run.nodes.items()}
         self.trails: dict[tuple[str, int], list[Term]] = {}
         """For each write, the term that executed it, and those to which its key was moved."""
         self.takeovers = 0  # promotions with a choice of replicas, or with a handover
-        self._failover_model = succession
+        self._failover_model = failover_model
         self._world = run.world
         self._clients = run.clients
         self._on_write = on_write
@@ -288,7 +288,7 @@ class Copies:
         peers = {
             name: self._snapshot(other, candidates.get(name), since.get(name, 0))
             for name, other in self.of.items()
-            if other is not copy and other.node.life
+            if other is not copy and other.node.incarnation
         }
         term = Term(node.name, start, self._world.now_us, parent, dict(copy.held), peers)
         term.election, term.was_synced, term.restart = election, copy.was_synced, copy.ending
@@ -311,21 +311,21 @@ class Copies:
 
     def _trouble(self, copy: DataCopy, since_us: int) -> str:
         """Describe how a server has failed or been cut off since ``since_us``; "" if it has not."""
-        node, calm, run = copy.node, self._failover_model.calm, self._failover_model.run
+        node, faults, run = copy.node, self._failover_model.faults, self._failover_model.run
         if node.state is ProcessState.DOWN:
             return f"{node.name} went down at {seconds(node.ended_us)} ({node.end})"
         if node.state is ProcessState.PAUSED:
             return f"{node.name} was paused at {seconds(node.paused_us)}"
-        if not copy.is_ready or (node.life > 1 and since_us == copy.ready_us):
+        if not copy.is_ready or (node.incarnation > 1 and since_us == copy.ready_us):
             return f"{node.name} was restarted at {seconds(node.booted_us)}"
         is_moved = any(step.words == ("new-address", node.name) for step in self._steps(copy))
         if is_moved or node.disk.room_bytes == 0 or node.sync_us > SLOW_US:
             return f"{node.name} had a new address, or a full or slow disk"
-        if calm.since_us(node, run.machines.values()) >= max(since_us, copy.role_us + 1):
+        if faults.since_us(node, run.servers.values()) >= max(since_us, copy.role_us + 1):
             return f"{node.name} was cut off or stalled"
-        if calm.reliable_since_us(node, run.machines.values()) > since_us:
+        if faults.reliable_since_us(node, run.servers.values()) > since_us:
             return f"the network of {node.name} was unreliable"
-        if any(calm.resolves_since_us(run.machines[n]) > since_us for n in run.scenario.sentinels):
+        if any(faults.resolves_since_us(run.servers[n]) > since_us for n in run.scenario.sentinels):
             return f"a Sentinel could not resolve the name of {node.name}"
         if not copy.is_primary and copy.order is None:
             return f"{node.name} had become a replica"

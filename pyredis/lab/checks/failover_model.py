@@ -59,7 +59,7 @@ class FailoverModel:
 
     def __init__(self, run: CheckedRun) -> None:
         self.run = run
-        self.calm = FaultHistory(run.machines, run.network)
+        self.faults = FaultHistory(run.servers, run.network)
         self.commands: list[OperatorCommand] = []  # all operator commands, oldest first
         self._in_failover: set[str] = set()  # servers that are executing a FAILOVER
         self._failover_ended_us: dict[str, int] = {}  # by server
@@ -95,7 +95,7 @@ class FailoverModel:
         if old.engine.role != "master" or old.parts.replication.failover.active:
             return False
         fault_us = max(
-            self.calm.reliable_since_us(old, [node]), node.fault_free_us, node.last_command_us
+            self.faults.reliable_since_us(old, [node]), node.fault_free_us, node.last_command_us
         )
         ended_us = self._failover_ended_us.get(old.name, 0)
         return max(failover.time_us, ended_us, fault_us) < self.run.world.now_us - US_PER_S

@@ -17,8 +17,8 @@ from pyredis.lab.world.network import SLOW_US, Route, SimNetwork
 class FaultHistory:
     """Queries about the current and past faults of a run's hosts and network."""
 
-    def __init__(self, machines: Mapping[str, SimNode], network: SimNetwork) -> None:
-        self._machines = machines
+    def __init__(self, servers: Mapping[str, SimNode], network: SimNetwork) -> None:
+        self._servers = servers
         self._network = network
 
     @property
@@ -28,17 +28,17 @@ class FaultHistory:
         return bool(settings.loss_ppm or settings.rate_bytes_s or settings.delay_max_us > SLOW_US)
 
     @property
-    def is_whole(self) -> bool:
+    def is_fault_free(self) -> bool:
         """Whether all nodes are running and no route is blocked or slow."""
-        return all(each.state is ProcessState.UP for each in self._machines.values()) and not any(
+        return all(each.state is ProcessState.UP for each in self._servers.values()) and not any(
             route.is_faulty for route in self._network.routes.values()
         )
 
     def changed_us(self) -> int:
         """Return the latest time at which a fault or an operator's command affected the run."""
         return max(
-            *(max(each.fault_free_us, each.last_command_us) for each in self._machines.values()),
-            *(each.host.resolver.changed_us for each in self._machines.values()),
+            *(max(each.fault_free_us, each.last_command_us) for each in self._servers.values()),
+            *(each.host.resolver.changed_us for each in self._servers.values()),
             *(route.fault_free_us for route in self._network.routes.values()),
         )
 
@@ -87,7 +87,7 @@ class FaultHistory:
         """
         left = {
             each.name
-            for each in self._machines.values()
+            for each in self._servers.values()
             if each.state is ProcessState.UP
             and max(each.fault_free_us, each.last_command_us, self.resolves_since_us(each))
             <= since_us

@@ -48,10 +48,10 @@ class Findings(NamedTuple):
 class LossChecker:
     """The checker that finds the lost writes of a run and requires a valid cause for each."""
 
-    def __init__(self, succession: FailoverModel, fail: Callable[[str], None]) -> None:
+    def __init__(self, failover_model: FailoverModel, fail: Callable[[str], None]) -> None:
         """``fail`` reports a violation."""
-        self.copies = Copies(succession, self._on_write, fail)
-        self._failover_model = succession
+        self.copies = Copies(failover_model, self._on_write, fail)
+        self._failover_model = failover_model
         self._fail = fail
         self._seen: dict[tuple[Term, str], int] = {}  # missing writes already classified, by client
         self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
@@ -71,7 +71,7 @@ class LossChecker:
 
         Otherwise the cause ``not-replicated`` would excuse a primary that has stopped replicating.
         """
-        node, calm, name = copy.node, self._failover_model.calm, client.name
+        node, faults, name = copy.node, self._failover_model.faults, client.name
         for other in self.copies.of.values():
             replica = other.node
             if other.is_primary or not other.is_ready or other.term is not copy.term:
@@ -87,7 +87,7 @@ class LossChecker:
             if (
                 address is not None
                 and self._failover_model.run.node_at(address[0], str(address[1])) == node.name
-                and max(calm.reliable_since_us(replica, [node]), node.fault_free_us) < since_us
+                and max(faults.reliable_since_us(replica, [node]), node.fault_free_us) < since_us
                 and not any(
                     self.copies.is_stalled(each, other.position_us) for each in (node, replica)
                 )

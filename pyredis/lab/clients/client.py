@@ -57,8 +57,8 @@ class ReplyPosition(NamedTuple):
 class Observer(Protocol):
     """The checker that inspects a server at the instant when it replies to a client."""
 
-    def mark(self, side: Endpoint) -> ReplyPosition:
-        """Return the replication state of the server that owns the endpoint ``side``."""
+    def mark(self, endpoint: Endpoint) -> ReplyPosition:
+        """Return the replication state of the server that owns ``endpoint``."""
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Check a WAIT reply, which claims that ``count`` replicas have ledger write ``number``."""
@@ -117,7 +117,7 @@ class SimClient:
         self.ledger = LEDGER + tag.encode() + load.name.encode()  # its key
         self._workload = Workload(self._rng, load.mix, tag) if load.mix else None
         self._host = network.host(load.name)
-        self._side: Endpoint | None = None
+        self._endpoint: Endpoint | None = None
         self._ready = False  # connected, to a primary if it needs one
         self._at = 0  # index into the targets
         self._reader = ReplyReader()
@@ -146,7 +146,7 @@ class SimClient:
         if self._awaited:
             if now_us > self._deadline_us:
                 self._leave()
-        elif self._side is None:
+        elif self._endpoint is None:
             self._connect()
         elif self._ready:
             self._operate()
@@ -172,28 +172,28 @@ class SimClient:
         self._reader = ReplyReader()
         self._deadline_us = self._world.now_us + TIMEOUT_US
         self._awaited = [lambda reply: None]  # the connection itself
-        self._side = self._network.connect(self, self._host, target, port)
+        self._endpoint = self._network.connect(self, self._host, target, port)
 
     def _leave(self) -> None:
         """Close the connection; the next operation tries the next server."""
-        side, self._side = self._side, None
+        endpoint, self._endpoint = self._endpoint, None
         self._awaited = []
         self._at += 1
-        if side is not None:
-            side.close()
+        if endpoint is not None:
+            endpoint.close()
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Start using a new connection, after checking the server's ROLE if a primary is needed."""
-        self._on_connected(side)
+        self._on_connected(endpoint)
         if self.load.finds_primary:
             self._ask([[b"ROLE"]], self._on_role_reply)
         else:
             self._ready = True
 
-    def _on_connected(self, side: Endpoint) -> None:
+    def _on_connected(self, endpoint: Endpoint) -> None:
         """Count a new connection to a data server, and start observing the server's replies."""
         self.connected += 1
-        side.peer.on_send = self._on_reply_sent
+        endpoint.peer.on_send = self._on_reply_sent
         self._awaited = []
 
     def _on_role_reply(self, reply: Reply) -> None:
@@ -202,28 +202,28 @@ class SimClient:
         else:
             self._leave()
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Try the next server after a lost connection. A pending write stays unacknowledged."""
-        if side is self._side:
-            self._side = None
+        if endpoint is self._endpoint:
+            self._endpoint = None
             self._awaited = []
             self._at += 1
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         """Do nothing: the client does not track its send queue."""
 
     # Requests and replies
 
     def _ask(self, requests: Operation, on_last: Callable[[Reply], None]) -> None:
-        assert self._side is not None
+        assert self._endpoint is not None
         self._awaited = [self._note_error] * (len(requests) - 1) + [on_last]
         self._deadline_us = self._world.now_us + TIMEOUT_US
-        self._side.send(b"".join(map(encode_command, requests)))
+        self._endpoint.send(b"".join(map(encode_command, requests)))
 
-    def received(self, side: Endpoint, data: bytes) -> None:
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Parse incoming replies and pass each to the callback that awaits it."""
-        side.acknowledge(len(data))
-        if side is not self._side:
+        endpoint.acknowledge(len(data))
+        if endpoint is not self._endpoint:
             return
         self._reader.receive(data)
         for reply in self._reader.replies():
@@ -231,14 +231,14 @@ class SimClient:
                 continue
             if self._awaited:
                 self._awaited.pop(0)(reply)
-            if side is not self._side:
+            if endpoint is not self._endpoint:
                 return  # the callback has closed the connection
 
-    def _on_reply_sent(self, side: Endpoint, data: bytes) -> None:
+    def _on_reply_sent(self, endpoint: Endpoint, data: bytes) -> None:
         """Record the server's state as it sends a reply, and check a WAIT count right then."""
-        if side.peer is not self._side:
+        if endpoint.peer is not self._endpoint:
             return  # too late: the client has left this server
-        self._mark = self._observer.mark(side)
+        self._mark = self._observer.mark(endpoint)
         if self._awaited and self._awaited[0] == self._on_wait_reply and data.startswith(b":"):
             count = int(data[1:].split(b"\r\n")[0])
             self._observer.on_wait(self, self._mark.node, self._number, count)
@@ -258,7 +258,7 @@ class SimClient:
             self.acknowledged[self._number] = self._mark
             self.acknowledged_set |= 1 << self._number
             self._trace.add(self._world.now_us, "ack", self.name, self._number)
-            if self.load.wait is not None and self._side is not None:
+            if self.load.wait is not None and self._endpoint is not None:
                 count, timeout_ms = self.load.wait
                 self.waits_asked += 1
                 self._ask([[b"WAIT", b"%d" % count, b"%d" % timeout_ms]], self._on_wait_reply)

@@ -72,7 +72,7 @@ class _ScenarioGenerator(Maintenance):
             for letter in "abcde"[:count]
         )
         self.spares = ["n"] if theme in (Theme.MAINTENANCE, Theme.CRISES) and self.chance(2) else []
-        self.nodes = self.machines = (*(n for shard in self.shards for n in shard), *self.spares)
+        self.nodes = self.servers = (*(n for shard in self.shards for n in shard), *self.spares)
         self.owners = {
             first: shard[0]
             for (first, _), shard in zip(divide_slots(count), self.shards, strict=True)

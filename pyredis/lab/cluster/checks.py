@@ -36,7 +36,7 @@ from pyredis.lab.cluster.liveness import Liveness
 from pyredis.lab.cluster.operator import Operator
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
-from pyredis.lab.scenario.model import CLUSTER_CHECKS, OPERATIONS, Step
+from pyredis.lab.scenario.model import CLUSTER_CHECKS
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.quorum import majority
 
@@ -56,26 +56,26 @@ class ClusterChecks:
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._world = run.world
-        self._faults = FaultHistory(run.machines, run.network)
+        self._faults = FaultHistory(run.servers, run.network)
         self._fail = run.checkers.fail
         self._checks_made = run.checkers.checks_made
         self._checks_made.update(dict.fromkeys(CLUSTER_CHECKS, 0))
         self._nodes = cast(dict[str, SimClusterNode], run.nodes)
-        self._read: dict[str, int] = {}  # how many decisions have been checked, by node
+        self._decisions_read: dict[str, int] = {}  # how many decisions have been checked, by node
         self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
-        self._voted: dict[str, int] = {}  # the epoch of the last one, by voter
+        self._voted: dict[str, int] = {}  # the epoch of the last vote, by voter
         self._voters: dict[tuple[int, str], dict[str, str]] = {}  # by epoch and candidate, by shard
         self._winners: dict[int, str] = {}  # by epoch
-        self._epochs: dict[str, tuple[int, int]] = {}  # life and current epoch, by node
-        self._told: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
-        self._followed: dict[str, str] = {}  # the node that each one had as its primary
+        self._epochs: dict[str, tuple[int, int]] = {}  # incarnation and current epoch, by node
+        self._announced: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
+        self._primary_of: dict[str, str] = {}  # the last known primary, by replica
         self._manual: dict[str, bool] = {}  # replica in a manual failover -> whether it caught up
         self._in_minority_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
         self._claims: dict[str, tuple[int, int]] = {}  # that successor's config epoch and slots
         self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
         self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
-        self._collided_us: dict[tuple[str, str], int] = {}  # since when two have one config epoch
+        self._collided_us: dict[tuple[str, str], int] = {}  # since when a pair has collided
         self._liveness = Liveness(run, self._faults)
         self.operator = Operator(run, self._liveness)
         self._imported: dict[str, tuple[SimClusterNode, int]] = {}  # target and time, by task
@@ -85,14 +85,14 @@ class ClusterChecks:
             cast(SimClusterClient, client).on_served = self._on_served
         for time_us in sorted({step.time_us for step in run.scenario.steps}):
             self._world.at(time_us + 1, self._find_minorities)  # before the next periodic check
-        self._world.after(_PERIOD_US, self._look)
+        self._world.after(_PERIOD_US, self._check_periodically)
 
     # Decisions and view changes
 
     def _on_change(self, node: SimClusterNode) -> None:
         """Run the checks for a node that has made a decision or changed its view in this batch."""
-        known = self._read.get(node.name, 0)
-        self._read[node.name] = len(node.decisions)
+        known = self._decisions_read.get(node.name, 0)
+        self._decisions_read[node.name] = len(node.decisions)
         for _, decision in node.decisions[known:]:
             self._on_decision(node, decision)
         self._check_vote(node)
@@ -100,7 +100,7 @@ class ClusterChecks:
         self._check_replaced(node)
         primary = node.cluster.myself.primary
         if primary is not None:
-            self._followed[node.name] = self._name_of(primary)
+            self._primary_of[node.name] = self._name_of(primary)
 
     def _check_vote(self, node: SimClusterNode) -> None:
         epoch, candidate = node.vote
@@ -125,20 +125,20 @@ class ClusterChecks:
     def _check_epoch(self, node: SimClusterNode) -> None:
         cluster = node.cluster
         myself, epoch = cluster.myself, cluster.current_epoch
-        life, before = self._epochs.get(myself.id, (0, 0))
-        self._epochs[myself.id] = node.life, epoch
+        incarnation, before = self._epochs.get(myself.id, (0, 0))
+        self._epochs[myself.id] = node.incarnation, epoch
         self._checks_made["epoch"] += 1
-        if life == node.life and epoch < before:
-            self._fail("epoch", f"{node.name} goes back from epoch {before} to {epoch}")
+        if incarnation == node.incarnation and epoch < before:
+            self._fail("epoch", f"{node.name} went back from epoch {before} to {epoch}")
         largest = max(each.config_epoch for each in cluster.nodes.values())
         if largest > epoch:
             self._fail("epoch", f"{node.name} knows config epoch {largest} in epoch {epoch}")
-        told = self._told.get(myself.id, 0)
-        if epoch < told:
-            self._fail("epoch", f"{node.name} is in epoch {epoch}, and has told of {told}")
+        announced = self._announced.get(myself.id, 0)
+        if epoch < announced:
+            self._fail("epoch", f"{node.name} is in epoch {epoch}, but announced {announced}")
         if node.files.disk.room_bytes is None:
             own = 0 if myself.is_replica else myself.config_epoch
-            self._told[myself.id] = max(told, own, node.vote[0])
+            self._announced[myself.id] = max(announced, own, node.vote[0])
 
     # Failovers
 
@@ -183,7 +183,7 @@ class ClusterChecks:
         failed = None if member is None else self._nodes.get(self._name_of(member))
         if failed is not None:
             if self._is_healthy(failed, node):
-                self._fail("false-alarm", f"{node.name} gives up {failed.name}, which is well")
+                self._fail("false-alarm", f"{node.name} flags the healthy {failed.name} as FAIL")
             self._on_fail_message(node, failed_id)
 
     def _on_fail_message(self, node: SimClusterNode, failed_id: str) -> None:
@@ -198,14 +198,16 @@ class ClusterChecks:
     def _on_attempt(self, node: SimClusterNode) -> None:
         election = node.cluster.election
         if election is not None:  # its primary may be new in this batch
-            self._followed[node.name] = self._name_of(election.primary)
-        primary = self._nodes.get(self._followed.get(node.name, ""))
+            self._primary_of[node.name] = self._name_of(election.primary)
+        primary = self._nodes.get(self._primary_of.get(node.name, ""))
         if node.name in self._manual or primary is None:
             return
-        # The owner of slots stays failed for twice the node timeout, though it answers.
+        # The owner of slots stays FAIL for twice the node timeout, even if it replies.
         since_us = self._world.now_us - 2 * _timeout_us(node) - _SLACK_US
         if not self._was_flagged(primary, since_us) and self._is_healthy(primary, node):
-            self._fail("false-alarm", f"{node.name} wants to replace {primary.name}, which is well")
+            self._fail(
+                "false-alarm", f"{node.name} requests votes against the healthy {primary.name}"
+            )
         if election is None:
             return  # it has ended in the same batch: the age of the data is not known any more
         config, age_ms = node.engine.config, node.cluster.server.silence_ms()
@@ -214,19 +216,22 @@ class ClusterChecks:
             config.repl_ping_replica_period * 1000,
         )
         if factor and age_ms > (1 + factor) * config.cluster_node_timeout + ping_ms:
-            self._fail("choice", f"{node.name} asks for votes, and its data are too old")
+            self._fail("choice", f"{node.name} requests votes, but its data is too old")
 
-    def _is_healthy(self, node: SimClusterNode, judge: SimClusterNode) -> bool:
-        """Return whether ``node`` has been up and reachable by a majority of ``judge``'s voters.
+    def _is_healthy(self, node: SimClusterNode, observer: SimClusterNode) -> bool:
+        """Return whether ``node`` has been up and reachable by a majority of ``observer``'s voters.
 
-        If it was ever flagged FAIL, ``judge`` must reach it too: only its answer clears the flag.
+        If it was ever flagged FAIL, ``observer`` must reach it too: only its answer clears the
+        flag.
         """
         if self._faults.is_lossy:
             return False
         self._checks_made["false-alarm"] += 1
-        since_us = self._world.now_us - 3 * _timeout_us(judge) - _SLACK_US
-        fault_free_us = self._faults.since_us(node, [judge] if node.name in self._failed_us else [])
-        voters = [self._nodes.get(self._name_of(voter)) for voter in judge.cluster.voters()]
+        since_us = self._world.now_us - 3 * _timeout_us(observer) - _SLACK_US
+        fault_free_us = self._faults.since_us(
+            node, [observer] if node.name in self._failed_us else []
+        )
+        voters = [self._nodes.get(self._name_of(voter)) for voter in observer.cluster.voters()]
         reached = sum(
             voter is not None and self._faults.since_us(voter, [node]) <= since_us
             for voter in voters
@@ -246,11 +251,11 @@ class ClusterChecks:
             del self._replaced_us[node.name]  # an operator has given it a new claim
             return
         self._checks_made["replaced"] += 1
-        spent_us = self._world.now_us - since_us - _held_us(node)
+        spent_us = self._world.now_us - since_us - _output_delay_us(node)
         is_ready = cluster.is_ok and not node.engine.pause.pauses_writes
         if is_ready and spent_us > _timeout_us(node) * 3 // 2 + _SLACK_US:
-            said = f"{seconds(spent_us)} after another node was elected in its place"
-            self._fail("replaced", f"{node.name} takes writes {said}")
+            detail = f"{seconds(spent_us)} after another node was elected in its place"
+            self._fail("replaced", f"{node.name} accepts writes {detail}")
 
     def _on_win(self, node: SimClusterNode, epoch: int) -> None:
         own_id = node.cluster.myself.id
@@ -260,10 +265,10 @@ class ClusterChecks:
         if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
             self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
         is_complete = self._manual.pop(node.name, None)
-        old = self._nodes.get(self._followed.get(node.name, ""))
+        old = self._nodes.get(self._primary_of.get(node.name, ""))
         self._replaced_us.pop(node.name, None)
         self._in_minority_us.pop(node.name, None)
-        if old is None or not old.life:
+        if old is None or not old.incarnation:
             return
         if not self._has_second_majority(node, epoch):
             self._replaced_us[old.name], old.is_watched = self._world.now_us, True
@@ -271,7 +276,7 @@ class ClusterChecks:
         if is_complete is None:
             self._checks_made["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
-                self._fail("choice", f"{node.name} is elected and was never to be")
+                self._fail("choice", f"{node.name} was elected despite cluster-replica-no-failover")
             if old.state is ProcessState.DOWN:
                 self._check_moved_keys(old, node)
                 self._check_time(old, node)
@@ -281,7 +286,7 @@ class ClusterChecks:
         voters = self._voters.get((epoch, winner.cluster.myself.id), {}).values()
         return any(
             self._nodes[name].cluster.myself.id in voters
-            and (old := self._nodes.get(self._followed.get(name, ""))) is not None
+            and (old := self._nodes.get(self._primary_of.get(name, ""))) is not None
             and old.cluster.myself.is_voter
             for name in self._unelected
         )
@@ -308,13 +313,13 @@ class ClusterChecks:
         # A host without power is noticed only at the next PING, up to half a node timeout later.
         limit_us = timeout_us * (3 if old.end == "power off" else 2) // 2 + _SLACK_US
         if spent_us > limit_us:
-            said = f"{seconds(spent_us)} after the end of {old.name}, not {seconds(limit_us)}"
-            self._fail("failover-time", f"{new.name} is the new primary {said}")
+            detail = f"{seconds(spent_us)} after {old.name} failed (limit: {seconds(limit_us)})"
+            self._fail("failover-time", f"{new.name} was elected {detail}")
 
-    # Slots that move
+    # Slot migrations
 
     def _on_imported(self, node: SimClusterNode, task_id: str) -> None:
-        self._imported[task_id] = node, self._world.now_us - _held_us(node)
+        self._imported[task_id] = node, self._world.now_us - _output_delay_us(node)
 
     def _on_exported(self, node: SimClusterNode, task_id: str, ranges: str) -> None:
         """Check that a migration's source has lost the slots if its target has claimed them."""
@@ -326,13 +331,13 @@ class ClusterChecks:
             return  # the claim of the target may never have left it
         self._checks_made["whole-move"] += 1
         if node.cluster.myself.slots & parse(ranges):
-            said = f"has completed the import of {ranges}, and {node.name} has kept them"
-            self._fail("whole-move", f"{target.name} {said}")
+            detail = f"has imported the slots {ranges}, but {node.name} still owns them"
+            self._fail("whole-move", f"{target.name} {detail}")
 
     def _check_moved_keys(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the new primary would recreate a key that the old one had migrated away."""
         fault_free_us, cluster = self._faults.since_us(new, self._nodes.values()), new.cluster
-        copies = self._run.checkers.judge.copies
+        copies = self._run.checkers.loss_checker.copies
         for client in self._run.clients.values():
             slot, trail = slot_of(client.ledger), copies.trails.get((client.name, 0), [])
             if self._faults.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:
@@ -346,19 +351,19 @@ class ClusterChecks:
                 self._checks_made["moved-write"] += 1
                 is_served = cluster.myself.slots >> slot & 1 and slot not in cluster.migrating
                 if is_served and client.name not in ledgers(new.engine):
-                    said = f"does not know that keys of {client.name} are on {target.node.name}"
-                    self._fail("moved-write", f"{new.name} takes over and {said}")
+                    detail = f"does not know that keys of {client.name} are on {target.node.name}"
+                    self._fail("moved-write", f"{new.name} was promoted, but {detail}")
 
     # Periodic checks
 
-    def _look(self) -> None:
-        self._world.after(_PERIOD_US, self._look)
+    def _check_periodically(self) -> None:
+        self._world.after(_PERIOD_US, self._check_periodically)
         self._find_minorities()
         self._check_collisions()
         self._liveness.check()
 
     def _find_minorities(self) -> None:
-        if self._in_minority_us or not self._faults.is_whole:
+        if self._in_minority_us or not self._faults.is_fault_free:
             for node in self._nodes.values():
                 if node.state is ProcessState.DOWN or self._reaches_majority(node):
                     self._in_minority_us.pop(node.name, None)
@@ -395,8 +400,10 @@ class ClusterChecks:
                 self._checks_made[kind] += 1
                 if mark.time_us - since_us > timeout_us * factor // 2 + _SLACK_US:
                     after = seconds(mark.time_us - since_us)
-                    said = f"{mark.node} acknowledges a write to {client.name} {after} after {what}"
-                    self._fail(kind, said)
+                    detail = (
+                        f"{mark.node} acknowledges a write to {client.name} {after} after {what}"
+                    )
+                    self._fail(kind, detail)
 
     def _reaches_majority(self, node: SimClusterNode) -> bool:
         voters = node.cluster.voters()
@@ -425,12 +432,7 @@ class ClusterChecks:
         return self._run.node_at(member.host, str(member.port))
 
 
-def moves_slots(step: Step) -> bool:
-    """Return whether a scenario step is an operator procedure or a CLUSTER MIGRATION command."""
-    return step.words[0] in OPERATIONS or step.words[3:5] == ("CLUSTER", "MIGRATION")
-
-
-def _held_us(node: SimClusterNode) -> int:
+def _output_delay_us(node: SimClusterNode) -> int:
     """Return the time since a node's last batch ran; a pause may have delayed its output."""
     return node.clock.monotonic_us() - node.engine.monotonic_ms * US_PER_MS
 

@@ -53,12 +53,12 @@ class SimClusterClient(SimClient):
         else:
             self._open(*self._owner)
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Handle a new connection: ask for the slot's owner, or resend a redirected operation."""
         if self._owner is None:
             self._ask([[b"CLUSTER", b"SLOTS"]], self._on_slots_reply)
             return
-        self._on_connected(side)
+        self._on_connected(endpoint)
         self._ready = True
         if self._resend is not None:
             requests, self._resend = self._resend, None
@@ -76,11 +76,11 @@ class SimClusterClient(SimClient):
         super()._leave()
         self._forget()
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Handle a lost connection, and forget the slot's owner, which may have failed."""
-        if side is self._side:
+        if endpoint is self._endpoint:
             self._forget()
-        super().lost(side, reason)
+        super().lost(endpoint, reason)
 
     def _forget(self) -> None:
         self._owner = self._resend = None
@@ -117,12 +117,12 @@ class SimClusterClient(SimClient):
                 self._leave()
             return
         self.errors[kind] = self.errors.get(kind, 0) + 1
-        side, owner, redirections = self._side, self._owner, self._redirections + 1
-        if side is None or redirections > _REDIRECTIONS_MAX:
+        endpoint, owner, redirections = self._endpoint, self._owner, self._redirections + 1
+        if endpoint is None or redirections > _REDIRECTIONS_MAX:
             self._leave()
             return
         host, _, port = words[1].rpartition(":")
-        address = _Address(host or side.peer.host.address, int(port))
+        address = _Address(host or endpoint.peer.host.address, int(port))
         self._leave()
         self._redirections, self._follows_ask = redirections, kind == "ASK"
         self._owner = owner if self._follows_ask else address

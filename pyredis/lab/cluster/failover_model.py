@@ -108,14 +108,14 @@ class ClusterFailoverModel(FailoverModel):
         return shutdown if is_asked else None
 
     def _candidates(self, node: SimDataNode, old: SimDataNode) -> dict[str, int]:
-        now_us, calm = self.run.world.now_us, self.calm
+        now_us, faults = self.run.world.now_us, self.faults
         timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
         # Replicas learn each other's offsets by gossip, which may be a node timeout old.
         lost_us = old.fault_free_us if old.state is not ProcessState.UP else now_us - 2 * timeout_us
         voters = [
             each
             for each in self._nodes.values()
-            if each.life and each not in (node, old) and each.cluster.myself.is_voter
+            if each.incarnation and each not in (node, old) and each.cluster.myself.is_voter
         ]
         shard_id = self.shard(node)
         # A voter that was down all the time has favored no replica.
@@ -124,10 +124,10 @@ class ClusterFailoverModel(FailoverModel):
             for each in voters
             if each.state is not ProcessState.DOWN or each.fault_free_us > lost_us
         ]
-        if any(calm.since_us(each, []) >= lost_us for each in voters) or any(
+        if any(faults.since_us(each, []) >= lost_us for each in voters) or any(
             time_us >= lost_us and isinstance(event, events.ElectionStarted)
             for each in self._nodes.values()
-            if each.life and self.shard(each) != shard_id
+            if each.incarnation and self.shard(each) != shard_id
             for time_us, event in each.decisions
         ):
             return {}
@@ -138,7 +138,7 @@ class ClusterFailoverModel(FailoverModel):
             if each is not old
             and self._nodes[each.name].cluster.myself.shard_id == shard_id
             and not each.engine.config.cluster_replica_no_failover
-            and calm.reliable_since_us(each, [node, *voters]) < lost_us
+            and faults.reliable_since_us(each, [node, *voters]) < lost_us
         }
 
     def obstacle(self, client: SimClient) -> str:
@@ -148,13 +148,15 @@ class ClusterFailoverModel(FailoverModel):
             primary = node.cluster.myself.primary
             if primary is not None and primary.slots >> slot_of(client.ledger) & 1:
                 ids = {voter.id for voter in node.cluster.voters()}
-                voters = (n for n in self._nodes.values() if n.life and n.cluster.myself.id in ids)
-                found.append((len(self.calm.reached(node, voters)), len(ids), majority(len(ids))))
+                voters = (
+                    n for n in self._nodes.values() if n.incarnation and n.cluster.myself.id in ids
+                )
+                found.append((len(self.faults.reached(node, voters)), len(ids), majority(len(ids))))
         if not found or any(count >= needed for count, _, needed in found):
             return ""
         return "{} of {} primaries can vote, and a replica needs {} votes".format(*max(found))
 
-    # Slots that move
+    # Slot migrations
 
     def has_keys_on_one_node(self, client: SimClient) -> bool:
         """Return whether the client's slot is stable, and was never separated from its keys."""
@@ -177,7 +179,7 @@ class ClusterFailoverModel(FailoverModel):
     def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Note the slots whose move this promotion or restart has interrupted."""
         new = self._nodes[node.name]
-        how = "was restarted" if old is node else "took over"
+        how = "was restarted" if old is node else "was promoted"
         for client in self.run.clients.values():
             slot = slot_of(client.ledger)
             ends = [each for each in self._primaries(old) if _is_involved(each, client)]
@@ -188,7 +190,7 @@ class ClusterFailoverModel(FailoverModel):
             self._exporting_at_end.discard((new.name, client.name))
             if was_end or (is_moving and (new in ends or old in ends)):
                 now = seconds(self.run.world.now_us)
-                why = f"{node.name} {how} at {now}, during the move of slot {slot}"
+                why = f"{node.name} {how} at {now}, during the migration of slot {slot}"
                 is_first = client.name not in self._excuses
                 self._excuse(client, Verdict(Cause.INTERRUPTED_MOVE, why))
                 if is_first and was_source and old is node:
@@ -243,7 +245,9 @@ class ClusterFailoverModel(FailoverModel):
     def _primaries(self, old: SimDataNode | None = None) -> list[SimClusterNode]:
         """Return the primaries. One that is down counts until replaced, or if it is ``old``."""
         found = [
-            each for each in self._nodes.values() if each.life and each.engine.role == "master"
+            each
+            for each in self._nodes.values()
+            if each.incarnation and each.engine.role == "master"
         ]
         running = {
             each.cluster.myself.shard_id for each in found if each.state is not ProcessState.DOWN
@@ -264,8 +268,8 @@ def _owns(node: SimClusterNode, slot: int) -> bool:
 def _is_open(node: SimClusterNode, slot: int) -> bool:
     """Return whether the slot is migrating from or to the node, key by key or atomically."""
     cluster = node.cluster
-    is_whole = cluster.server.slots_in_migration() >> slot & 1
-    return bool(is_whole) or slot in cluster.migrating or slot in cluster.importing
+    is_atomic = cluster.server.slots_in_migration() >> slot & 1
+    return bool(is_atomic) or slot in cluster.migrating or slot in cluster.importing
 
 
 def _is_moving(ends: list[SimClusterNode], slot: int) -> bool:

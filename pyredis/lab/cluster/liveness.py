@@ -89,7 +89,7 @@ class Liveness:
         self._unassigned = 0 if run.scenario.shards else ALL  # slots that need no owner
         self._forgotten: set[str] = set()  # IDs that some node was told to forget
         self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
-        self._imports: dict[tuple[str, int], int] = {}  # by node and slot: the life of the mark
+        self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
         for node in self._nodes.values():
             node.on_command = self._on_command
         for time_us in {s.time_us for s in run.scenario.steps if s.words[0] not in _HARMLESS}:
@@ -97,7 +97,7 @@ class Liveness:
 
     def is_settled(self) -> bool:
         """Return whether all properties have been found true since the last fault or command."""
-        return self.healthy_since_us >= 0 and self._faults.is_whole
+        return self.healthy_since_us >= 0 and self._faults.is_fault_free
 
     def on_repaired(self, error: str) -> None:
         """Record the end of the operator's ``repair``; a nonempty ``error`` fails the run."""
@@ -119,7 +119,7 @@ class Liveness:
             self._introduced.add(cluster.myself.id)
         elif verb == b"SETSLOT" and args[1:] and args[0].isdigit():
             if args[1] == b"IMPORTING" and not cluster.myself.is_replica:
-                self._imports[node.name, int(args[0])] = node.life
+                self._imports[node.name, int(args[0])] = node.incarnation
             elif args[1] == b"STABLE":
                 self._imports.pop((node.name, int(args[0])), None)
         elif verb == b"FORGET" and args:
@@ -139,7 +139,9 @@ class Liveness:
         for name, slot in list(self._imports):
             if self._nodes[name].cluster.myself.is_replica:
                 del self._imports[name, slot]
-        if not self._faults.is_whole or any(node.booted_us > self._checked_us for node in nodes):
+        if not self._faults.is_fault_free or any(
+            node.booted_us > self._checked_us for node in nodes
+        ):
             self._disturb()
         elif self.healthy_since_us >= 0 and now_us < self._checked_us + _HEALTHY_PERIOD_US:
             return
@@ -211,7 +213,7 @@ class Liveness:
 
     def _has_mark(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has no reason to have forgotten."""
-        return self._imports.get((node.name, slot)) == node.life
+        return self._imports.get((node.name, slot)) == node.incarnation
 
 
 class _Survey:

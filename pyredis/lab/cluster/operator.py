@@ -38,7 +38,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.cluster.liveness import Liveness
-    from pyredis.lab.cluster.operator_context import Request, Work
+    from pyredis.lab.cluster.operator_context import Procedure, Request
     from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
 
@@ -47,29 +47,29 @@ _JOIN_WAITS: Final = 20
 _REPAIR_ROUNDS: Final = 8
 
 
-def plan(site: OperatorContext, words: tuple[str, ...]) -> Work:
+def plan(context: OperatorContext, words: tuple[str, ...]) -> Procedure:
     """Return the procedure for a scenario action. It raises ProcedureError if it cannot finish."""
     verb, *args = words
-    procedures: dict[str, Callable[[], Work]] = {
-        "reshard": lambda: resharding.reshard(site, members(parse(args[0])), args[2]),
-        "abort": lambda: resharding.abort(site, members(parse(args[0]))),
-        "fix": lambda: resharding.fix(site),
-        "add-node": lambda: _add_node(site, args[0]),
-        "add-replica": lambda: _add_replica(site, args[0], args[2]),
-        "del-node": lambda: _delete_node(site, args[0]),
-        "repair": lambda: _repair(site),
+    procedures: dict[str, Callable[[], Procedure]] = {
+        "reshard": lambda: resharding.reshard(context, members(parse(args[0])), args[2]),
+        "abort": lambda: resharding.abort(context, members(parse(args[0]))),
+        "fix": lambda: resharding.fix(context),
+        "add-node": lambda: _add_node(context, args[0]),
+        "add-replica": lambda: _add_replica(context, args[0], args[2]),
+        "del-node": lambda: _delete_node(context, args[0]),
+        "repair": lambda: _repair(context),
     }
     return procedures[verb]()
 
 
-class Progress:
+class RunningProcedure:
     """An operator procedure in progress, which is advanced one request at a time."""
 
-    def __init__(self, site: OperatorContext, words: tuple[str, ...]) -> None:
+    def __init__(self, context: OperatorContext, words: tuple[str, ...]) -> None:
         self.words = words
         self.error = ""  # why it has stopped early
-        self._site = site
-        self._work = plan(site, words)
+        self._context = context
+        self._procedure = plan(context, words)
         self._left = int(words[-1]) if words[-2:-1] == ("steps",) else -1
         self._request = WAIT
 
@@ -78,16 +78,16 @@ class Progress:
         try:
             if isinstance(reply, Failure):
                 node, *_, command = self._request
-                self._request = self._work.throw(
+                self._request = self._procedure.throw(
                     ProcedureError(f"at {node}: {command}: {show(reply)}")
                 )
             else:
-                self._request = self._work.send(reply)
+                self._request = self._procedure.send(reply)
         except StopIteration:
             return None
         except ProcedureError as error:
             self.error = str(error)
-            self._site.run.remark(f"{' '.join(self.words)}: stopped: {error}")
+            self._context.run.remark(f"{' '.join(self.words)}: stopped: {error}")
             return None
         if not self._left:
             return None
@@ -98,54 +98,54 @@ class Progress:
 # Members
 
 
-def _add_node(site: OperatorContext, name: str) -> Work:
+def _add_node(context: OperatorContext, name: str) -> Procedure:
     """Introduce a node with CLUSTER MEET, then forget the IDs that no node has any more."""
-    others = [other for other in site.primaries() if other != name]
+    others = [other for other in context.primaries() if other != name]
     if not others:
         raise ProcedureError("there is no other primary")
-    view = site.view(name)
+    view = context.view(name)
     if len(view.known) > 1:
         raise ProcedureError(f"{name} already knows other nodes")
-    yield name, f"CLUSTER MEET {site.address(others[0])}"
+    yield name, f"CLUSTER MEET {context.address(others[0])}"
     for _ in range(_JOIN_WAITS):
         yield WAIT
-        views = site.members()
+        views = context.members()
         if name in views and all(each.id in views[name].known for each in views.values()):
-            yield from _forget_stale_ids(site)
+            yield from _forget_stale_ids(context)
             return
     raise ProcedureError(f"{name} has not joined")
 
 
-def _add_replica(site: OperatorContext, name: str, node: str) -> Work:
-    yield from _add_node(site, name)
-    yield name, f"CLUSTER REPLICATE {site.view(site.primary_of(node)).id}"
+def _add_replica(context: OperatorContext, name: str, node: str) -> Procedure:
+    yield from _add_node(context, name)
+    yield name, f"CLUSTER REPLICATE {context.view(context.primary_of(node)).id}"
 
 
-def _delete_node(site: OperatorContext, name: str) -> Work:
+def _delete_node(context: OperatorContext, name: str) -> Procedure:
     """Remove a node without slots, as ``redis-cli --cluster del-node`` does."""
-    leaving, others = site.view(name), site.members()
+    leaving, others = context.view(name), context.members()
     others.pop(name, None)
     if leaving.slots:
         raise ProcedureError(f"{name} still has slots")
     for other, view in others.items():
         if view.primary_id == leaving.id:
-            yield from _attach(site, other)
+            yield from _attach(context, other)
         yield other, f"CLUSTER FORGET {leaving.id}"
     yield name, "CLUSTER RESET SOFT"
 
 
-def _attach(site: OperatorContext, name: str) -> Work:
+def _attach(context: OperatorContext, name: str) -> Procedure:
     """Make a node a replica of the owner of slots that has the fewest replicas."""
-    views = site.members().values()
+    views = context.members().values()
     followed = [view.primary_id for view in views]
     if owners := [view.id for view in views if view.slots]:
         yield name, f"CLUSTER REPLICATE {min(owners, key=followed.count)}"
 
 
-def _stale_ids(site: OperatorContext) -> dict[str, int]:
+def _stale_ids(context: OperatorContext) -> dict[str, int]:
     """Return the known IDs that no member has, with their slots. Empty while a node is down."""
-    views, stale = site.members(), dict[str, int]()
-    if all(map(site.run.is_up, site.run.scenario.nodes)):
+    views, stale = context.members(), dict[str, int]()
+    if all(map(context.run.is_up, context.run.scenario.nodes)):
         present = {view.id for view in views.values()}
         for view in views.values():
             for node_id in sorted(view.known.keys() - present):
@@ -153,63 +153,63 @@ def _stale_ids(site: OperatorContext) -> dict[str, int]:
     return stale
 
 
-def _forget_stale_ids(site: OperatorContext) -> Work:
+def _forget_stale_ids(context: OperatorContext) -> Procedure:
     """Forget the former IDs of erased and reset nodes, unless they still have slots."""
-    for node_id, slots in _stale_ids(site).items():
+    for node_id, slots in _stale_ids(context).items():
         if not slots:
-            yield from _forget(site, node_id)
+            yield from _forget(context, node_id)
 
 
-def _forget(site: OperatorContext, node_id: str) -> Work:
-    for name, view in site.members().items():
+def _forget(context: OperatorContext, node_id: str) -> Procedure:
+    for name, view in context.members().items():
         if view.primary_id == node_id:
-            yield from _attach(site, name)
-    yield from send_to_all(site.members(), f"CLUSTER FORGET {node_id}")
+            yield from _attach(context, name)
+    yield from send_to_all(context.members(), f"CLUSTER FORGET {node_id}")
 
 
 # Repair
 
 
-def _repair(site: OperatorContext) -> Work:
+def _repair(context: OperatorContext) -> Procedure:
     """Fix what the cluster cannot fix by itself, one kind of problem in each round.
 
     Each round waits for the liveness checks, so no repair can hide a fault from them.
     """
     for _ in range(_REPAIR_ROUNDS):
-        while not site.is_settled():
+        while not context.is_settled():
             yield WAIT
-        views = site.primaries()
+        views = context.primaries()
         uncovered = ALL
         for view in views.values():
             uncovered &= ~view.slots
-        if stale := _stale_ids(site):
-            work = _replace_lost_nodes(site, stale)
+        if stale := _stale_ids(context):
+            procedure = _replace_lost_nodes(context, stale)
         elif uncovered and views:
-            work = _cover(views, uncovered)
+            procedure = _cover(views, uncovered)
         elif resharding.open_slots(views):
-            work = resharding.close_open_slots(site)
+            procedure = resharding.close_open_slots(context)
         else:
             return
         try:
-            yield from work
+            yield from procedure
         except ProcedureError as error:
-            site.run.remark(f"repair: {error}")
+            context.run.remark(f"repair: {error}")
         yield WAIT
     raise ProcedureError(f"the cluster is not repaired after {_REPAIR_ROUNDS} rounds")
 
 
-def _replace_lost_nodes(site: OperatorContext, stale: dict[str, int]) -> Work:
+def _replace_lost_nodes(context: OperatorContext, stale: dict[str, int]) -> Procedure:
     """Promote the best replica of each lost primary. Forget a node that has no successor."""
     for node_id, slots in stale.items():
-        views = site.members()
+        views = context.members()
         offsets = {name: v.offset() for name, v in views.items() if v.primary_id == node_id}
         if slots and offsets and all(views[name].known.get(node_id) for name in offsets):
             yield max(offsets, key=offsets.__getitem__), "CLUSTER FAILOVER TAKEOVER"
             return  # its claim has to spread before another node picks an epoch
-        yield from _forget(site, node_id)
+        yield from _forget(context, node_id)
 
 
-def _cover(views: dict[str, NodeView], uncovered: int) -> Work:
+def _cover(views: dict[str, NodeView], uncovered: int) -> Procedure:
     """Assign slots that no node claims: each range to the node with most keys in its first slot."""
     for first, last in ranges(uncovered):
         name = max(views, key=lambda name: views[name].count_keys(first))
@@ -231,25 +231,25 @@ class Operator:
     def __init__(self, run: Simulation, liveness: Liveness) -> None:
         self._run = run
         self._liveness = liveness
-        self._site = OperatorContext(run, PORT, partial(_views, run), liveness.is_settled)
+        self._context = OperatorContext(run, PORT, partial(_views, run), liveness.is_settled)
         self._rng = run.world.stream("operator")
         self._numbers = itertools.count()
-        self._jobs: list[Progress] = []  # running or queued, in the order of the scenario
-        self._awaited: dict[Progress, int] = {}  # the number of the unanswered request
+        self._jobs: list[RunningProcedure] = []  # running or queued, in the order of the scenario
+        self._awaited: dict[RunningProcedure, int] = {}  # the number of the unanswered request
 
     def perform(self, words: tuple[str, ...]) -> None:
         """Start the procedure for an action, once the earlier ones for its slots have ended."""
-        self._jobs.append(job := Progress(self._site, words))
+        self._jobs.append(job := RunningProcedure(self._context, words))
         self._start(job)
 
-    def _start(self, job: Progress) -> None:
+    def _start(self, job: RunningProcedure) -> None:
         earlier = self._jobs[: self._jobs.index(job)]
         if any(_slots_of(each.words) & _slots_of(job.words) for each in earlier):
             self._run.world.after(US_PER_MS * WAIT_MS // 10, self._start, job)
         else:
             self._advance(job, None)
 
-    def _advance(self, job: Progress, reply: Reply) -> None:
+    def _advance(self, job: RunningProcedure, reply: Reply) -> None:
         request, world = job.advance(reply), self._run.world
         if request is None:
             self._jobs.remove(job)
@@ -270,7 +270,7 @@ class Operator:
                     on_reply(Failure("ERR the node is down"))
             world.after(_REPLY_TIMEOUT_US, on_reply, Failure("ERR no reply"))
 
-    def _on_reply(self, job: Progress, number: int, reply: Reply) -> None:
+    def _on_reply(self, job: RunningProcedure, number: int, reply: Reply) -> None:
         if self._awaited.get(job) == number:
             del self._awaited[job]
             delay_us = self._rng.randrange(US_PER_MS // 4, 2 * US_PER_MS)

@@ -1,7 +1,7 @@
 """What the operator's procedures need: a view of each node, and a way to send commands.
 
-A procedure is a generator (``Work``). It yields a ``Request`` and receives the reply, or yields
-``WAIT``. So the same procedure runs in the simulator (``operator.py``) and on real processes
+A procedure is a generator (``Procedure``). It yields a ``Request`` and receives the reply, or
+yields ``WAIT``. So the same procedure runs in the simulator (``operator.py``) and on real processes
 (``real.py``), and clients write and faults happen between any two of its commands.
 """
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 Request = tuple[str, ...]
 """The name of a node, then one or more commands. They are pipelined; the last reply counts."""
 
-Work = Generator[Request, Any, None]
+Procedure = Generator[Request, Any, None]
 """A procedure. Its ``yield`` raises ProcedureError after an error reply or a timeout."""
 
 WAIT: Final[Request] = ()
@@ -84,7 +84,7 @@ class OperatorContext(NamedTuple):
         return f"{self.run.network.host(name).address} {self.port}"
 
 
-def send_to_all(names: Collection[str], command: str) -> Work:
+def send_to_all(names: Collection[str], command: str) -> Procedure:
     """Send a command to each of these nodes, and ignore errors."""
     for name in names:
         with suppress(ProcedureError):

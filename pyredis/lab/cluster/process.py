@@ -83,19 +83,19 @@ class ClusterProgram(DataProgram):
 
     # Links
 
-    def accepted(self, side: Endpoint) -> None:
+    def accepted(self, endpoint: Endpoint) -> None:
         """Handle a new connection from a client, or from another node on the bus port."""
-        if side.port == self._bus_port:
-            self._bus.accepted(side)
+        if endpoint.port == self._bus_port:
+            self._bus.accepted(endpoint)
         else:
-            super().accepted(side)
+            super().accepted(endpoint)
 
-    def received(self, side: Endpoint, data: bytes) -> None:
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Pass received bytes to the bus or to the client's session."""
-        if self._bus.holds(side):
-            self._bus.received(side, data)
+        if self._bus.holds(endpoint):
+            self._bus.received(endpoint, data)
         else:
-            super().received(side, data)
+            super().received(endpoint, data)
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
         """Run an operator's command on this host, after calling the ``on_command`` hook."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.client.replies import Failure, Reply, text
 from pyredis.lab.cluster import bootstrap
-from pyredis.lab.cluster.operator import Progress
+from pyredis.lab.cluster.operator import RunningProcedure
 from pyredis.lab.cluster.operator_context import WAIT_MS, NodeView, OperatorContext, arguments
 from pyredis.lab.real.addresses import PORT
 from pyredis.lab.world.world import US_PER_MS
@@ -32,7 +32,7 @@ def initial_files(run: RealRun, name: str) -> dict[str, str]:
 
 def perform(run: RealRun, words: tuple[str, ...]) -> Iterator[None]:
     """Run the operator procedure of a scenario step, yielding after each command."""
-    job = Progress(OperatorContext(run, PORT, partial(_views, run), lambda: True), words)
+    job = RunningProcedure(OperatorContext(run, PORT, partial(_views, run), lambda: True), words)
     reply: Reply = None
     while (request := job.advance(reply)) is not None:
         reply = None

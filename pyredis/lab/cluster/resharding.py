@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.lab.cluster.operator_context import ProcedureError, send_to_all
 
 if TYPE_CHECKING:
-    from pyredis.lab.cluster.operator_context import NodeView, OperatorContext, Request, Work
+    from pyredis.lab.cluster.operator_context import NodeView, OperatorContext, Procedure, Request
 
 _KEYS_AT_ONCE: Final = 10
 _ALL_KEYS: Final = 1_000_000
@@ -30,25 +30,25 @@ def _owners(views: Mapping[str, NodeView], slot: int) -> list[str]:
 # Moving
 
 
-def reshard(site: OperatorContext, slots: Iterable[int], node: str) -> Work:
+def reshard(context: OperatorContext, slots: Iterable[int], node: str) -> Procedure:
     """Move slots with their keys to the shard of a node, one slot after the other."""
-    target = site.primary_of(node)
+    target = context.primary_of(node)
     for slot in slots:
-        views = site.primaries()
+        views = context.primaries()
         owners = _owners(views, slot)
         if any(slot in view.importing for name, view in views.items() if name != target):
-            site.run.remark(f"reshard: slot {slot} is migrating to another node, and is skipped")
+            context.run.remark(f"reshard: slot {slot} is migrating to another node, and is skipped")
         elif len(owners) == 1 and owners != [target]:
-            yield from _move_slot(site, slot, owners[0], target)
+            yield from _move_slot(context, slot, owners[0], target)
 
 
-def abort(site: OperatorContext, slots: Iterable[int]) -> Work:
+def abort(context: OperatorContext, slots: Iterable[int]) -> Procedure:
     """Give up interrupted moves: tell all primaries that the owner keeps the slot.
 
     A slot of which keys have already moved is left to ``fix``.
     """
     for slot in slots:
-        views = site.primaries()
+        views = context.primaries()
         owners = _owners(views, slot)
         others = [name for name in views if name not in owners]
         if len(owners) != 1 or any(views[name].count_keys(slot) for name in others):
@@ -58,26 +58,26 @@ def abort(site: OperatorContext, slots: Iterable[int]) -> Work:
 
 
 def _move_slot(
-    site: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
-) -> Work:
+    context: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
+) -> Procedure:
     """Open the slot, move its keys, then assign it on all primaries, the target first."""
-    source_id, target_id = site.view(source).id, site.view(target).id
+    source_id, target_id = context.view(source).id, context.view(target).id
     yield target, f"CLUSTER SETSLOT {slot} IMPORTING {source_id}"
     yield source, f"CLUSTER SETSLOT {slot} MIGRATING {target_id}"
-    yield from _move_keys(site, slot, source, target, replaces)
+    yield from _move_keys(context, slot, source, target, replaces)
     command = f"CLUSTER SETSLOT {slot} NODE {target_id}"
     yield target, command
     yield from send_to_all([source], command)  # it is a replica by now if that was its last slot
-    for name in site.primaries():
+    for name in context.primaries():
         if name not in (source, target):
             yield name, command
 
 
 def _move_keys(
-    site: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
-) -> Work:
+    context: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
+) -> Procedure:
     """Move all keys of a slot. Without ``replaces``, conflicting values raise ProcedureError."""
-    migrate = f'MIGRATE {site.address(target)} "" 0 1000'
+    migrate = f'MIGRATE {context.address(target)} "" 0 1000'
     while keys := (yield from _keys(source, slot, _KEYS_AT_ONCE)):
         names = " ".join(keys)
         if not replaces:
@@ -96,7 +96,7 @@ def _keys(node: str, slot: int, count: int) -> Generator[Request, Any, list[str]
     return [key.decode() for key in keys]
 
 
-def _compare_values(source: str, target: str, names: str) -> Work:
+def _compare_values(source: str, target: str, names: str) -> Procedure:
     """Raise ProcedureError if a key exists on both nodes with different values."""
     ours = yield source, f"DEBUG DIGEST-VALUE {names}"
     theirs = yield target, f"DEBUG DIGEST-VALUE {names}"
@@ -108,22 +108,22 @@ def _compare_values(source: str, target: str, names: str) -> Work:
 # redis-cli --cluster fix
 
 
-def fix(site: OperatorContext) -> Work:
+def fix(context: OperatorContext) -> Procedure:
     """Close open slots as ``redis-cli --cluster fix`` does.
 
     The operator answers "no" when the tool offers to assign uncovered slots: that would hide a lost
     owner from the liveness checks. ``repair`` assigns them after these checks.
     """
-    views = site.primaries()  # the tool loads the configuration once
-    running = {view.id for view in site.members().values()}
+    views = context.primaries()  # the tool loads the configuration once
+    running = {view.id for view in context.members().values()}
     for view in views.values():
         if any(slots and node_id not in running for node_id, slots in view.known.items()):
             raise ProcedureError("a primary is unreachable")
     for slot in open_slots(views):
-        yield from _fix_slot(site, views, slot)
+        yield from _fix_slot(context, views, slot)
 
 
-def _fix_slot(site: OperatorContext, views: Mapping[str, NodeView], slot: int) -> Work:
+def _fix_slot(context: OperatorContext, views: Mapping[str, NodeView], slot: int) -> Procedure:
     counts: dict[str, int] = {}
     for name in views:
         counts[name] = yield name, f"CLUSTER COUNTKEYSINSLOT {slot}"
@@ -140,18 +140,18 @@ def _fix_slot(site: OperatorContext, views: Mapping[str, NodeView], slot: int) -
     if importing and not migrating:
         for name in importing:
             if name != owner:
-                yield from _move_keys(site, slot, name, owner)
+                yield from _move_keys(context, slot, name, owner)
                 yield name, f"CLUSTER SETSLOT {slot} STABLE"
         for name in views:
             if name != owner:
                 yield name, f"CLUSTER SETSLOT {slot} NODE {owner_id}"
     elif len(migrating) == 1:
-        yield from _finish_move(site, views, slot, migrating[0], importing)
+        yield from _finish_move(context, views, slot, migrating[0], importing)
     else:
         raise ProcedureError(f"redis-cli cannot fix slot {slot}")
 
 
-def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) -> Work:
+def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) -> Procedure:
     """Give a slot to one node with a new epoch, and have the other claimants import it."""
     delete = f"CLUSTER DELSLOTS {slot}"
     yield owner, f"CLUSTER SETSLOT {slot} STABLE"
@@ -164,12 +164,12 @@ def _reassign(slot: int, owner: str, owner_id: str, claimants: Iterable[str]) ->
 
 
 def _finish_move(
-    site: OperatorContext,
+    context: OperatorContext,
     views: Mapping[str, NodeView],
     slot: int,
     source: str,
     importing: list[str],
-) -> Work:
+) -> Procedure:
     """Complete the migration of a slot from ``source``, or close it if no target is importing."""
     targets = importing
     if len(importing) > 1:
@@ -177,7 +177,7 @@ def _finish_move(
             raise ProcedureError(f"redis-cli cannot fix slot {slot}")
         targets = [name for name in importing if views[name].id == views[source].migrating[slot]]
     if targets:
-        yield from _move_slot(site, slot, source, targets[0])
+        yield from _move_slot(context, slot, source, targets[0])
     for name in importing if targets else (source, *importing):
         if name not in targets:
             yield name, f"CLUSTER SETSLOT {slot} STABLE"
@@ -186,10 +186,10 @@ def _finish_move(
 # Manual repair
 
 
-def close_open_slots(site: OperatorContext) -> Work:
+def close_open_slots(context: OperatorContext) -> Procedure:
     """Close all open slots. Of a key that exists twice, keep the copy that clients are using."""
-    for slot in open_slots(site.primaries()):
-        views = site.primaries()
+    for slot in open_slots(context.primaries()):
+        views = context.primaries()
         owners = _owners(views, slot)
         if len(owners) != 1:
             continue  # the nodes have not agreed yet
@@ -200,17 +200,17 @@ def close_open_slots(site: OperatorContext) -> Work:
             if name != owner and (slot in view.importing or view.count_keys(slot))
         ]
         if len(non_owners) == 1 and slot in views[owner].migrating:
-            yield from _move_slot(site, slot, owner, non_owners[0], replaces=True)
+            yield from _move_slot(context, slot, owner, non_owners[0], replaces=True)
             continue
         yield owner, f"CLUSTER SETSLOT {slot} STABLE"  # a migrating node accepts no keys
         for name in non_owners:
             yield name, f"CLUSTER SETSLOT {slot} IMPORTING {views[owner].id}"
             yield from _drop_duplicates(slot, name, owner)
-            yield from _move_keys(site, slot, name, owner, replaces=True)
+            yield from _move_keys(context, slot, name, owner, replaces=True)
             yield name, f"CLUSTER SETSLOT {slot} STABLE"
 
 
-def _drop_duplicates(slot: int, non_owner: str, owner: str) -> Work:
+def _drop_duplicates(slot: int, non_owner: str, owner: str) -> Procedure:
     """Delete from ``non_owner`` each key of the slot that the owner also has."""
     theirs = yield from _keys(non_owner, slot, _ALL_KEYS)
     used = yield from _keys(owner, slot, _ALL_KEYS)

@@ -28,7 +28,7 @@ class BlockingCall:
         if found is None:
             raise LookupError(host)
         self._ways = network.route(caller.host, found), network.route(found, caller.host)
-        self._target = found.machine
+        self._target = found.node
         self._lines: list[bytes] = []
         if not found.powered or any(way.blocked for way in self._ways):
             self._time_out()
@@ -38,7 +38,7 @@ class BlockingCall:
 
     def _time_out(self) -> None:
         self._caller.hold(self._timeout_us)
-        self._caller.disturb(self._timeout_us)
+        self._caller.record_fault(self._timeout_us)
         raise TimeoutError
 
     def _wait_round_trip(self) -> None:

@@ -47,10 +47,10 @@ class SimLinks:
         """``deliver`` is called with each event, inside a batch."""
         self._node = node
         self._deliver = deliver
-        self._sides: dict[int, Endpoint] = {}
+        self._endpoints: dict[int, Endpoint] = {}
         self._unread: dict[Endpoint, list[bytes]] = {}  # of links that are held
         self._accepted = 0
-        self._life = node.life
+        self._incarnation = node.incarnation
         self._resolving: dict[int, Connect] = {}  # links that wait for a lookup
         self._late: dict[str, tuple[str, int]] = {}  # by name: an unused answer, and its expiry
 
@@ -69,7 +69,7 @@ class SimLinks:
             return
         if isinstance(action, Close):
             self._resolving.pop(action.link, None)
-        found = self._sides.get(action.link)
+        found = self._endpoints.get(action.link)
         if found is None:
             return
         if isinstance(action, Send):
@@ -79,14 +79,14 @@ class SimLinks:
         elif isinstance(action, Resume):
             self._node.later(self._read_on, found)
         else:
-            del self._sides[action.link]
+            del self._endpoints[action.link]
             self._unread.pop(found, None)
             found.state = None
             found.close()
 
     def _resolved(self, name: str, address: str | None) -> None:
         node = self._node
-        if not node.is_same_process(self._life):
+        if not node.is_same_process(self._incarnation):
             return
         waiting = [action for action in self._resolving.values() if action.host == name]
         if address is not None and not waiting:
@@ -99,68 +99,68 @@ class SimLinks:
                 self._connect(action, address)
 
     def _unresolved(self, number: int) -> None:
-        if number in self._resolving and self._node.is_same_process(self._life):
+        if number in self._resolving and self._node.is_same_process(self._incarnation):
             del self._resolving[number]
             self._deliver(Lost(number, UNKNOWN_HOST))
 
     def _connect(self, action: Connect, address: str) -> None:
-        side = self._node.network.connect(self._node, self._node.host, address, action.port)
-        side.state = action.link
-        self._sides[action.link] = side
+        endpoint = self._node.network.connect(self._node, self._node.host, address, action.port)
+        endpoint.state = action.link
+        self._endpoints[action.link] = endpoint
 
-    def holds(self, side: Endpoint) -> bool:
+    def holds(self, endpoint: Endpoint) -> bool:
         """Return whether the connection is one of this state machine's links."""
-        return type(side.state) is int and self._sides.get(side.state) is side
+        return type(endpoint.state) is int and self._endpoints.get(endpoint.state) is endpoint
 
     def unsent_bytes(self, number: int) -> int:
         """Return the number of bytes in a link's send queue; 0 for an unknown link."""
-        found = self._sides.get(number)
+        found = self._endpoints.get(number)
         return 0 if found is None else found.unsent_bytes
 
     def give_up(self, number: int, reason: str) -> None:
         """Close a link and deliver a ``Lost`` event for it to the state machine."""
-        found = self._sides.get(number)
+        found = self._endpoints.get(number)
         if found is not None:
             found.close()
             self._node.later(self.lost, found, reason)
 
-    def accepted(self, side: Endpoint) -> None:
+    def accepted(self, endpoint: Endpoint) -> None:
         """Register an inbound connection as a link and deliver ``Accepted``."""
-        if side.open:
+        if endpoint.open:
             self._accepted -= 1
-            side.state = self._accepted
-            self._sides[self._accepted] = side
-            self._deliver(Accepted(self._accepted, address_of(side)))
+            endpoint.state = self._accepted
+            self._endpoints[self._accepted] = endpoint
+            self._deliver(Accepted(self._accepted, address_of(endpoint)))
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Deliver ``Connected`` for a link that has been established."""
-        if type(side.state) is int:
-            self._deliver(Connected(side.state, address_of(side)))
+        if type(endpoint.state) is int:
+            self._deliver(Connected(endpoint.state, address_of(endpoint)))
 
-    def received(self, side: Endpoint, data: bytes) -> None:
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Deliver ``Received`` for incoming data, or buffer the data if the link is on hold."""
-        if side in self._unread:
-            self._unread[side].append(data)
+        if endpoint in self._unread:
+            self._unread[endpoint].append(data)
             return
-        side.acknowledge(len(data))
-        if type(side.state) is int:
-            self._deliver(Received(side.state, data))
+        endpoint.acknowledge(len(data))
+        if type(endpoint.state) is int:
+            self._deliver(Received(endpoint.state, data))
 
-    def _read_on(self, side: Endpoint) -> None:
+    def _read_on(self, endpoint: Endpoint) -> None:
         """Read the bytes that came while the link was held."""
-        for data in self._unread.pop(side, ()):
-            self.received(side, data)
+        for data in self._unread.pop(endpoint, ()):
+            self.received(endpoint, data)
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Forget a broken link and deliver ``Lost``."""
-        self._unread.pop(side, None)
-        if type(side.state) is int and self._sides.pop(side.state, None) is not None:
-            self._deliver(Lost(side.state, reason, reason == REFUSED))
+        self._unread.pop(endpoint, None)
+        if type(endpoint.state) is int and self._endpoints.pop(endpoint.state, None) is not None:
+            self._deliver(Lost(endpoint.state, reason, reason == REFUSED))
 
 
-def address_of(side: Endpoint) -> Address:
-    """Return the remote and local addresses of a connection, as seen from ``side``."""
-    peer, own = side.peer.host.address, side.host.address
-    if side.is_ipv6:
+def address_of(endpoint: Endpoint) -> Address:
+    """Return the remote and local addresses of a connection, as seen from ``endpoint``."""
+    peer, own = endpoint.peer.host.address, endpoint.host.address
+    if endpoint.is_ipv6:
         peer, own = f"[{ipv6_of(peer)}]", f"[{ipv6_of(own)}]"
-    return Address(f"{peer}:{side.peer.port}", f"{own}:{side.port}", side.port)
+    return Address(f"{peer}:{endpoint.peer.port}", f"{own}:{endpoint.port}", endpoint.port)

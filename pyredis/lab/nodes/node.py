@@ -9,9 +9,9 @@ A paused process (SIGSTOP) does nothing. Its host still accepts connections and 
 them. A process that waits for its disk or sleeps is *held*: events are queued in the same way, and
 the output of its last batch is sent when the wait ends.
 
-A *life* is one incarnation of the process, from boot to exit. The disk, the configuration file and
-the clock belong to the host and survive it. Each life gets a new ``SimProgram``, so no memory
-survives. The program of a data server is in ``server.py``.
+An *incarnation* is one run of the process, from boot to exit. The disk, the configuration file and
+the clock belong to the host and survive it. Each incarnation gets a new ``SimProgram``, so no
+memory survives. The program of a data server is in ``server.py``.
 
 Like a real event loop, a program works in *batches*: one batch for each event, or one for all
 queued events. Computation takes no virtual time; an fsync takes ``sync_us``.
@@ -37,7 +37,6 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 if TYPE_CHECKING:
     from pyredis.lab.world.trace import Trace
 
-_DEFECTS: Final = ("=== BUG REPORT", "== CRITICAL ==")
 _SHORT_BLOCK_US: Final = US_PER_MS
 _SYNCING: Final = frozenset(("sync", "sync_directory"))
 
@@ -83,19 +82,19 @@ class SimProgram(Protocol):
     def cron(self) -> None:
         """Do the periodic work."""
 
-    def accepted(self, side: Endpoint) -> None:
+    def accepted(self, endpoint: Endpoint) -> None:
         """Handle a new connection to a port on which the node listens."""
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Handle the establishment of an outgoing connection."""
 
-    def received(self, side: Endpoint, data: bytes) -> None:
-        """Handle incoming data, and acknowledge it with ``side.acknowledge``."""
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
+        """Handle incoming data, and acknowledge it with ``endpoint.acknowledge``."""
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Handle a connection that was lost or could not be opened."""
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         """Handle the notification that a connection's send queue has become empty."""
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
@@ -132,7 +131,7 @@ class SimNode:
         self.name = name
         self.number = number
         self.host = network.host(name)
-        self.host.machine = self
+        self.host.node = self
         self.clock = SimClock(world)
         self.path = f"/etc/{name}.conf"
         self._directives = tuple(directives)
@@ -144,11 +143,11 @@ class SimNode:
         self.lost_power = False  # since the program has last loaded its data
         self.rng = world.stream(f"node {name}")
         self.state = _DOWN
-        self.life = 0
-        self.booted_us = 0  # when the last life began
+        self.incarnation = 0  # the number of boots so far
+        self.booted_us = 0  # when the last incarnation began
         self.ended_us = 0  # when it ended
         self.paused_us = self.resumed_us = 0  # when its last pause began, and ended
-        self.end = "never started"  # how the last life ended
+        self.end = "never started"  # why the last incarnation ended
         self.last_command_us = -1  # when the scenario last gave it a command
         self.fault_free_us = 0  # the time from which no fault affects it; during a fault, its start
         self.exited_unexpectedly = False  # no fault, command or signal has ended it
@@ -173,29 +172,29 @@ class SimNode:
         if self.state is not _DOWN:
             return
         self.host.powered = True
-        self.life += 1
+        self.incarnation += 1
         self.booted_us = self.world.now_us
         self.state = _UP
         self.fault_free_us = (
-            recovered_us(self.fault_free_us, self.world.now_us) if self.life > 1 else 0
+            recovered_us(self.fault_free_us, self.world.now_us) if self.incarnation > 1 else 0
         )
-        self.trace.add(self.world.now_us, "up", self.name, self.life)
+        self.trace.add(self.world.now_us, "up", self.name, self.incarnation)
         self._cron_missed = False
         self._held_until_us = 0
         self._is_held = False
         try:
             self.program = self._make()
         except Exception as error:
-            if self.life == 1:
+            if self.incarnation == 1:
                 raise  # a mistake in the configuration of the scenario
             self._cannot_start(error)
             return
-        self.world.after(self.rng.randrange(100_000), self._on_cron, self.life)
+        self.world.after(self.rng.randrange(100_000), self._on_cron, self.incarnation)
         self._run_batch(self.program.start)
 
-    def is_same_process(self, life: int) -> bool:
-        """Return whether the process that was started by boot number ``life`` still exists."""
-        return life == self.life and self.state is not _DOWN
+    def is_same_process(self, incarnation: int) -> bool:
+        """Return whether this incarnation of the process still exists."""
+        return incarnation == self.incarnation and self.state is not _DOWN
 
     def _cannot_start(self, error: Exception) -> None:
         """Report as a defect that the program rejects the files it wrote before a restart."""
@@ -213,16 +212,16 @@ class SimNode:
         if self.state is _DOWN:
             return
         self._stop(how, on_purpose)
-        for side in list(self.host.sides):
-            side.close()
+        for endpoint in list(self.host.endpoints):
+            endpoint.close()
         self.disk.kill()
 
     def power_off(self) -> None:
         """Cut the host's power. Peers are not notified, and unsynced data may be lost."""
         if self.state is not _DOWN:
             self._stop("power off", on_purpose=True)
-        for side in list(self.host.sides):
-            side.vanish()
+        for endpoint in list(self.host.endpoints):
+            endpoint.vanish()
         self.host.powered = False
         self.lost_power = True
         self.disk.power_cut(self._disk_rng)
@@ -247,7 +246,7 @@ class SimNode:
         self.end, self.ended_us, self.exited_unexpectedly = how, self.world.now_us, not on_purpose
         if self.state is _PAUSED:
             self.resumed_us = self.ended_us
-        self.disturb()
+        self.record_fault()
         self.state = _DOWN
         self.trace.add(self.world.now_us, "down", self.name, how)
         self.program.ended()
@@ -259,7 +258,7 @@ class SimNode:
         """Suspend the process (SIGSTOP)."""
         if self.state is _UP:
             self.state, self.paused_us = _PAUSED, self.world.now_us
-            self.disturb()
+            self.record_fault()
             self.trace.add(self.world.now_us, "pause", self.name)
 
     def resume(self) -> None:
@@ -270,7 +269,7 @@ class SimNode:
             self.trace.add(self.world.now_us, "resume", self.name)
             self._run_inbox()
 
-    def disturb(self, duration_us: int = 0) -> None:
+    def record_fault(self, duration_us: int = 0) -> None:
         """Record that a fault, or a stall that resembles one, affects this node from now on.
 
         ``duration_us`` is its length, if known. The checks use the record to excuse timeouts.
@@ -292,8 +291,6 @@ class SimNode:
             return  # logged by a child process: deferred together with the child's disk writes
         self.lines.append((self.world.now_us, level, text))
         self.trace.add(self.world.now_us, "log", self.name, level, text)
-        if text.startswith(_DEFECTS):
-            self.on_defect(f"{self.name}: {text}")
 
     # Events. Each runs in a batch, now or when the process continues.
 
@@ -301,28 +298,28 @@ class SimNode:
         """Accept connections to a port until the process ends."""
         self.host.ports[port] = self._accept
 
-    def _accept(self, side: Endpoint) -> None:
-        side.owner = self
-        self.later(self.program.accepted, side)
+    def _accept(self, endpoint: Endpoint) -> None:
+        endpoint.owner = self
+        self.later(self.program.accepted, endpoint)
 
-    def received(self, side: Endpoint, data: bytes) -> None:
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Pass incoming data to the program, or queue it while the process cannot run."""
         if self.state is _UP and not self._is_held:
-            self._run_batch(self.program.received, side, data)
+            self._run_batch(self.program.received, endpoint, data)
         else:
-            self._inbox.append((self.program.received, side, data))
+            self._inbox.append((self.program.received, endpoint, data))
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Tell the program that an outgoing connection is established."""
-        self.later(self.program.opened, side)
+        self.later(self.program.opened, endpoint)
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Tell the program that a connection was lost or could not be opened."""
-        self.later(self.program.lost, side, reason)
+        self.later(self.program.lost, endpoint, reason)
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         """Tell the program that a connection's send queue has become empty."""
-        self.later(self.program.drained, side)
+        self.later(self.program.drained, endpoint)
 
     # Batches
 
@@ -350,7 +347,7 @@ class SimNode:
                 self._schedule_syncs()
             if self._held_until_us > self.world.now_us:
                 self._is_held = True
-                self.world.at(self._held_until_us, self._release_held, self.life)
+                self.world.at(self._held_until_us, self._release_held, self.incarnation)
             else:
                 program.emit()
         except ProcessEnd as end:
@@ -379,18 +376,18 @@ class SimNode:
     def _schedule_syncs(self) -> None:
         pending, self.disk.pending = self.disk.pending, []
 
-        def finish(life: int) -> None:
-            if life == self.life and self.state is not _DOWN:
+        def finish(incarnation: int) -> None:
+            if incarnation == self.incarnation and self.state is not _DOWN:
                 for each in pending:
                     each()
 
-        self.world.after(self.sync_us, finish, self.life)
+        self.world.after(self.sync_us, finish, self.incarnation)
 
-    def _release_held(self, life: int) -> None:
-        if life != self.life or self.state is _DOWN:
+    def _release_held(self, incarnation: int) -> None:
+        if incarnation != self.incarnation or self.state is _DOWN:
             return
         if self.state is _PAUSED or self._held_until_us > self.world.now_us:
-            self.world.after(US_PER_MS, self._release_held, life)
+            self.world.after(US_PER_MS, self._release_held, incarnation)
             return
         self._is_held = False
         try:
@@ -413,10 +410,10 @@ class SimNode:
         if end.restart_us is not None:
             self.world.after(end.restart_us, self.boot)
 
-    def _on_cron(self, life: int) -> None:
-        if life != self.life or self.state is _DOWN:
+    def _on_cron(self, incarnation: int) -> None:
+        if incarnation != self.incarnation or self.state is _DOWN:
             return
-        self.world.after(US_PER_S // self.program.hz, self._on_cron, life)
+        self.world.after(US_PER_S // self.program.hz, self._on_cron, incarnation)
         if self.state is _PAUSED or self._is_held:
             self._cron_missed = True
         else:

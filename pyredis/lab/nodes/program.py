@@ -46,13 +46,13 @@ class LocalConnection:
 
 
 class EngineProgram:
-    """A ``Program`` that runs an engine. Subclasses supply the components and the startup."""
+    """A ``SimProgram`` that runs an engine. Subclasses supply the components and the startup."""
 
     def __init__(self, node: SimNode) -> None:
         """Load the node's configuration file and build it. Raises FatalConfigError, StartError."""
-        self._machine = node
+        self._sim_node = node
         self._local: dict[str, Session] = {}
-        self._unsent: dict[Endpoint, None] = {}  # sides with unsent bytes
+        self._unsent: dict[Endpoint, None] = {}  # endpoints with unsent bytes
         self._timer_ms: int | None = None
         self._exits = False
         self._exit_reason = ""  # if the exit status does not say enough
@@ -60,9 +60,9 @@ class EngineProgram:
         config = self.config = Config("/data", warn=lambda text: self.log("warning", text))
         kind = self.make_kind()
         load_config(kind, config, node.files, CommandLine(path=node.path))
-        self.rng = node.world.stream(f"node {node.name} life {node.life}")
+        self.rng = node.world.stream(f"node {node.name} life {node.incarnation}")
         self._host = SimHost(
-            1000 * node.number + node.life, self.sleep, partial(BlockingCall, node)
+            1000 * node.number + node.incarnation, self.sleep, partial(BlockingCall, node)
         )
         process_id = 10 * self._host.process_id
         self.children = SimChildren(node.world, self.rng, node.disk, process_id, node.later)
@@ -78,7 +78,8 @@ class EngineProgram:
         )
         self.parts = build_node(kind, config, ports)
         engine = self.engine = self.parts.engine
-        engine.cron_jobs.remove(self.parts.metrics.cron)  # they measure the real machine
+        engine.cron_jobs.remove(self.parts.metrics.cron)  # it measures the real host
+        engine.jobs.defects.observers.append(lambda text: node.on_defect(f"{node.name}: {text}"))
         # Bound directly, to save a call in each batch.
         self.begin_batch, self.end_batch = engine.begin_batch, engine.end_batch
         # Each component numbers its links independently, so each needs its own ``SimLinks``.
@@ -92,11 +93,11 @@ class EngineProgram:
     def log(self, level: str, text: str) -> None:
         """Write a line to the log if its level is at least ``loglevel``."""
         if _LEVELS.index(level) >= _LEVELS.index(self.config.loglevel):
-            self._machine.log(level, text)
+            self._sim_node.log(level, text)
 
     def sleep(self, duration_us: int) -> None:
         """Suspend the process."""
-        self._machine.hold(duration_us)
+        self._sim_node.hold(duration_us)
 
     def ended(self) -> None:
         """Record that the process has ended, so that pending timers do nothing."""
@@ -113,58 +114,56 @@ class EngineProgram:
         raise NotImplementedError
 
     def ending(self) -> None:
-        """Hook for subclasses, called when the engine has shut down and the process is about to
-        exit.
-        """
+        """Hook for subclasses, called when the engine has shut down, before the process exits."""
 
     def report(self) -> None:
         """Hook for subclasses to notify the checkers after a batch's output has been sent."""
 
     # Links
 
-    def _links_of(self, side: Endpoint) -> SimLinks:
-        """Return the SimLinks that own a connection; the first ones if it has just been closed."""
+    def _links_of(self, endpoint: Endpoint) -> SimLinks:
+        """Return the link driver that owns a connection; the first one for a closed connection."""
         for _, links in self._links[1:]:
-            if links.holds(side):
+            if links.holds(endpoint):
                 return links
         return self._links[0][1]
 
     # Connections
 
-    def accepted(self, side: Endpoint) -> None:
+    def accepted(self, endpoint: Endpoint) -> None:
         """Create a session for a client that has connected."""
-        if side.open:
-            session = self.engine.connect(address_of(side))
-            session.wire = side
-            side.state = session
+        if endpoint.open:
+            session = self.engine.connect(address_of(endpoint))
+            session.wire = endpoint
+            endpoint.state = session
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Tell a state machine that its outgoing link is established."""
-        self._links_of(side).opened(side)
+        self._links_of(endpoint).opened(endpoint)
 
-    def received(self, side: Endpoint, data: bytes) -> None:
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Pass incoming data to the session or state machine that owns the connection."""
-        session = side.state
+        session = endpoint.state
         if type(session) is Session:
-            side.acknowledge(len(data))
+            endpoint.acknowledge(len(data))
             batch.serve(self.engine, ((session, data),), _reraise)
         else:
-            self._links_of(side).received(side, data)
+            self._links_of(endpoint).received(endpoint, data)
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Disconnect the session, or notify the state machine, whose connection was lost."""
-        self._unsent.pop(side, None)
-        session = side.state
+        self._unsent.pop(endpoint, None)
+        session = endpoint.state
         if type(session) is Session:
             session.wire = None
             self.engine.disconnect(session)
         else:
-            self._links_of(side).lost(side, reason)
+            self._links_of(endpoint).lost(endpoint, reason)
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         """Continue sending a session's output, now that its send queue is empty."""
-        self._unsent.pop(side, None)
-        session = side.state
+        self._unsent.pop(endpoint, None)
+        session = endpoint.state
         if type(session) is Session:
             session.unsent_bytes = 0
             self._send(session)
@@ -173,7 +172,7 @@ class EngineProgram:
 
     def emit(self) -> None:
         """Send all output, close the sessions that are to be closed, and set the timer."""
-        engine, node = self.engine, self._machine
+        engine, node = self.engine, self._sim_node
         for session in engine.take_output() if engine.with_output else ():
             if session.closing != "now":  # its output may have been cleared in the middle
                 self._send(session)
@@ -246,10 +245,10 @@ class EngineProgram:
     def cron(self) -> None:
         """Run the engine's periodic tasks; enforce output buffer limits and the idle timeout."""
         self.engine.cron()
-        for side in list(self._unsent):
-            session = side.state
+        for endpoint in list(self._unsent):
+            session = endpoint.state
             if type(session) is Session and not session.closing:
-                session.unsent_bytes = side.unsent_bytes
+                session.unsent_bytes = endpoint.unsent_bytes
                 check_output(self.engine, session)
         timeout_ms = self.engine.config.timeout * 1000
         if timeout_ms:
@@ -262,7 +261,7 @@ class EngineProgram:
     def _on_timer(self, deadline_ms: int) -> None:
         if not self._has_ended and deadline_ms == self._timer_ms:
             self._timer_ms = None
-            self._machine.later(_nothing)
+            self._sim_node.later(_nothing)
 
     # Local commands
 
@@ -274,8 +273,8 @@ class EngineProgram:
             session.wire = LocalConnection(bool(connection))
             self._local[connection] = session
         session.wire.waiting.append(on_reply)
-        if self._machine.on_request is not None:
-            self._machine.on_request(self._machine, argv)
+        if self._sim_node.on_request is not None:
+            self._sim_node.on_request(self._sim_node, argv)
         self.engine.feed(session, encode_command(argv))
 
     def reply_now(self, connection: str) -> None:

@@ -49,8 +49,8 @@ class SimDataNode(SimNode):
         self.on_copy: Callable[[SimDataNode], None] | None = None  # a full sync has been received
         self.on_ready: Callable[[SimDataNode], None] | None = None  # the data are loaded
         self.on_end: Callable[[SimDataNode], None] | None = None  # the process ends
-        self.full_syncs = self.partial_syncs = 0  # granted, in lives that have ended
-        self.saved_all = False  # the last life ended with a shutdown that saved all data
+        self.full_syncs = self.partial_syncs = 0  # granted, by earlier incarnations
+        self.saved_all = False  # the last exit was a shutdown that saved all data
         self.server: DataProgram
 
     def _run(self) -> DataProgram:
@@ -96,7 +96,7 @@ class DataProgram(EngineProgram):
         super().__init__(node)
         self._node = node
         self._history = ("", 0)  # the replid and the full syncs so far
-        self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real machine
+        self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real host
         self.engine.on_data_replaced.append(self._on_copy)
 
     def make_kind(self) -> NodeKind[Parts]:

@@ -50,7 +50,7 @@ class Addresses:
         net = "127.{}.{}.".format(*divmod(self._claim.getsockname()[1], 256))
         self._pattern = re.compile(rf"({re.escape(net)}\d+)(?:([: ]){PORT}\b)?")
         self._hosts: dict[str, RealHost] = {}
-        names = (*scenario.machines, *(load.name for load in scenario.loads))
+        names = (*scenario.servers, *(load.name for load in scenario.loads))
         for number, name in enumerate(names, 1):
             simulated = f"10.0.0.{number}" if scenario.is_cluster else name
             port = SENTINEL_PORT if name in scenario.sentinels else SIMULATED_PORT

@@ -35,7 +35,7 @@ class RealNetwork:
         self.settings = NetworkSettings()
         self.settings.delay_min_us = self.settings.delay_max_us = 0
         self.links: set[ProxyLink] = set()
-        self.sides: set[RealEndpoint] = set()
+        self.endpoints: set[RealEndpoint] = set()
         self.numbers = itertools.count(1)  # of links
         self.unpowered: set[str] = set()  # nothing reaches these hosts, or comes from them
         self._world = cast(World, RealWorld(loop, seed))  # its time is never stopped
@@ -93,8 +93,8 @@ class RealNetwork:
 
     def disconnect_clients(self) -> None:
         """Close the connections of the clients."""
-        for side in list(self.sides):
-            side.close()
+        for endpoint in list(self.endpoints):
+            endpoint.close()
 
     # The interface that clients use
 
@@ -123,7 +123,7 @@ class RealEndpoint(asyncio.Protocol):
         self._client = client
         self._transport: asyncio.Transport | None = None
         self._task = network.loop.create_task(self._connect(source, port))
-        network.sides.add(self)
+        network.endpoints.add(self)
 
     async def _connect(self, source: RealHost, port: int) -> None:
         if self.host is None:
@@ -139,7 +139,7 @@ class RealEndpoint(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Report the established connection to the client, unless the client has closed it."""
         self._transport = cast(asyncio.Transport, transport)
-        if self in self._network.sides:
+        if self in self._network.endpoints:
             self._client.opened(self)
 
     def data_received(self, data: bytes) -> None:
@@ -150,7 +150,7 @@ class RealEndpoint(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Report the lost connection to the client."""
-        self._network.sides.discard(self)
+        self._network.endpoints.discard(self)
         self._client.lost(self, str(exc or "closed"))
 
     def send(self, data: bytes) -> None:
@@ -163,7 +163,7 @@ class RealEndpoint(asyncio.Protocol):
 
     def close(self) -> None:
         """Close the connection, or stop opening it."""
-        self._network.sides.discard(self)
+        self._network.endpoints.discard(self)
         self._task.cancel()
         if self._transport is not None:
             self._transport.abort()

@@ -107,7 +107,7 @@ def check_possible(scenario: Scenario) -> None:
     """Raise SimulationOnlyError, with the reason, if the scenario cannot run on real processes."""
     if sys.platform != "linux":
         raise SimulationOnlyError("real processes need Linux, where all of 127.0.0.0/8 can be used")
-    if len(scenario.machines) + len(scenario.loads) > HOSTS_MAX:
+    if len(scenario.servers) + len(scenario.loads) > HOSTS_MAX:
         raise SimulationOnlyError(f"real processes support at most {HOSTS_MAX} servers and clients")
     if re.search(r"\{\w+\.(ip6|host\}\.)", render(scenario)):
         raise SimulationOnlyError(
@@ -141,7 +141,7 @@ def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = 
                 loop.add_signal_handler(number, sys.exit, 128 + number)
         run = RealRun(scenario, seed, setup, trace, loop, addresses)
         stack.callback(run.close)
-        for name in scenario.machines:
+        for name in scenario.servers:
             process = run.add(name, Path(folder, name), setup.programs.get(name, PYREDIS))
             stack.callback(process.close)
         outcome = run.run()
@@ -216,7 +216,7 @@ class RealRun(Servers):
         scenario = self.scenario
         for words in scenario.network:
             self.network.settings.set(words)
-        for name in scenario.machines:
+        for name in scenario.servers:
             self._install(name, is_first=True)
         members = [name for shard in scenario.shards for name in shard]
         replicas = [name for shard in scenario.shards for name in shard[1:]] + [
@@ -510,9 +510,9 @@ class RealRun(Servers):
 
     # The ``Observer`` interface, used by clients
 
-    def mark(self, side: Any) -> ReplyPosition:
+    def mark(self, endpoint: Any) -> ReplyPosition:
         """Return the replying server and the time; its replication state is not visible."""
-        return ReplyPosition(side.host.name, self.world.now_us, "", 0)
+        return ReplyPosition(endpoint.host.name, self.world.now_us, "", 0)
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Do nothing: WAIT cannot be checked, since the data of real replicas is not visible."""

@@ -121,12 +121,12 @@ class Servers:
         for word in argv:
             if argv[0].upper() in ADDRESS_COMMANDS and word in self.scenario.nodes:
                 word = f"{{{word}}}"
-            is_address = word[:1] == "{" and word[1:-1] in self.scenario.machines
+            is_address = word[:1] == "{" and word[1:-1] in self.scenario.servers
             found += self._resolve(word).split() if is_address else [self._resolve(word)]
         return found
 
     def _resolve(self, line: str) -> str:
-        for name in self.scenario.machines if "{" in line else ():
+        for name in self.scenario.servers if "{" in line else ():
             address = self.network.host(name).address
             line = line.replace(f"{{{name}}}", f"{address} {PORT}")
             line = line.replace(f"{{{name}.host}}", address).replace(f"{{{name}.ip}}", address)
@@ -201,7 +201,7 @@ class Servers:
         """Return "": liveness is not checked on real processes."""
         return ""
 
-    def watchers(self) -> list[str]:
+    def monitors(self) -> list[str]:
         """Return the names of all Sentinels or, without Sentinels, of all data nodes."""
         return list(self.scenario.sentinels or self.scenario.nodes)
 

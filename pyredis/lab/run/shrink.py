@@ -53,7 +53,7 @@ _ROUNDING_STEPS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_M
 def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
     """Return a key that identifies a failure regardless of the names and numbers in its message."""
     if violation.kind != "expectation":
-        names = {*scenario.machines, *(load.name for load in scenario.loads)}
+        names = {*scenario.servers, *(load.name for load in scenario.loads)}
         tokens = [word.strip(",:;()") for word in violation.text.split()]
         left = [word for word in tokens if word not in names and not re.search(r"\d", word)]
         return (violation.kind, " ".join(left))
@@ -151,7 +151,7 @@ class Shrinker:
         self._minimize(list(self.scenario.loads), keep)
 
     def _drop_nodes(self) -> None:
-        for name in reversed(self.scenario.machines):
+        for name in reversed(self.scenario.servers):
             if name in self.scenario.sentinels or len(self.scenario.nodes) > 1:
                 smaller = _without(self.scenario, name)
                 if smaller is not None:

@@ -96,7 +96,7 @@ class Simulation:
             self.nodes[name] = kind.make_node(self, name, number, directives(scenario, name))
             self.nodes[name].exit_max_us = _EXIT_MAX_US
         self.clients: dict[str, SimClient] = {}
-        self.machines: dict[str, SimNode] = {**self.nodes}
+        self.servers: dict[str, SimNode] = {**self.nodes}
         self._failover_model = kind.failover_model(self)
         self.checkers = Checkers(self._failover_model, self._report)
         for load in scenario.loads:
@@ -107,14 +107,14 @@ class Simulation:
         for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
             node = kind.make_sentinel(self, name, number, directives(scenario, name))
             node.on_defect = lambda text: self.checkers.fail("defect", text)
-            node.on_request = self.checkers.judge.copies.on_command
-            self.machines[name] = node
+            node.on_request = self.checkers.loss_checker.copies.on_command
+            self.servers[name] = node
         self.kind_checks = kind.attach_checks(self)
 
     def run(self) -> Outcome:
         """Run the scenario to its end, or to the first violation."""
         scenario, world, outcome = self.scenario, self.world, self._outcome
-        for node in self.machines.values():
+        for node in self.servers.values():
             node.boot()
         for step in scenario.steps:
             world.at(step.time_us, self._run_step, step)
@@ -187,7 +187,7 @@ class Simulation:
         }
 
     def _has_primary(self, client: SimClient) -> bool:
-        copies = self.checkers.judge.copies.of.values()
+        copies = self.checkers.loss_checker.copies.of.values()
         primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
         return any(self._failover_model.serves(node, client) for node in primaries)
 
@@ -209,7 +209,7 @@ class Simulation:
         if not step.words:
             return
         verb, *args = step.words
-        state = self.machines[args[0]].state if verb in _ACTS_ON else None
+        state = self.servers[args[0]].state if verb in _ACTS_ON else None
         if (
             state is not None
             and state not in _ACTS_ON[verb]
@@ -235,14 +235,14 @@ class Simulation:
         elif verb == "heal":
             self.network.heal()
         elif verb == "cut":
-            for other in args[1:] or [*self.machines, *self.clients]:
+            for other in args[1:] or [*self.servers, *self.clients]:
                 self.network.cut(args[0], other)
         elif verb == "network":
             self.network.settings.set(args)
         elif verb in OPERATIONS:
             self._kind.operate(self, step.words)
         else:
-            self._apply_to_node(verb, self.machines[args[0]], args[1:])
+            self._apply_to_node(verb, self.servers[args[0]], args[1:])
 
     def _apply_to_node(self, verb: str, node: SimNode, args: list[str]) -> None:
         if verb == "kill":
@@ -264,12 +264,12 @@ class Simulation:
             if node.name in self.nodes:
                 self.nodes[node.name].end_child()
         elif verb in ("fill-disk", "free-disk"):
-            node.disturb()
+            node.record_fault()
             node.fill_disk(verb == "fill-disk")
         elif verb == "cut-write":
             node.files.disk.cut_in = int(args[0]) - 1 if args[0] != "0" else None
         elif verb == "new-address":
-            node.disturb()
+            node.record_fault()
             self.network.readdress(node.name)
         elif verb.endswith("-resolver"):
             resolver = node.host.resolver
@@ -282,12 +282,12 @@ class Simulation:
         elif verb == "erase":
             node.erase()
         elif verb == "clock":
-            node.disturb()
+            node.record_fault()
             node.clock.jump(int(args[0]))
         elif verb == "drift":
             node.clock.drift(int(args[0]))
         else:
-            node.disturb()
+            node.record_fault()
             node.sync_us = int(args[0]) or _DEFAULT_SYNC_US
 
     def _stop(self, node: SimNode) -> None:
@@ -321,9 +321,9 @@ class Simulation:
             elif isinstance(reply, Failure):
                 self._outcome.refused(self.world.now_us, name, argv, reply)
 
-        self.machines[name].last_command_us = self.world.now_us
+        self.servers[name].last_command_us = self.world.now_us
         wire = [arg.encode("utf-8", "surrogateescape") for arg in arguments]
-        if not self.machines[name].ask(wire, on_reply, connection):
+        if not self.servers[name].ask(wire, on_reply, connection):
             self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
 
     def _arguments(self, argv: Iterable[str]) -> list[str]:
@@ -331,7 +331,7 @@ class Simulation:
         found: list[str] = []
         for arg in argv:
             words = self.resolve(arg)
-            found += words.split() if arg[1:-1] in self.machines and arg[0] == "{" else [words]
+            found += words.split() if arg[1:-1] in self.servers and arg[0] == "{" else [words]
         return found
 
     def _address(self, word: str, by_address: bool) -> str:
@@ -343,8 +343,8 @@ class Simulation:
 
     def resolve(self, text: str) -> str:
         """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""
-        for name, machine in self.machines.items() if "{" in text else ():
-            text = expand_addresses(text, name, machine.host.address)
+        for name, server in self.servers.items() if "{" in text else ():
+            text = expand_addresses(text, name, server.host.address)
         if self.scenario.is_cluster and "{" in text:
             for name, node in self.nodes.items():
                 text = text.replace(f"{{{name}}}", f"{node.host.address} {PORT}")
@@ -420,7 +420,7 @@ class Simulation:
 
     def ask(self, node: str, argv: list[str]) -> Reply:
         """Run a non-blocking command on a node and return the reply."""
-        return self.machines[node].ask_now(*self._arguments(argv))
+        return self.servers[node].ask_now(*self._arguments(argv))
 
     def digest(self, node: str) -> str:
         """Return the hex digest of a node's data set, or "" if the node is down or loading."""
@@ -429,7 +429,7 @@ class Simulation:
             return ""
         ks, history = each.engine.ks, each.parts.replication.history
         keys = sum(len(db.data) for db in ks.dbs)
-        version = (each.life, ks.dirty, keys, history.replid, history.offset)
+        version = (each.incarnation, ks.dirty, keys, history.replid, history.offset)
         known = self._digests.get(node)
         if known is None or known[0] != version:
             known = self._digests[node] = version, data_digest(ks.dbs).hex()
@@ -449,7 +449,7 @@ class Simulation:
         Counters of lost writes return an explanatory string if no write was acknowledged.
         """
         if (what, name) == ("checks", "takeover"):
-            return self.checkers.judge.copies.takeovers
+            return self.checkers.loss_checker.copies.takeovers
         if what == "checks":
             return self.checkers.checks_made[name]
         if what not in CLIENT_COUNTERS:
@@ -460,7 +460,7 @@ class Simulation:
             return acked
         if not acked:
             return NOTHING_ACKED
-        findings = [self.checkers.judge.findings(client) for client in clients]
+        findings = [self.checkers.loss_checker.findings(client) for client in clients]
         if what == "split-writes":
             return sum(found.split for found in findings)
         if what == "unavailable-writes":
@@ -478,7 +478,7 @@ class Simulation:
 
     def log(self, node: str) -> list[str]:
         """Return all lines that a node has logged."""
-        return [text for _, _, text in self.machines[node].lines]
+        return [text for _, _, text in self.servers[node].lines]
 
     def labelled(self, label: str) -> Reply:
         """Return the reply that an earlier command stored under ``label``."""
@@ -486,13 +486,13 @@ class Simulation:
 
     def is_up(self, node: str) -> bool:
         """Return whether a node's process exists, running or paused."""
-        return self.machines[node].state is not ProcessState.DOWN
+        return self.servers[node].state is not ProcessState.DOWN
 
     def unsettled(self) -> str:
         """Describe what the liveness checks are still waiting for; return "" if nothing."""
         return self.kind_checks.unsettled()
 
-    def watchers(self) -> list[str]:
+    def monitors(self) -> list[str]:
         """Return the names of all Sentinels or, without Sentinels, of all data nodes."""
         return list(self.scenario.sentinels or self.scenario.nodes)
 

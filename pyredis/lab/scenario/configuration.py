@@ -27,7 +27,7 @@ def resolve(text: str, scenario: Scenario) -> str:
     if "{" not in text:
         return text
     hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)
-    for name in scenario.machines:
+    for name in scenario.servers:
         text = expand_addresses(text, name, initial_address(hosts.index(name) + 1))
         port = str(PORT if name in scenario.nodes else SENTINEL_PORT)
         text = text.replace(f"{{{name}}}", f"{name} {port}")

@@ -47,50 +47,50 @@ _COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
 }
 
 
-def check_condition(words: tuple[str, ...], lab: RunQueries) -> str:
+def check_condition(words: tuple[str, ...], run: RunQueries) -> str:
     """Evaluate a parsed condition. Return "" if it holds, and the reason otherwise."""
     kind, *args = words
     if kind == "equal":
-        return _all_equal("digests", [(name, lab.digest(name)) for name in args])
+        return _all_equal("digests", [(name, run.digest(name)) for name in args])
     if kind == "offsets":
-        return _all_equal("positions", [(name, _shown(lab.position(name))) for name in args])
+        return _all_equal("positions", [(name, _shown(run.position(name))) for name in args])
     if kind in ("up", "down"):
-        if lab.is_up(args[0]) == (kind == "up"):
+        if run.is_up(args[0]) == (kind == "up"):
             return ""
         return f"{args[0]} is {'down' if kind == 'up' else 'up'}"
     if kind == "log":
-        return _check_log(lab.log(args[0]), *args)
+        return _check_log(run.log(args[0]), *args)
     if kind == "command":
         node, operator, value, *argv = args
-        return _check_reply(lab.ask(node, argv), operator, value)
+        return _check_reply(run.ask(node, argv), operator, value)
     if kind == "info":
         node, section, field, operator, value = args
-        return _check_field(lab.ask(node, ["INFO", section]), field, operator, value)
+        return _check_field(run.ask(node, ["INFO", section]), field, operator, value)
     if kind == "reply":
         label, operator, value = args
         try:
-            return _check_reply(lab.labelled(label), operator, value)
+            return _check_reply(run.labelled(label), operator, value)
         except KeyError:
             return f"the reply {label} has not arrived yet"
     if kind == "agree":
-        return disagreement(lab, args[0]) if args else shards.disagreement(lab, lab.watchers())
+        return disagreement(run, args[0]) if args else shards.disagreement(run, run.monitors())
     if kind == "settled":
-        return lab.unsettled()
+        return run.unsettled()
     if kind == "served":
-        return shards.unserved(lab, lab.watchers())
+        return shards.unserved(run, run.monitors())
     if kind == "owner":
         slot, operator, value = args
-        found, problem = shards.owner(lab, lab.watchers(), int(slot))
+        found, problem = shards.owner(run, run.monitors(), int(slot))
         return problem or compare(found, operator, value)
     if kind in ("primary", "config-epoch"):
         group, operator, value = args
-        found, problem = describe(lab, kind, group)
+        found, problem = describe(run, kind, group)
         return problem or compare(found, operator, value)
     if kind == "events":
         event, *of, operator, value = args
-        return compare(str(count_events(lab, event, of[1:] or lab.watchers())), operator, value)
+        return compare(str(count_events(run, event, of[1:] or run.monitors())), operator, value)
     *of, operator, value = args
-    count = lab.count(kind, *of[1:])
+    count = run.count(kind, *of[1:])
     return count if isinstance(count, str) else compare(str(count), operator, value)
 
 

@@ -26,7 +26,7 @@ class FaultGenerator:
     """A generator of random fault steps. All faults end by ``end_us``."""
 
     nodes: tuple[str, ...]  # the servers with data
-    machines: tuple[str, ...]  # the data nodes and the Sentinels
+    servers: tuple[str, ...]  # the data nodes and the Sentinels
     end_us: int
 
     def __init__(self, rng: Random) -> None:
@@ -64,7 +64,7 @@ class FaultGenerator:
         self, primary: str, time_us: int, longest_ms: tuple[int, ...] = (8000,)
     ) -> Iterator[Step]:
         """Yield a temporary one-way or two-way partition between a primary and some other hosts."""
-        others = [each for each in self.machines if each != primary]
+        others = [each for each in self.servers if each != primary]
         some = [each for each in others if self.one_of(True, True, False)] or others
         yield Step(time_us, (self.one_of("partition", "block"), primary, ",".join(some)))
         yield Step(self.until(time_us, *longest_ms), ("heal",))
@@ -72,7 +72,7 @@ class FaultGenerator:
     def split(self, time_us: int) -> Iterator[Step]:
         """Yield a temporary partition of all hosts into two random groups."""
         sides: tuple[list[str], list[str]] = ([], [])
-        for each in self.machines:
+        for each in self.servers:
             sides[self.rng.randrange(2)].append(each)
         if all(sides):
             yield Step(time_us, ("partition", *map(",".join, sides)))
@@ -81,7 +81,7 @@ class FaultGenerator:
     def repairs(self) -> Iterator[Step]:
         """Yield the steps that end all faults. Starts are repeated, as a shutdown may take time."""
         yield Step(self.end_us, ("heal",))
-        for each in self.machines:
+        for each in self.servers:
             yield Step(self.end_us, ("cut-write", each, "0"))
             yield Step(self.end_us, ("resume", each))
             for delay_us in (0, US_PER_S, 5 * US_PER_S):

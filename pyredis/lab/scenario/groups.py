@@ -31,7 +31,7 @@ class GroupQueries(Protocol):
     def is_up(self, node: str) -> bool:
         """Return whether a node's process exists, running or paused."""
 
-    def watchers(self) -> list[str]:
+    def monitors(self) -> list[str]:
         """Return the names of all Sentinels or all cluster nodes, including those that are down."""
 
     def node_at(self, host: str, port: str) -> str:
@@ -44,17 +44,17 @@ def monitored(lines: Iterable[str]) -> list[str]:
     return [match[1] for match in found if match is not None]
 
 
-def describe(lab: GroupQueries, kind: str, group: str) -> tuple[str, str]:
+def describe(run: GroupQueries, kind: str, group: str) -> tuple[str, str]:
     """Ask all running Sentinels for a group's "primary" or "config-epoch", as ``kind`` says.
 
     Return ``(value, "")`` if they agree, and ``("", reason)`` otherwise.
     """
     reported: dict[str, str] = {}
-    for sentinel in filter(lab.is_up, lab.watchers()):
-        fields = _fields(lab.ask(sentinel, ["SENTINEL", "MASTER", group]))
+    for sentinel in filter(run.is_up, run.monitors()):
+        fields = _fields(run.ask(sentinel, ["SENTINEL", "MASTER", group]))
         if not fields:
             return "", f"{sentinel} does not report the group {group}"
-        primary = lab.node_at(fields["ip"], fields["port"])
+        primary = run.node_at(fields["ip"], fields["port"])
         reported[sentinel] = fields["config-epoch"] if kind == "config-epoch" else primary
     if not reported:
         return "", "no Sentinel is running"
@@ -63,49 +63,49 @@ def describe(lab: GroupQueries, kind: str, group: str) -> tuple[str, str]:
     return next(iter(reported.values())), ""
 
 
-def resolve_target(lab: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
+def resolve_target(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
     """Replace ``primary of GROUP`` in an action with the server that most Sentinels name.
 
     Return an empty tuple if they name no server, or one that is down.
     """
     if words[1:3] != ("primary", "of"):
         return words
-    asked = filter(lab.is_up, lab.watchers())
-    replies = (_fields(lab.ask(each, ["SENTINEL", "MASTER", words[3]])) for each in asked)
-    named = Counter(lab.node_at(each["ip"], each["port"]) for each in replies if each)
+    asked = filter(run.is_up, run.monitors())
+    replies = (_fields(run.ask(each, ["SENTINEL", "MASTER", words[3]])) for each in asked)
+    named = Counter(run.node_at(each["ip"], each["port"]) for each in replies if each)
     # ``node_at`` returns host and port for an address that no server has.
-    running = (name for name, _ in named.most_common(1) if ":" not in name and lab.is_up(name))
+    running = (name for name, _ in named.most_common(1) if ":" not in name and run.is_up(name))
     return next(((words[0], name) for name in running), ())
 
 
-def disagreement(lab: GroupQueries, group: str) -> str:
+def disagreement(run: GroupQueries, group: str) -> str:
     """Return why the condition ``agree`` fails for a group, or "" if it holds.
 
     It holds if all Sentinels name one server, that server is a primary, and all running replicas
     are connected to it.
     """
-    primary, problem = describe(lab, "primary", group)
+    primary, problem = describe(run, "primary", group)
     if problem:
         return problem
-    role = lab.ask(primary, ["ROLE"])
+    role = run.ask(primary, ["ROLE"])
     if not isinstance(role, list) or role[0] != b"master":
         return f"{primary} should be the primary, but its ROLE is {text(role)}"
-    sentinel = next(filter(lab.is_up, lab.watchers()))
-    for replica in map(_fields, lab.ask(sentinel, ["SENTINEL", "REPLICAS", group])):
-        name = lab.node_at(replica["ip"], replica["port"])
-        if lab.is_up(name):
-            role = lab.ask(name, ["ROLE"])
+    sentinel = next(filter(run.is_up, run.monitors()))
+    for replica in map(_fields, run.ask(sentinel, ["SENTINEL", "REPLICAS", group])):
+        name = run.node_at(replica["ip"], replica["port"])
+        if run.is_up(name):
+            role = run.ask(name, ["ROLE"])
             if not isinstance(role, list) or role[0] != b"slave":
                 return f"{name} should be a replica, but its ROLE is {text(role)}"
-            followed = lab.node_at(text(role[1]), text(role[2]))
+            followed = run.node_at(text(role[1]), text(role[2]))
             if followed != primary or role[3] != b"connected":
                 return f"{name} follows {followed} ({text(role[3])}), not {primary}"
     return ""
 
 
-def count_events(lab: GroupQueries, event: str, nodes: Iterable[str]) -> int:
+def count_events(run: GroupQueries, event: str, nodes: Iterable[str]) -> int:
     """Return the number of log lines of these nodes that contain ``event``."""
-    return sum(f"{event} " in f"{line} " for name in nodes for line in lab.log(name))
+    return sum(f"{event} " in f"{line} " for name in nodes for line in run.log(name))
 
 
 def _fields(reply: Any) -> dict[str, str]:

@@ -136,7 +136,7 @@ class Scenario:
         return "sentinels" if self.sentinels else "replication"
 
     @property
-    def machines(self) -> tuple[str, ...]:
+    def servers(self) -> tuple[str, ...]:
         """The names of all data nodes and Sentinels."""
         return self.nodes + self.sentinels
 

@@ -260,17 +260,17 @@ class _Parser:
         words.split_colon()
         name = words.next("a node, {nodes} or *")
         aliases = {"*": self._known_nodes(), "sentinels": self.sentinels}
-        nodes = tuple(aliases.get(name) or self._group(name, self._machine))
+        nodes = tuple(aliases.get(name) or self._group(name, self._server))
         words.require(":")
         text = " ".join(words.rest())
         if not text:
             self._fail("a directive and its value")
         if text.split()[0].lower() in _LAB_DIRECTIVES:
             self._fail("a directive that the lab does not set itself", text.split()[0])
-        machines = self._machines()
+        servers = self._servers()
         for inside in re.findall(r"\{([^{}]*)\}", text):
-            if re.sub(r"\.(host|port|ip|ip6|ip6-long)$", "", inside) not in machines:
-                self._fail("one of " + ", ".join(f"{{{each}}}" for each in machines), inside)
+            if re.sub(r"\.(host|port|ip|ip6|ip6-long)$", "", inside) not in servers:
+                self._fail("one of " + ", ".join(f"{{{each}}}" for each in servers), inside)
         self.config += (Directive(each, text, self.line) for each in nodes)
 
     def _settings(self, words: Words) -> tuple[str, ...]:
@@ -412,13 +412,13 @@ class _Parser:
         if (end_us - start_us) * 2 >= _STEPS_MAX * sum(every_us):
             self._fail(f"fewer than {_STEPS_MAX} faults")
         last_us = (US_PER_S // 2, 3 * US_PER_S)
-        nodes = tuple(self._machines())
+        nodes = tuple(self._servers())
         while not words.accept(":"):
             word = words.next("'for', 'on' or ':'")
             if word == "for":
                 last_us = words.range()
             elif word == "on":
-                nodes = self._group(words.next("{nodes}"), self._machine)
+                nodes = self._group(words.next("{nodes}"), self._server)
             else:
                 self._fail("'for', 'on' or ':'", word)
         kinds = tuple(" ".join(words.rest()).replace(",", " ").split())
@@ -480,19 +480,19 @@ class _Parser:
             words.require("of")
             return verb, "primary", "of", self._group_name(words.next("a group name"))
         if verb in _ACTIONS_ON_NODE:
-            return verb, self._machine(words.next("a node"))
+            return verb, self._server(words.next("a node"))
         if verb == "clock":
-            return verb, self._machine(words.next("a node")), str(words.change())
+            return verb, self._server(words.next("a node")), str(words.change())
         if verb == "cut-write":
-            name = self._machine(words.next("a node"))
+            name = self._server(words.next("a node"))
             step = words.next("a step number")
             if not re.fullmatch(r"\d{1,2}", step):
                 self._fail("a step number, or 0 for none", step)
             return verb, name, step
         if verb in ("slow-disk", "slow-resolver"):
-            return verb, self._machine(words.next("a node")), str(words.time())
+            return verb, self._server(words.next("a node")), str(words.time())
         if verb == "drift":
-            name, ppm = self._machine(words.next("a node")), words.next("parts per million")
+            name, ppm = self._server(words.next("a node")), words.next("parts per million")
             if not re.fullmatch(r"[+-]?\d{1,6}", ppm) or abs(int(ppm)) > _DRIFT_MAX_PPM:
                 self._fail(f"parts per million up to {_DRIFT_MAX_PPM}, such as 200 or -50", ppm)
             return verb, name, str(int(ppm))
@@ -551,7 +551,7 @@ class _Parser:
         if not argv:
             self._fail("a command")
         node, slash, connection = name.partition("/")
-        return ("command", self._machine(node) + slash + connection, label, *self._arguments(argv))
+        return ("command", self._server(node) + slash + connection, label, *self._arguments(argv))
 
     def _arguments(self, words: Iterable[str]) -> Iterator[str]:
         for word in words:
@@ -571,7 +571,7 @@ class _Parser:
                 self._fail("at least two different nodes", " ".join(nodes))
             return (first, *nodes)
         if first in ("up", "down"):
-            return first, self._machine(words.next("a node"))
+            return first, self._server(words.next("a node"))
         if first == "settled" or (self.is_cluster and first in ("agree", "served")):
             return (first,)
         if self.is_cluster and first == "owner":
@@ -582,17 +582,17 @@ class _Parser:
             return first, group, *(() if first == "agree" else self._comparison(words.rest()))
         if first == "events":
             (event,) = self._arguments([words.next("an event such as +switch-master")])
-            of = ("of", self._machine(words.next("a Sentinel"))) if words.accept("of") else ()
+            of = ("of", self._server(words.next("a Sentinel"))) if words.accept("of") else ()
             return first, event, *of, *self._comparison(words.rest(), counter=True)
         if first in COUNTERS:
             return (first, *self._of(first, words), *self._comparison(words.rest(), counter=True))
         if first == "reply":
             return (first, words.next("a label"), *self._comparison(words.rest()))
         if first == "log":
-            return first, self._machine(words.next("a node")), *self._comparison(words.rest(), TEXT)
+            return first, self._server(words.next("a node")), *self._comparison(words.rest(), TEXT)
         if first.endswith(":"):
-            return self._reply_condition(self._machine(first[:-1]), words.rest())
-        if first in self._machines():
+            return self._reply_condition(self._server(first[:-1]), words.rest())
+        if first in self._servers():
             words.require("INFO")
             section = words.next("an INFO section")
             name = words.next("a field")
@@ -646,7 +646,7 @@ class _Parser:
 
     # Names and numbers
 
-    def _machines(self) -> tuple[str, ...]:
+    def _servers(self) -> tuple[str, ...]:
         return (*self._known_nodes(), *self.sentinels)
 
     def _hosts(self) -> tuple[str, ...]:
@@ -670,10 +670,10 @@ class _Parser:
             self._fail("one of " + ", ".join(self.nodes), name)
         return name
 
-    def _machine(self, name: str) -> str:
+    def _server(self, name: str) -> str:
         """Return ``name`` if it is a declared data node or Sentinel; fail otherwise."""
-        if name not in self._machines():
-            self._fail("one of " + ", ".join(self._machines()), name)
+        if name not in self._servers():
+            self._fail("one of " + ", ".join(self._servers()), name)
         return name
 
     def _host(self, name: str) -> str:

@@ -23,11 +23,11 @@ class Member(NamedTuple):
     ranges: tuple[str, ...]
 
 
-def members(lab: GroupQueries, node: str) -> list[Member]:
+def members(run: GroupQueries, node: str) -> list[Member]:
     """Return a node's view of the cluster from CLUSTER NODES; [] if it does not reply."""
-    reply = lab.ask(node, ["CLUSTER", "NODES"])
+    reply = run.ask(node, ["CLUSTER", "NODES"])
     lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
-    names = {line.id: lab.node_at(line.host, str(line.port)) for line in lines}
+    names = {line.id: run.node_at(line.host, str(line.port)) for line in lines}
     return [
         Member(
             names[line.id],
@@ -40,13 +40,13 @@ def members(lab: GroupQueries, node: str) -> list[Member]:
     ]
 
 
-def unserved(lab: GroupQueries, nodes: list[str]) -> str:
+def unserved(run: GroupQueries, nodes: list[str]) -> str:
     """Describe the hash slots that no healthy primary serves; return "" if all are served."""
     missing = (1 << SLOTS) - 1
-    for node in filter(lab.is_up, nodes):
-        if not _is_ok(lab.ask(node, ["CLUSTER", "INFO"])):
+    for node in filter(run.is_up, nodes):
+        if not _is_ok(run.ask(node, ["CLUSTER", "INFO"])):
             continue
-        for member in members(lab, node):
+        for member in members(run, node):
             if "myself" in member.flags and "master" in member.flags:
                 missing &= ~member.slots
     first = (missing & -missing).bit_length() - 1
@@ -57,18 +57,18 @@ def _is_ok(reply: Reply) -> bool:
     return "cluster_state:ok" in text(reply)
 
 
-def disagreement(lab: GroupQueries, nodes: list[str]) -> str:
+def disagreement(run: GroupQueries, nodes: list[str]) -> str:
     """Return why the condition ``agree`` fails for a cluster, or "" if it holds.
 
     It holds if all running nodes report ``cluster_state:ok`` and have the same view of each other,
     and all running replicas are connected.
     """
-    running = list(filter(lab.is_up, nodes))
+    running = list(filter(run.is_up, nodes))
     known: dict[str, tuple[str, Member]] = {}
     for node in running:
-        if not _is_ok(lab.ask(node, ["CLUSTER", "INFO"])):
+        if not _is_ok(run.ask(node, ["CLUSTER", "INFO"])):
             return f"{node} is not in the state ok"
-        found = {member.name: member for member in members(lab, node)}
+        found = {member.name: member for member in members(run, node)}
         for name in running:
             if name not in found:
                 return f"{node} does not know {name}"
@@ -78,7 +78,7 @@ def disagreement(lab: GroupQueries, nodes: list[str]) -> str:
             if reported != before:
                 return f"{first} reports {_shown(before)}, {node} reports {_shown(reported)}"
     for name, (_, member) in known.items():
-        role = lab.ask(name, ["ROLE"])
+        role = run.ask(name, ["ROLE"])
         if member.primary and (not isinstance(role, list) or role[3] != b"connected"):
             return f"{name} is not connected to {member.primary}"
     return "" if running else "no node is running"
@@ -89,11 +89,11 @@ def _shown(member: Member) -> str:
     return " ".join(filter(None, (member.name, ",".join(member.flags), member.primary, slots)))
 
 
-def owner(lab: GroupQueries, nodes: list[str], slot: int) -> tuple[str, str]:
+def owner(run: GroupQueries, nodes: list[str], slot: int) -> tuple[str, str]:
     """Return ``(name, "")`` if all running nodes agree on a slot's owner, else ``("", reason)``."""
     reported: dict[str, str] = {}
-    for node in filter(lab.is_up, nodes):
-        found = [member.name for member in members(lab, node) if member.slots >> slot & 1]
+    for node in filter(run.is_up, nodes):
+        found = [member.name for member in members(run, node) if member.slots >> slot & 1]
         reported[node] = found[0] if found else "none"
     if len(set(reported.values())) == 1:
         return next(iter(reported.values())), ""

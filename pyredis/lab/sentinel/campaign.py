@@ -76,7 +76,7 @@ class _ScenarioGenerator(Deployment):
         scenario = Scenario(
             source=f"group, seed {seed}",
             title=f"group {seed}",
-            nodes=self.servers,
+            nodes=self.data_nodes,
             sentinels=self.sentinels,
             config=tuple(self.config()),
             network=tuple(self.network()),
@@ -142,49 +142,49 @@ class _ScenarioGenerator(Deployment):
 
     def _replace_disk(self, time_us: int) -> Iterator[Step]:
         """Restart a host with an empty disk and its original configuration file."""
-        machine = self.one_of(*self.nodes, *self.sentinels)
-        yield Step(time_us, (self.one_of("kill", "power-off"), machine))
-        yield Step(time_us + 1, ("erase", machine))
-        yield Step(self.until(time_us, 300, 3000), ("start", machine))
+        server = self.one_of(*self.nodes, *self.sentinels)
+        yield Step(time_us, (self.one_of("kill", "power-off"), server))
+        yield Step(time_us + 1, ("erase", server))
+        yield Step(self.until(time_us, 300, 3000), ("start", server))
 
     def _rolling_restart(self, time_us: int) -> Iterator[Step]:
         """Perform a rolling restart of the data nodes, the Sentinels, or both."""
-        machines = self.one_of(self.nodes, self.sentinels, (*self.nodes, *self.sentinels))
-        for machine in self._some(machines, len(machines)):
-            yield Step(time_us, ("restart", machine))
+        servers = self.one_of(self.nodes, self.sentinels, (*self.nodes, *self.sentinels))
+        for server in self._some(servers, len(servers)):
+            yield Step(time_us, ("restart", server))
             time_us += self._ms(150, 1500)
 
     def _change_announced_name(self, time_us: int) -> Iterator[Step]:
         """Make some hosts announce another of their names or addresses."""
-        for machine in self._some((*self.nodes, *self.sentinels)):
-            host = f"{{{machine}.host}}.lab" if self.naming == "name" else self.spelled(machine)
-            if machine in self.sentinels:
-                yield command(time_us, machine, "SENTINEL", "CONFIG", "SET", "announce-ip", host)
+        for server in self._some((*self.nodes, *self.sentinels)):
+            host = f"{{{server}.host}}.lab" if self.naming == "name" else self.spelled(server)
+            if server in self.sentinels:
+                yield command(time_us, server, "SENTINEL", "CONFIG", "SET", "announce-ip", host)
             else:
-                yield command(time_us, machine, "CONFIG", "SET", "replica-announce-ip", host)
-                yield Step(time_us + 1, ("cut", machine))
+                yield command(time_us, server, "CONFIG", "SET", "replica-announce-ip", host)
+                yield Step(time_us + 1, ("cut", server))
             time_us += self._ms(0, 500)
 
     def _disturb_resolvers(self, time_us: int) -> Iterator[Step]:
         """Make DNS lookups slow or failing on some hosts, and cut a data node's connections."""
         until_us = max(time_us, min(self.end_us, time_us + self._ms(1000, 6000)))
         delay_us, fails = self.one_of(0, self._ms(10, 500), self._ms(500, 5000)), self.chance(1, 2)
-        for machine in self.one_of(self.sentinels, self._some(self.machines)):
+        for server in self.one_of(self.sentinels, self._some(self.servers)):
             if delay_us:
-                yield Step(time_us, ("slow-resolver", machine, str(delay_us)))
-                yield Step(until_us, ("slow-resolver", machine, "0"))
+                yield Step(time_us, ("slow-resolver", server, str(delay_us)))
+                yield Step(until_us, ("slow-resolver", server, "0"))
             if fails or not delay_us:
-                yield Step(time_us, ("break-resolver", machine))
-                yield Step(until_us, ("repair-resolver", machine))
+                yield Step(time_us, ("break-resolver", server))
+                yield Step(until_us, ("repair-resolver", server))
         yield Step(time_us + self._ms(1, 500), ("cut", self.one_of(self.primary, *self.nodes)))
 
     def _move(self, time_us: int) -> Iterator[Step]:
         """Give a host a new IP address, with or without a restart, as happens to containers."""
-        machine = self.one_of(*self.nodes, *self.sentinels)
+        server = self.one_of(*self.nodes, *self.sentinels)
         if self.chance(1, 2):
-            yield Step(time_us, ("kill", machine))
-            yield Step(self.until(time_us, 300, 3000), ("start", machine))
-        yield Step(time_us + 1, ("new-address", machine))
+            yield Step(time_us, ("kill", server))
+            yield Step(self.until(time_us, 300, 3000), ("start", server))
+        yield Step(time_us + 1, ("new-address", server))
 
     # Crises
 
@@ -211,7 +211,7 @@ class _ScenarioGenerator(Deployment):
         if self.chance(1, 4):
             yield from self.split(election_us - self._ms(0, 500))
         elif self.chance(1, 6):
-            ones, others = (",".join(self._some(self.machines)) for _ in range(2))
+            ones, others = (",".join(self._some(self.servers)) for _ in range(2))
             start_us = election_us - self._ms(0, 500)
             yield Step(start_us, ("delay", ones, others, str(self._ms(20, 800))))
             yield Step(self.until(start_us, 3000, 8000), ("heal",))
@@ -249,9 +249,9 @@ class _ScenarioGenerator(Deployment):
             yield Step(time_us + 1, ("erase", replica))
         order.insert(self.one_of(0, self.rng.randrange(len(order) + 1)), replica)
         time_us += self.one_of(0, 3, 3, 3) * self.down_after_ms * US_PER_MS // 2
-        for machine in order:
+        for server in order:
             time_us += self._ms(20, 1500)
-            yield Step(time_us, ("start", machine))
+            yield Step(time_us, ("start", server))
 
     def _request_failover(self, time_us: int, sentinel: str, *mode: str) -> Step:
         return command(time_us, sentinel, "SENTINEL", "FAILOVER", self.name, *mode)
@@ -267,7 +267,7 @@ class _ScenarioGenerator(Deployment):
     def _compete(self, time_us: int) -> Iterator[Step]:
         """Make two partitioned Sentinels request the same voter's vote, and crash that voter."""
         one, other, voter = self._some(self.sentinels, 3)
-        rest = [each for each in self.machines if each not in (other, voter)]
+        rest = [each for each in self.servers if each not in (other, voter)]
         yield Step(time_us, ("partition", other, ",".join(rest)))
         for sentinel in (one, other):
             yield self._request_failover(time_us + self.rng.randrange(self.delay_us), sentinel)

@@ -54,11 +54,11 @@ class GroupChecks:
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._world = run.world
-        self._faults = FaultHistory(run.machines, run.network)
+        self._faults = FaultHistory(run.servers, run.network)
         self._fail = run.checkers.fail
         self._checks_made = run.checkers.checks_made
         self._checks_made.update(dict.fromkeys(GROUP_CHECKS, 0))
-        self._sentinels = [cast(SimSentinelNode, run.machines[name]) for name in run.watchers()]
+        self._sentinels = [cast(SimSentinelNode, run.servers[name]) for name in run.monitors()]
         self._liveness = Liveness(run, self._faults, self._sentinels)
         self._read: dict[str, int] = {}  # by Sentinel: the number of events processed
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
@@ -172,13 +172,13 @@ class GroupChecks:
         if not serves(primary):
             return
         since_us = now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
-        is_asked = max(each.last_command_us for each in self._run.machines.values()) > since_us
+        is_asked = max(each.last_command_us for each in self._run.servers.values()) > since_us
         fault_free_us = self._faults.since_us(primary, self._sentinels)
         for each in self._sentinels:
-            its_group = each.sentinel.groups.get(group.name) if each.life else None
+            its_group = each.sentinel.groups.get(group.name) if each.incarnation else None
             needs_lookup = its_group is not None and not is_ip(its_group.primary.host)
             # The cache has the right address unless the Sentinel or the primary had a fault.
-            if needs_lookup and (each.life > 1 or primary.fault_free_us):
+            if needs_lookup and (each.incarnation > 1 or primary.fault_free_us):
                 fault_free_us = max(fault_free_us, self._faults.resolves_since_us(each))
         if not is_asked and fault_free_us <= since_us:
             self._fail(
@@ -208,8 +208,10 @@ class GroupChecks:
         chosen, (_, rating) = self._server(event.replica), event.ranking[0]
         # The INFO of a server in the primary role does not show its priority, and a Sentinel
         # forgets the last one in a restart or a reset.
-        may_not_know = rating.reports_primary_role and (node.life > 1 or node.last_command_us >= 0)
-        if chosen is not None and chosen.life and not may_not_know:
+        may_not_know = rating.reports_primary_role and (
+            node.incarnation > 1 or node.last_command_us >= 0
+        )
+        if chosen is not None and chosen.incarnation and not may_not_know:
             self._checks_made["choice"] += 1
             if chosen.engine.config.replica_priority == 0:
                 self._fail("choice", f"{node.name} promotes {chosen.name}, whose priority is 0")

@@ -26,10 +26,10 @@ class SimSentinelClient(SimClient):
         self._has_address = False
         self._open(self.load.targets[self._at % len(self.load.targets)], SENTINEL_PORT)
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""
         if self._has_address:
-            self._on_connected(side)
+            self._on_connected(endpoint)
             self._ready = True
         else:
             group = self.load.group.encode()

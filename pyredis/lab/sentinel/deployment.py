@@ -45,10 +45,10 @@ class Deployment(FaultGenerator):
     def __init__(self, rng: Random) -> None:
         super().__init__(rng)
         self.groups = self._draw_groups()  # the servers of each, its first primary first
-        self.servers = tuple(node for nodes in self.groups.values() for node in nodes)
+        self.data_nodes = tuple(node for nodes in self.groups.values() for node in nodes)
         count = 3 if len(self.groups) > 1 else self.one_of(1, 2, 3, 3, 3, 3, 4, 5)
         self.sentinels = tuple("stuvw"[:count])
-        self.machines = (*self.servers, *self.sentinels)
+        self.servers = (*self.data_nodes, *self.sentinels)
         self.majority = count // 2 + 1
         self.quorum = self.one_of(self.majority, 1 + rng.randrange(count))
         self.down_after_ms = self.one_of(1000, 1000, 3000, 300 if len(self.groups) == 1 else 2000)
@@ -71,13 +71,13 @@ class Deployment(FaultGenerator):
         """Return True with the probability ``times / of``."""
         return self.rng.randrange(of) < times
 
-    def spelled(self, machine: str) -> str:
+    def spelled(self, server: str) -> str:
         """Return a placeholder for a host's name or address, in this deployment's style."""
-        return str(self.one_of(*_SPELLINGS[self.naming]) % machine)
+        return str(self.one_of(*_SPELLINGS[self.naming]) % server)
 
-    def announced(self, machine: str) -> str:
+    def announced(self, server: str) -> str:
         """Return the host to announce, or "" to let the connection's own address be used."""
-        return self.spelled(machine) if self.naming == "name" or self.chance(1, 2) else ""
+        return self.spelled(server) if self.naming == "name" or self.chance(1, 2) else ""
 
     def group_options(self) -> dict[str, int]:
         """Return the timeouts that every group uses, by their names in sentinel.conf."""
@@ -149,13 +149,13 @@ class Deployment(FaultGenerator):
             wait = self.one_of(None, (1, self.rng.randrange(20, 200)))
             loads.append(Load(f"x{number}", self.sentinels, True, name, wait=wait))
         if len(self.groups) == 1 and self.chance(1, 3):
-            loads.append(Load("y", self.servers, finds_primary=True))
+            loads.append(Load("y", self.data_nodes, finds_primary=True))
         for load in loads:
             interval_us = self.rng.randrange(80, 200) * len(self.groups) * US_PER_MS // 2
             interval_us = max(interval_us, 100 * US_PER_MS)
             yield load._replace(interval_us=interval_us, start_us=US_PER_S, end_us=end_us)
 
 
-def command(time_us: int, machine: str, *argv: str) -> Step:
+def command(time_us: int, server: str, *argv: str) -> Step:
     """Return the scenario step that sends the command ``argv`` to a host at ``time_us``."""
-    return Step(time_us, ("command", machine, "", *argv))
+    return Step(time_us, ("command", server, "", *argv))

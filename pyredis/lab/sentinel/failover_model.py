@@ -94,7 +94,7 @@ class SentinelFailoverModel(FailoverModel):
             if each not in (node, old)
             and each.name in known
             and each.engine.config.replica_priority
-            and self.calm.since_us(each, [choice.sentinel]) <= max(0, fault_free_us)
+            and self.faults.since_us(each, [choice.sentinel]) <= max(0, fault_free_us)
             and each.last_command_us <= fault_free_us
         ]
         priority = node.engine.config.replica_priority
@@ -130,7 +130,7 @@ class SentinelFailoverModel(FailoverModel):
             return "no Sentinel runs"
         found = []
         for node in running:
-            voters = self.calm.reached(node, running)
+            voters = self.faults.reached(node, running)
             for name, group in node.sentinel.groups.items():
                 if client.load.group in ("", name):
                     found.append((len(voters), len(group.peers) + 1, votes_needed(group)))
@@ -139,7 +139,7 @@ class SentinelFailoverModel(FailoverModel):
         return "{} of {} Sentinels can vote, and a leader needs {} votes".format(*max(found))
 
     def _sentinels(self) -> list[SimSentinelNode]:
-        return [cast(SimSentinelNode, self.run.machines[name]) for name in self.run.watchers()]
+        return [cast(SimSentinelNode, self.run.servers[name]) for name in self.run.monitors()]
 
     def _choice(self, node: SimDataNode, since_us: int) -> _Choice | None:
         """Return the latest selection of ``node`` by any Sentinel since ``since_us``, or None."""

@@ -75,7 +75,7 @@ class _Record:
     primary: SimDataNode | None = None  # the primary when the group was last healthy
     healthy_us: int = 0  # when the group was last healthy
     timed_us: int = 0  # the last ``healthy_us`` after which a failure was timed
-    counted_us: dict[str, int] = field(default_factory=dict)  # by check: the fault last judged
+    counted_us: dict[str, int] = field(default_factory=dict)  # by check: the last fault checked
 
 
 class _View(NamedTuple):
@@ -115,7 +115,7 @@ class Liveness:
             if words[0] in _STALLING or "SLEEP" in words
         }
         self._unsettled: str | None = None  # cached until the next periodic check
-        self._world.after(_PERIOD_US, self._look)
+        self._world.after(_PERIOD_US, self._check_periodically)
 
     # Events of the Sentinels
 
@@ -138,19 +138,19 @@ class Liveness:
 
     # The periodic check
 
-    def _look(self) -> None:
-        self._world.after(_PERIOD_US, self._look)
+    def _check_periodically(self) -> None:
+        self._world.after(_PERIOD_US, self._check_periodically)
         self._unsettled = None
         for record in self._records.values():
-            self._follow(record)
+            self._update_record(record)
             view = self._view(record, self._running())
             if view.groups:
                 self._note_health(view)
                 self._check_recovery(view)
 
-    def _follow(self, record: _Record) -> None:
+    def _update_record(self, record: _Record) -> None:
         """Update the record with state that no event reports: the known nodes, and TILT."""
-        groups = self._watching(record.name, self._sentinels)
+        groups = self._monitoring(record.name, self._sentinels)
         seen = {}
         for node, group in groups.items():
             my_id = node.sentinel.settings.my_id
@@ -211,20 +211,20 @@ class Liveness:
         self._run.checkers.checks_made["failover-time"] += 1
         limit_us = _failover_limit_us(view)
         if not is_replaced or now_us - failed_us > limit_us:
-            said = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
-            self._run.checkers.fail("failover-time", said)
+            detail = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
+            self._run.checkers.fail("failover-time", detail)
 
-    def _last_fault_us(self, machines: Sequence[SimNode], detection_us: int) -> int:
+    def _last_fault_us(self, servers: Sequence[SimNode], detection_us: int) -> int:
         """Return the last time at which a fault affected these hosts.
 
         A host that is down counts as a fault until ``detection_us`` after its failure.
         """
-        running = [each for each in machines if each.state is ProcessState.UP]
+        running = [each for each in servers if each.state is ProcessState.UP]
         return max(
             max(self._faults.since_us(each, running), self._faults.resolves_since_us(each))
             if each.state is ProcessState.UP
             else each.fault_free_us + detection_us
-            for each in machines
+            for each in servers
         )
 
     # liveness and agreement
@@ -256,8 +256,8 @@ class Liveness:
             record.counted_us[check] = changed_us
             self._run.checkers.checks_made[check] += 1
             if problem := find_problem(view):
-                said = f"{record.name}, {seconds(bound_us)} after the last fault: {problem}"
-                self._run.checkers.fail(check, said)
+                detail = f"{record.name}, {seconds(bound_us)} after the last fault: {problem}"
+                self._run.checkers.fail(check, detail)
                 return
 
     def _can_recover(self, view: _View, since_us: int) -> bool:
@@ -294,7 +294,7 @@ class Liveness:
     def _are_proven_dead(self, view: _View, missing: list[SimDataNode], since_us: int) -> bool:
         """Whether all other servers refuse connections. Only then is an empty one promoted."""
         return all(
-            len(self._known(group)) == len(group.nodes())  # else an address has no machine
+            len(self._known(group)) == len(group.nodes())  # else an address belongs to no host
             and all(
                 each.host.powered
                 and self._run.network.is_fault_free(node.name, each.name, since_us)
@@ -309,7 +309,7 @@ class Liveness:
         down_s = int(facts.get("master_link_down_since_seconds", 0))
         if facts.get("role") == "slave" and down_s >= 0:
             return self._world.now_us - (down_s + 1) * US_PER_S
-        is_empty = node.life > 1 and not any(db.data for db in node.engine.ks.dbs)
+        is_empty = node.incarnation > 1 and not any(db.data for db in node.engine.ks.dbs)
         return -1 if is_empty else self._world.now_us
 
     def _outage(self, view: _View) -> str:
@@ -320,12 +320,13 @@ class Liveness:
         name = self._name_of(view.any_group)
         primary = self._run.nodes.get(name)
         if primary not in view.nodes:
-            return f"all name {name}, which cannot be reached"
+            return f"all Sentinels name {name}, which cannot be reached"
         if not serves(primary):
-            return f"all name {name}, which accepts no writes: {text(primary.ask_now('ROLE'))}"
+            role = text(primary.ask_now("ROLE"))
+            return f"all Sentinels name {name}, which accepts no writes: {role}"
         for node in view.nodes:
             if node is not primary and node.engine.role == "master":
-                return f"all name {name}, but {node.name} is a primary too"
+                return f"all Sentinels name {name}, but {node.name} is a primary too"
         return ""
 
     def _replication_problem(self, view: _View) -> str:
@@ -338,9 +339,8 @@ class Liveness:
         primary = self._name_of(view.any_group)
         for node in view.nodes:
             if node.name != primary and not self._follows(node, primary):
-                return (
-                    f"{primary} is the primary, and {node.name} says {text(node.ask_now('ROLE'))}"
-                )
+                role = text(node.ask_now("ROLE"))
+                return f"{primary} is the primary, but the ROLE of {node.name} is {role}"
         return ""
 
     def _follows(self, node: SimDataNode, primary: str) -> bool:
@@ -359,7 +359,7 @@ class Liveness:
     def _pending(self, record: _Record) -> str:
         now_us = self._world.now_us
         if self._faults.changed_us() + _PERIOD_US > now_us:
-            return "a fault is still felt"
+            return "the last fault is too recent"
         view = self._view(record, self._faults.stable(now_us))
         if not self._can_recover(view, now_us):
             return ""
@@ -380,17 +380,17 @@ class Liveness:
     # Group membership
 
     def _running(self) -> set[str]:
-        return {name for name, each in self._run.machines.items() if each.state is ProcessState.UP}
+        return {name for name, each in self._run.servers.items() if each.state is ProcessState.UP}
 
     def _view(self, record: _Record, names: set[str]) -> _View:
-        groups = self._watching(record.name, (n for n in self._sentinels if n.name in names))
+        groups = self._monitoring(record.name, (n for n in self._sentinels if n.name in names))
         nodes = [each for each in self._members(record, groups) if each.name in names]
         return _View(record, groups, nodes)
 
-    def _watching(
+    def _monitoring(
         self, name: str, nodes: Iterable[SimSentinelNode]
     ) -> dict[SimSentinelNode, Group]:
-        started = (node for node in nodes if node.life)
+        started = (node for node in nodes if node.incarnation)
         return {n: n.sentinel.groups[name] for n in started if name in n.sentinel.groups}
 
     def _members(self, record: _Record, groups: dict[SimSentinelNode, Group]) -> list[SimDataNode]:

@@ -101,10 +101,10 @@ class SentinelProgram(EngineProgram):
     def resolve(self, name: str) -> None:
         """Look up a name in the simulated DNS, and deliver ``Resolved`` in a later batch."""
         node = self._node
-        life = node.life
+        incarnation = node.incarnation
 
         def deliver(address: str | None) -> None:
-            if node.is_same_process(life):
+            if node.is_same_process(incarnation):
                 node.later(self.service.deliver, Resolved(name, (address,) if address else ()))
 
         node.network.look_up(node.host, name, deliver)

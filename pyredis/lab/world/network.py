@@ -2,10 +2,10 @@
 
 Vocabulary
 
-    host     a computer with a name and an address; its programs listen on ports
-    route    the path from one host to another, with a delay and a rate; it can be blocked. The
-             reverse direction is another route, so a partition can be one-way.
-    side     one endpoint of a connection; the two sides are each other's *peer*
+    host       a computer with a name and an address; its programs listen on ports
+    route      the path from one host to another, with a delay and a rate; it can be blocked. The
+               reverse direction is another route, so a partition can be one-way.
+    endpoint   one end of a connection; the two endpoints are each other's *peer*
 
 **Delivery.** Data arrives complete and in order, or the connection is lost. The delay is random,
 and a send may arrive in two pieces. As in TCP, a lost packet appears as a delay of at least one
@@ -20,7 +20,7 @@ route was blocked. A connection that makes no progress for ``give_up_us`` times 
 rest stays with the sending program (``unsent_bytes``). This is how a server notices a slow client.
 
 **Closing.** If a program closes a connection or dies, the peer is notified after the last byte. On
-a reset, both sides are notified at once. If a host loses power, its sides *vanish*: the peers
+a reset, both ends are notified at once. If a host loses power, its endpoints *vanish*: the peers
 notice nothing until the host is back and answers their packets with a reset.
 
 **Opening.** The SYN is retransmitted after 1, 3, 7 ... seconds while a route is blocked or the host
@@ -55,18 +55,18 @@ CLOSED: Final = "closed by the other side"
 
 
 class EndpointOwner(Protocol):
-    """The callbacks of the program that owns a connection endpoint (``Endpoint``)."""
+    """The callbacks of the program that owns an ``Endpoint``."""
 
-    def opened(self, side: Endpoint) -> None:
+    def opened(self, endpoint: Endpoint) -> None:
         """Handle the establishment of an outgoing connection."""
 
-    def received(self, side: Endpoint, data: bytes) -> None:
-        """Handle incoming data. The program calls ``side.acknowledge`` after reading it."""
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
+        """Handle incoming data. The program calls ``endpoint.acknowledge`` after reading it."""
 
-    def lost(self, side: Endpoint, reason: str) -> None:
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Handle a connection that was lost or could not be opened."""
 
-    def drained(self, side: Endpoint) -> None:
+    def drained(self, endpoint: Endpoint) -> None:
         """Handle the notification that a connection's send queue has become empty."""
 
 
@@ -109,7 +109,16 @@ class NetworkSettings:
 class NetworkHost:
     """A host on the network, with its address, listening ports and open connections."""
 
-    __slots__ = ("address", "machine", "name", "next_port", "ports", "powered", "resolver", "sides")
+    __slots__ = (
+        "address",
+        "endpoints",
+        "name",
+        "next_port",
+        "node",
+        "ports",
+        "powered",
+        "resolver",
+    )
 
     def __init__(self, name: str, address: str) -> None:
         self.name = name
@@ -117,9 +126,9 @@ class NetworkHost:
         self.powered = True
         self.resolver = SimResolver()
         self.ports: dict[int, Callable[[Endpoint], None]] = {}
-        self.sides: dict[Endpoint, None] = {}
+        self.endpoints: dict[Endpoint, None] = {}
         self.next_port = _FIRST_CLIENT_PORT
-        self.machine: Any = None  # the ``SimNode`` of a server; None for a client
+        self.node: Any = None  # the ``SimNode`` of a server; None for a client
 
 
 class Route:
@@ -229,7 +238,7 @@ class Endpoint:
         self._since_us = 0  # when that began
         self._unacknowledged_bytes = 0  # read here while the route to the peer was blocked
         self._unacknowledged_us = 0  # when that began
-        host.sides[self] = None
+        host.endpoints[self] = None
 
     # Sending
 
@@ -290,7 +299,7 @@ class Endpoint:
             world.at(time_us, self._arrive, self._arriving)
 
     def _arrive_closed(self) -> None:
-        """Notify the peer that this side has closed the connection."""
+        """Notify the peer that this endpoint has closed the connection."""
         self.peer._lose(CLOSED)
 
     def _arrive(self, parts: list[bytes]) -> None:
@@ -380,10 +389,10 @@ class Endpoint:
             self._schedule(None, self.route.delay_us(self.route.draw(), 0))
 
     def reset(self) -> None:
-        """Reset the connection, notifying both sides at once."""
-        for side in (self, self.peer):
-            if side.open:
-                side._lose(RESET)
+        """Reset the connection, notifying both ends at once."""
+        for endpoint in (self, self.peer):
+            if endpoint.open:
+                endpoint._lose(RESET)
 
     def vanish(self) -> None:
         """Drop this endpoint without notifying the peer, because the host has lost power."""
@@ -413,7 +422,7 @@ class Endpoint:
         self.open = False
         self._queue.clear()
         self.unsent_bytes = 0
-        self.host.sides.pop(self, None)
+        self.host.endpoints.pop(self, None)
 
     # Opening
 
@@ -522,15 +531,15 @@ class SimNetwork:
         name = f"{pair[0]}-{pair[1]}#{number}"
         source.next_port += 1
         route = self.route(source, host or source)
-        side = Endpoint(self, source, route, name, source.next_port)
-        side.owner = owner
-        side.peer = side
-        side.is_ipv6 = ":" in target
+        endpoint = Endpoint(self, source, route, name, source.next_port)
+        endpoint.owner = owner
+        endpoint.peer = endpoint
+        endpoint.is_ipv6 = ":" in target
         if host is None:
-            self.world.after(0, side._lose, UNKNOWN_HOST)
+            self.world.after(0, endpoint._lose, UNKNOWN_HOST)
         else:
-            side.send_syn(1, host, port)
-        return side
+            endpoint.send_syn(1, host, port)
+        return endpoint
 
     # Faults
 
@@ -541,8 +550,8 @@ class SimNetwork:
         first, second, *rest = host.address.split(".")
         host.address = ".".join((first, str(int(second) + 1), *rest))
         self.hosts[host.address] = host
-        for side in list(host.sides):
-            side.reset()
+        for endpoint in list(host.endpoints):
+            endpoint.reset()
 
     def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
         """Block the routes from each of ``sources`` to each of ``targets``."""
@@ -566,8 +575,8 @@ class SimNetwork:
                 route.blocked = False
                 route.fault_free_us = recovered_us(route.fault_free_us, self.world.now_us)
                 stalled, route.stalled = route.stalled, {}
-                for side in stalled:
-                    side.route_opened()
+                for endpoint in stalled:
+                    endpoint.route_opened()
             if route.lag_us:  # bytes that were sent just now are still late
                 route.fault_free_us = max(route.fault_free_us, self.world.now_us + route.lag_us)
                 route.lag_us = 0
@@ -575,11 +584,13 @@ class SimNetwork:
     def cut(self, one: str, other: str) -> int:
         """Reset all connections between two hosts; returns how many there were."""
         found = [
-            side for side in self.host(one).sides if side.peer.host.name == other != side.host.name
+            endpoint
+            for endpoint in self.host(one).endpoints
+            if endpoint.peer.host.name == other != endpoint.host.name
         ]
-        for side in found:
-            side.route.fault_free_us = side.peer.route.fault_free_us = self.world.now_us
-            side.reset()
+        for endpoint in found:
+            endpoint.route.fault_free_us = endpoint.peer.route.fault_free_us = self.world.now_us
+            endpoint.reset()
         return len(found)
 
     def is_fault_free(self, one: str, other: str, since_us: int) -> bool:

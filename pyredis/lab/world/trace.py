@@ -7,7 +7,7 @@ A trace that does not keep its records uses constant memory, and still has a has
 
 The main kinds of record, and their fields:
 
-    up node life              down node why           pause node         resume node
+    up node incarnation       down node why           pause node         resume node
     open link from to         data link to bytes      close link node    stall link node
     lost link node reason     disk node action        log node level text
     fault text                ask node command reply  ack client number  fail kind text
