@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from tests.soak.costs import case, duel, furnish, targets
+from tests.soak.costs import case, compare_servers, populate, targets
 from tests.support import EngineClient, new_client
 
 SEED = 1
@@ -13,7 +13,7 @@ LIMIT_S = 1.5
 
 def furnished() -> EngineClient:
     client = new_client()
-    for request in furnish():
+    for request in populate():
         client.send(*request)
     client.take()
     return client
@@ -34,6 +34,6 @@ def test_no_input_takes_long() -> None:
 
 
 def test_both_servers_are_measured() -> None:
-    found = duel(SEED, iter(range(12)))
+    found = compare_servers(SEED, iter(range(12)))
     assert len(found) == 12
     assert all(0 < each.real_s < LIMIT_S and 0 < each.ours_s < LIMIT_S for each in found)

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pyredis.clients.session import Session
 from pyredis.engine.batch import serve
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, new_client, raise_again
+from tests.support import EngineClient, new_client, reraise
 
 keys = st.sampled_from([b"a", b"b", b"c\r\n", b""])
 values = st.sampled_from([b"1", b"x", b"", b"\r\n$1\r\n", b"y" * 300, b"10"])
@@ -112,7 +112,7 @@ def test_hot_path_matches_the_general_path(
                 for session, data in sent:
                     engine.feed_general(session, data)
             else:
-                serve(engine, sent, raise_again)
+                serve(engine, sent, reraise)
             engine.end_batch()
         ks, db = engine.ks, engine.ks.dbs[0]
         return [
@@ -150,7 +150,7 @@ def test_client_is_read_only_after_the_previous_one_is_served(client: EngineClie
             yield each.session, encode_command([b"INCR", b"a"])
             assert each.take() == b":%d\r\n" % number
 
-    serve(client.engine, read(), raise_again)
+    serve(client.engine, read(), reraise)
     assert client.engine.table.entries["INCR"].duration_ns == 0, (
         "read time is not attributed to a command"
     )

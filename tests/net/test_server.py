@@ -194,10 +194,10 @@ def test_client_that_never_reads_is_closed_at_its_output_limit(node: Node) -> No
     client = node.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "normal 4mb 0 0")
     client("SET", "big", b"x" * 1_000_000)
-    deaf = node.client()
+    stalled = node.client()
     with contextlib.suppress(OSError):
         for _ in range(100):
-            deaf.send("GET", "big")
+            stalled.send("GET", "big")
     stats = b""
     while b"client_output_buffer_limit_disconnections:1\r\n" not in stats:
         stats = client("INFO", "stats")
@@ -205,9 +205,9 @@ def test_client_that_never_reads_is_closed_at_its_output_limit(node: Node) -> No
 
 
 def test_subscriber_that_never_reads_is_closed(node: Node) -> None:
-    client, deaf = node.client(), node.client()
+    client, stalled = node.client(), node.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0")
-    deaf("SUBSCRIBE", "news")
+    stalled("SUBSCRIBE", "news")
     while client("PUBLISH", "news", b"x" * 100_000):
         pass
     assert client("PUBSUB", "NUMSUB", "news") == [b"news", 0]

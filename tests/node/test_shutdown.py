@@ -50,7 +50,7 @@ def test_shutdown_with_current_replicas_is_immediate() -> None:
     group.wait(1100)
     primary.client.send("SHUTDOWN")
     assert primary.engine.exit_status == 0
-    assert primary.said("1 of 1 replicas are in sync when shutting down.")
+    assert primary.logged("1 of 1 replicas are in sync when shutting down.")
     assert replica("GET", "a") == b"1"
 
 
@@ -59,7 +59,7 @@ def test_shutdown_waits_for_lagging_replicas() -> None:
     primary, replica = lagging(group)
     primary.client.send("SHUTDOWN")
     assert primary.engine.exit_status is None
-    assert primary.said("Waiting for replicas before shutting down.")
+    assert primary.logged("Waiting for replicas before shutting down.")
     writer = primary.connect()
     writer.send("SET", "b", "1")
     group.wait(2000)
@@ -81,7 +81,7 @@ def test_shutdown_stops_waiting_at_its_timeout() -> None:
     assert primary.engine.exit_status is None
     group.wait(200)
     assert primary.engine.exit_status == 0
-    assert primary.said("Lagging replica 10.0.0.2:6379 reported offset")
+    assert primary.logged("Lagging replica 10.0.0.2:6379 reported offset")
 
 
 def test_shutdown_waits_for_every_replica() -> None:
@@ -175,7 +175,7 @@ def test_failed_save_aborts_the_shutdown() -> None:
     group.settle()
     assert primary.engine.exit_status is None
     assert requester.replies() == [b"ERR Errors trying to SHUTDOWN. Check logs."]
-    assert primary.said("Errors trying to shut down the server.")
+    assert primary.logged("Errors trying to shut down the server.")
     assert primary("SET", "b", "1") == b"OK", "writes are accepted again"
     primary.client.send("SHUTDOWN", "SAVE", "FORCE")
     group.wait(1100)

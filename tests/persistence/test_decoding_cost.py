@@ -11,26 +11,33 @@ from pyredis.persistence.rdb import listpack
 from pyredis.persistence.rdb.legacy import decode_ziplist
 from pyredis.persistence.rdb.lzf import decompress
 from pyredis.persistence.rdb.repeated import LOOSE, Layout
-from tests.soak.swelling import costs_too_much, lines_of, mutant, read
+from tests.soak.fuzz_restore import costs_too_much, lines_of, mutant, read
 from tests.support import new_client
-from tests.support.payloads import raw_id, seal, string, swollen, swollen_listpack, swollen_ziplist
+from tests.support.payloads import (
+    expanding,
+    expanding_listpack,
+    expanding_ziplist,
+    raw_id,
+    seal,
+    string,
+)
 
 MANY = 300_000
 HEAD = b"".join(listpack.encode_entries([MANY, 0, 1, b"f", 0]))
 ENTRY = b"".join(listpack.encode_entries([2, 0, 0, b"v", 4]))
 
 EXPANDING = {
-    "list": b"\x12\1\2" + swollen_listpack(b"", b"\1\1", MANY),
-    "list of texts": b"\x12\1\2" + swollen_listpack(b"", b"\x82ab\3", MANY),
-    "list as ziplist": b"\x0a" + swollen_ziplist(MANY),
-    "hash": b"\x10" + swollen_listpack(b"", b"\1\1\2\1", MANY),
-    "hash as ziplist": b"\x0d" + swollen_ziplist(MANY),
-    "hash with TTLs": b"\x19" + bytes(8) + swollen_listpack(b"", b"\1\1\2\1\0\1", MANY),
-    "zset": b"\x11" + swollen_listpack(b"", b"\1\1\2\1", MANY),
-    "set": b"\x14" + swollen_listpack(b"", b"\1\1", MANY),
-    "intset": b"\x0b" + swollen(b"\2\0\0\0" + MANY.to_bytes(4, "little"), b"\1\0", MANY),
-    "zipmap": b"\x09" + swollen(b"\xfe", b"\1a\0\0", MANY, b"\xff"),
-    "stream": b"\x0f\1" + string(raw_id(1)) + swollen_listpack(HEAD, ENTRY, MANY) + b"\1\x09\0\0",
+    "list": b"\x12\1\2" + expanding_listpack(b"", b"\1\1", MANY),
+    "list of texts": b"\x12\1\2" + expanding_listpack(b"", b"\x82ab\3", MANY),
+    "list as ziplist": b"\x0a" + expanding_ziplist(MANY),
+    "hash": b"\x10" + expanding_listpack(b"", b"\1\1\2\1", MANY),
+    "hash as ziplist": b"\x0d" + expanding_ziplist(MANY),
+    "hash with TTLs": b"\x19" + bytes(8) + expanding_listpack(b"", b"\1\1\2\1\0\1", MANY),
+    "zset": b"\x11" + expanding_listpack(b"", b"\1\1\2\1", MANY),
+    "set": b"\x14" + expanding_listpack(b"", b"\1\1", MANY),
+    "intset": b"\x0b" + expanding(b"\2\0\0\0" + MANY.to_bytes(4, "little"), b"\1\0", MANY),
+    "zipmap": b"\x09" + expanding(b"\xfe", b"\1a\0\0", MANY, b"\xff"),
+    "stream": b"\x0f\1" + string(raw_id(1)) + expanding_listpack(HEAD, ENTRY, MANY) + b"\1\x09\0\0",
 }
 
 

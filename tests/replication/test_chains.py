@@ -120,7 +120,7 @@ def test_sub_replicas_wait_until_the_middle_node_is_synchronized() -> None:
     group.cut(middle, top)
     group.wait(3000)
     assert not bottom.replication.link_up
-    assert bottom.said("Can't SYNC while not connected with my master")
+    assert bottom.logged("Can't SYNC while not connected with my master")
     group.refusing.clear()
     group.wait_for_links()
 

@@ -107,7 +107,7 @@ def test_timeout_aborts_the_failover() -> None:
     assert state(primary) == "waiting-for-sync"
     group.wait(200)
     assert state(primary) == "no-failover"
-    assert primary.said("Replica never caught up before timeout")
+    assert primary.logged("Replica never caught up before timeout")
     assert writer.replies() == [b"OK"]
     assert primary.info()["role"] == "master"
 
@@ -223,7 +223,7 @@ def test_concurrent_failover_is_rejected() -> None:
     other = group.add("other")
     other.follow(primary)
     group.wait(500)
-    assert other.said("NOMASTERLINK Can't SYNC while failing over")
+    assert other.logged("NOMASTERLINK Can't SYNC while failing over")
 
 
 def test_replication_offset_stops_advancing_during_failover() -> None:

@@ -87,7 +87,7 @@ def test_simultaneous_replicas_share_a_diskless_sync() -> None:
     group.wait_for_links()
     assert first.digest() == second.digest() == primary.digest()
     assert len(primary.children.jobs) == 1
-    assert primary.said("done reading from pipe, 2 replicas still up.")
+    assert primary.logged("done reading from pipe, 2 replicas still up.")
 
 
 def test_reaching_max_replicas_ends_the_diskless_sync_delay() -> None:
@@ -271,8 +271,8 @@ def test_fork_failure_fails_the_full_sync(settings: dict[str, str]) -> None:
     replica.follow(primary)
     group.wait(3000)
     assert not replica.replication.link_up
-    assert primary.said("BGSAVE for replication failed")
-    assert replica.said("BGSAVE failed, replication can't continue")
+    assert primary.logged("BGSAVE for replication failed")
+    assert replica.logged("BGSAVE failed, replication can't continue")
     primary.children.fork_error = 0
     group.wait_for_links()
 
@@ -285,7 +285,7 @@ def test_full_disk_fails_the_sync_until_space_is_freed() -> None:
     replica.follow(primary)
     group.wait(2500)
     assert not replica.replication.link_up
-    assert primary.said("SYNC failed. BGSAVE child returned an error")
+    assert primary.logged("SYNC failed. BGSAVE child returned an error")
     primary.disk.faults.clear()
     group.wait_for_links()
     assert replica.digest() == primary.digest()

@@ -170,10 +170,10 @@ def test_invalid_request_from_a_replica_is_logged() -> None:
     primary("SET", "a", "1")
     requester = primary.connect()
     assert requester("PSYNC", "id", "x") == b"ERR value is not an integer or out of range"
-    assert primary.said("asks for synchronization but with a wrong offset")
+    assert primary.logged("asks for synchronization but with a wrong offset")
     requester.send("PSYNC", "id", "-1")
     requester.send("GET", "a")
-    assert primary.said(
+    assert primary.logged(
         "== CRITICAL == This master is sending an error to its replica: "
         "'ERR Replica can't interact with the keyspace' after processing the command 'get'"
     )
@@ -253,7 +253,7 @@ def test_silent_replica_is_disconnected() -> None:
     assert downstream_phases(primary) == [Phase.ONLINE]
     group.wait(3000)
     assert downstream_phases(primary) == []
-    assert primary.said("Disconnecting timedout replica (streaming sync): 10.0.0.2:6379")
+    assert primary.logged("Disconnecting timedout replica (streaming sync): 10.0.0.2:6379")
     group.refusing.clear()
     group.wait_for_links()
     assert primary.info("stats")["sync_full"] == "1"
@@ -275,7 +275,7 @@ def test_replica_that_stalls_a_diskless_sync_is_disconnected() -> None:
     assert downstream_phases(primary) == [Phase.WAIT_END]
     group.wait(3000)
     assert downstream_phases(primary) == []
-    assert primary.said("Disconnecting timedout replica (full sync): 10.0.0.2:6379")
+    assert primary.logged("Disconnecting timedout replica (full sync): 10.0.0.2:6379")
     assert primary.children.killed
     group.refusing.clear()
     primary.children.room = None
@@ -289,7 +289,7 @@ def test_replica_over_the_output_limit_is_disconnected() -> None:
     for _ in range(100):
         primary("SET", "big", "x" * 1000)
     group.wait(100)
-    assert primary.said("overcoming of output buffer limits")
+    assert primary.logged("overcoming of output buffer limits")
     group.wait_for_links()
     assert replica.digest() == primary.digest()
     assert primary.info("stats")["sync_full"] == "2", "the backlog is smaller than the limit"
@@ -306,7 +306,7 @@ def test_output_limit_below_the_backlog_size_is_not_enforced() -> None:
     for _ in range(300):
         primary("SET", "big", "x" * 1000)
     group.wait(200)
-    assert primary.said("overcoming of output buffer limits")
+    assert primary.logged("overcoming of output buffer limits")
 
 
 @pytest.mark.parametrize("settings", KINDS)
@@ -318,7 +318,7 @@ def test_stream_buffered_during_a_full_sync_counts_toward_the_limit(
     for _ in range(100):
         primary("SET", "big", "x" * 1000)
     group.wait(200)
-    assert primary.said("overcoming of output buffer limits")
+    assert primary.logged("overcoming of output buffer limits")
     finish_sync(group, primary)
     group.wait_for_links()
 

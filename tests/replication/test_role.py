@@ -247,7 +247,7 @@ def test_corrupt_stream_forces_a_full_sync() -> None:
     stream(primary, b"\r\n" + encode_command((b"SET", b"a", b"1")))
     assert replica("GET", "a") == b"1", "an empty line is a keepalive"
     stream(primary, b"SET b 1\r\n")
-    assert replica.said("Master using the inline protocol. Desync?")
+    assert replica.logged("Master using the inline protocol. Desync?")
     group.wait_for_links()
     assert replica("EXISTS", "b") == 0
     assert syncs(primary) == (2, 0)

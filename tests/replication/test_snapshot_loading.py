@@ -162,7 +162,7 @@ def test_disk_failure_aborts_the_sync_and_removes_the_temporary_file(action: str
     group.wait(2500)
     assert not replica.replication.link_up
     assert replica.digest() == old
-    assert replica.said("MASTER <-> REPLICA sync")
+    assert replica.logged("MASTER <-> REPLICA sync")
     replica.disk.faults.clear()
     group.wait_for_links()
     assert replica.digest() == primary.digest()
@@ -335,7 +335,7 @@ def test_failure_to_keep_the_snapshot_file_preserves_the_old_functions() -> None
     replica.disk.faults["rename"] = errno.EIO
     replica.follow(primary)
     group.wait(300)
-    assert replica.said("Failed trying to rename the temp DB")
+    assert replica.logged("Failed trying to rename the temp DB")
     libraries = replica.node.scripting.libraries
     assert list(libraries.libraries) == [b"ours"]
     assert list(libraries.functions) == [b"ours"]

@@ -17,7 +17,7 @@ def test_error_in_the_stream_is_logged() -> None:
     replica("CONFIG", "SET", "replica-read-only", "no")
     replica("SET", "a", "not a list")
     primary("RPUSH", "a", "x")
-    assert replica.said("== CRITICAL == This replica is sending an error to its master")
+    assert replica.logged("== CRITICAL == This replica is sending an error to its master")
     assert replica.info("stats")["unexpected_error_replies"] == "1"
     assert replica.replication.link_up
     assert replica.engine.exit_status is None
@@ -34,7 +34,7 @@ def test_error_in_the_stream_can_stop_the_replica(behavior: str) -> None:
     replica("CONFIG", "SET", "replica-read-only", "yes")
     primary("RPUSH", "a", "x")
     assert replica.engine.exit_status == 1
-    assert replica.said("panicked sending an error to its master")
+    assert replica.logged("panicked sending an error to its master")
 
 
 def test_protocol_error_in_the_stream_drops_the_link() -> None:
@@ -56,13 +56,13 @@ def test_disk_error_stops_a_replica_unless_configured_otherwise() -> None:
     assert replica.info("persistence")["rdb_last_bgsave_status"] == "err"
     primary("SET", "a", "1")
     assert replica("GET", "a") == b"1"
-    assert replica.said("even though it is unable to write to disk")
+    assert replica.logged("even though it is unable to write to disk")
     replica("CONFIG", "SET", "replica-ignore-disk-write-errors", "no")
     group.wait(12_000)
     assert replica.engine.exit_status is None, "pings do not matter"
     primary("SET", "a", "2")
     assert replica.engine.exit_status == 1
-    assert replica.said("Replica was unable to write command to disk")
+    assert replica.logged("Replica was unable to write command to disk")
 
 
 def test_client_size_limits_do_not_apply_to_the_stream() -> None:
@@ -109,7 +109,7 @@ def test_a_command_that_is_not_understood_causes_a_full_sync(commands: str, read
     replica("CONFIG", "SET", "replica-read-only", read_only)
     primary.engine.ks.dbs[0].put(b"a", b"2")  # the effect of the command on the primary
     inject(primary, commands)
-    assert replica.said("A full sync follows")
+    assert replica.logged("A full sync follows")
     group.wait_for_links()
     assert replica("GET", "a") == b"2"
 
@@ -153,5 +153,5 @@ def test_keys_that_the_replica_has_evicted_cause_no_full_sync() -> None:
     group.wait(300)
     primary("RENAME", "a", "b")
     group.wait(300)
-    assert replica.said("no such key")
-    assert not replica.said("A full sync follows")
+    assert replica.logged("no such key")
+    assert not replica.logged("A full sync follows")

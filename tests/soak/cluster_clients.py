@@ -3,10 +3,10 @@
     python -m tests.soak cluster-clients                     redis-py, sync and asyncio, and ioredis
     python -m tests.soak cluster-clients --only ioredis --rounds 5
 
-Each client does a job over and over: plain writes, pipelines over many slots, transactions,
-scripts, and messages to sharded channels. Meanwhile slots are moved, primaries hand over to their
-replicas, and at last one is killed. The same happens to a cluster of Redis. For each phase the
-errors are shown that the program has seen; without errors, all counters have to be right.
+Each client repeats a job: plain writes, pipelines over many slots, transactions, scripts and
+sharded Pub/Sub. Meanwhile slots are migrated, primaries fail over to their replicas, and finally
+one is killed. The same is done to a Redis cluster. The errors that the application saw are printed
+for each phase; if there were none, all counters must be correct.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ Phases = dict[str, dict[str, int]]
 
 
 class Job:
-    """Runs in a thread. After an error the counters of that turn may be ahead by one."""
+    """A workload that runs in a thread. After an error, that round's counters may be one ahead."""
 
     name = ""
 
@@ -62,11 +62,11 @@ class Job:
         self._thread.start()
 
     def run(self) -> None:
-        """Take turns until it is over."""
+        """Run rounds until stopped."""
         raise NotImplementedError
 
     def key(self, part: str) -> str:
-        """The counter of a part in this turn."""
+        """Return the counter key of a part in this round."""
         return f"{{{self.turns % KEYS}}}{self.name}-{part}"
 
     def failed(self, error: BaseException, part: str) -> None:
@@ -74,18 +74,18 @@ class Job:
         self.errors[f"{part}: {type(error).__name__}"] += 1
 
     def take_errors(self) -> dict[str, int]:
-        """What has gone wrong since the last call."""
+        """Return the errors since the last call."""
         errors, self.errors = self.errors, Counter()
         return dict(errors)
 
     def end(self) -> None:
-        """Stop it."""
+        """Stop the job."""
         self.is_over = True
         self._thread.join()
 
 
 class SyncJob(Job):
-    """redis-py's RedisCluster."""
+    """The workload on redis-py's RedisCluster."""
 
     name = "redis-py"
 
@@ -121,21 +121,21 @@ class SyncJob(Job):
         client.eval(SCRIPT, 1, key)
 
     def _messages(self, client: RedisCluster, key: str) -> None:
-        """Hear by a sharded channel what is said there."""
+        """Check that a message published to a shard channel is received."""
         with contextlib.closing(client.pubsub()) as listener:
             listener.ssubscribe(key)
             end_s = time.monotonic() + WAIT_S
             heard = None
             while heard is None or heard["type"] != "smessage":
                 if heard is not None:
-                    client.spublish(key, "hello")  # we listen, or listen elsewhere now
+                    client.spublish(key, "hello")  # the subscription may have moved to another node
                 if time.monotonic() > end_s:
                     raise TimeoutError(key)
                 heard = listener.get_sharded_message(timeout=0.5)
 
 
 class AsyncJob(Job):
-    """The same with asyncio."""
+    """The workload on redis-py's asyncio RedisCluster."""
 
     name = "asyncio"
 
@@ -166,7 +166,7 @@ class AsyncJob(Job):
 
 
 class NodeJob(Job):
-    """ioredis' Cluster, in a process of its own that tells each turn."""
+    """The workload on ioredis' Cluster, in a separate process that reports each round."""
 
     name = "ioredis"
 
@@ -193,7 +193,7 @@ JOBS: Final = {job.name: job for job in (SyncJob, AsyncJob, NodeJob)}
 
 
 def go_on(jobs: Iterable[Job], turns: int = 50) -> None:
-    """Return when each has had so many more turns."""
+    """Wait until each job has completed the given number of further rounds."""
     goals = [(job, job.turns + turns) for job in jobs]
     until(lambda: all(job.turns >= goal for job, goal in goals), 90, "all jobs go on")
 
@@ -207,7 +207,7 @@ def reshard(group: list[Shard], number: int) -> None:
 
 
 def switch(group: list[Shard], number: int) -> None:
-    """Have a primary hand over to its replica."""
+    """Fail over from a primary to its replica."""
     shard = group[number % 3]
     settle([node for each in group for node in (each.primary, each.replica)])
     assert shard.replica("CLUSTER", "FAILOVER") == b"OK"
@@ -225,9 +225,9 @@ def total(port: int, job: Job, part: str) -> int:
 
 
 def watch(names: Iterable[str], maker: str, folder: Path, rounds: int) -> dict[str, Phases]:
-    """Run these clients through everything; returns the errors that each has seen, by phase.
+    """Run these clients through all phases, and return the errors that each saw, by phase.
 
-    Raises AssertionError if one stops, or if a counter is wrong though there was no error.
+    Raises AssertionError if a client stops, or if a counter is wrong although there was no error.
     """
     found: dict[str, Phases] = {name: {} for name in names}
     with shards(folder, [(maker, maker)] * 3, "cluster-node-timeout 3000") as group:
@@ -259,12 +259,12 @@ def watch(names: Iterable[str], maker: str, folder: Path, rounds: int) -> dict[s
 
 
 def kinds(errors: dict[str, int]) -> set[str]:
-    """What went wrong, wherever."""
+    """Return the kinds of error seen in any phase."""
     return {error.partition(": ")[2] for error in errors}
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; the exit status is 1 if a client of ours saw an error of its own."""
+    """Run the check; the exit status is 1 if a client saw an error only with pyredis."""
     parser = argparse.ArgumentParser("python -m tests.soak cluster-clients", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--only", choices=JOBS, nargs="*", default=list(JOBS))

@@ -33,9 +33,9 @@ PONG: Final = b"+PONG\r\n"
 
 
 def cpu_ms(node: Process, subcommand: str) -> float:
-    """The server's CPU time for one call of a CLUSTER subcommand: the best of three pipelines.
+    """Return the server's CPU time for one CLUSTER subcommand, as the best of three pipelines.
 
-    A pipeline is short, so that little of the time is that of the bus.
+    The pipelines are short, so that bus traffic contributes little of the time.
     """
     times = []
     with socket.create_connection(node.address, 30) as sock:

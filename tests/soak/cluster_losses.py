@@ -2,8 +2,8 @@
 
     python -m tests.soak cluster-losses --seeds 500
 
-Machines only (``tests/cluster/world.py``). Each seed has other delays, other victims and another
-moment. Every slot must be served again within the node timeout and five seconds.
+Only the state machines run (``tests/cluster/world.py``). Each seed has different delays, victims
+and timing. Every slot must be served again within the node timeout plus five seconds.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ LIMIT_MS = 5000
 
 
 def outage_ms(seed: int, primaries: int, lost: int, timeout_ms: int) -> int:
-    """For how long some slot was not served; too long a time fails."""
+    """Return how long some slot was not served; fail if the outage is too long."""
     world = World(seed, primaries=primaries, replicas=1, node_timeout_ms=timeout_ms)
     formed_at_once(world)
     assert world.run(10_000, world.is_served), f"seed {seed}: it does not begin"

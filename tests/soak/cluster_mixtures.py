@@ -2,13 +2,12 @@
 
     python -m tests.soak cluster-mixtures --kills 20 --moves 20
 
-Slots with keys of every type move from each kind to the other, by MIGRATE with KEYS, AUTH2 and
-REPLACE, as tools do it. All keys have to arrive as they were.
+Slots with keys of every type are migrated from each implementation to the other, by MIGRATE with
+KEYS, AUTH2 and REPLACE, as tools do. All keys must arrive unchanged.
 
-Each shard has a primary and a replica: two of ours, two of Redis, one of each. The primary is
-killed again and again. Its replica has to take over with all that it had confirmed, everybody has
-to agree, and the old primary has to come back as a replica. Where the kinds differ that makes two
-combinations, which alternate.
+Each shard has a primary and a replica: both pyredis, both Redis, or one of each. The primary is
+killed repeatedly. Its replica must take over with all acknowledged writes, all nodes must agree,
+and the old primary must rejoin as a replica. In the mixed shard, the two directions alternate.
 """
 
 from __future__ import annotations
@@ -45,15 +44,15 @@ READERS: Final = {
 
 
 def kill(shard: Shard, others: Sequence[Shard]) -> float:
-    """One failover and all that belongs to it; returns the seconds until writes are served."""
+    """Kill a primary and check the failover; return the seconds until writes are served."""
     mark, old = f"{{{shard.key}}}:mark", my_id(shard.primary)
     count = shard.primary("INCR", mark)
     until(lambda: shard.primary("WAIT", 1, 1000) == 1, 30, "the replica has the last write")
     spent_s = shard.fail_over()
     until(lambda: shard.primary("GET", mark) == str(count).encode(), 30, "the confirmed write")
-    heir = my_id(shard.primary)
+    successor = my_id(shard.primary)
     living = [shard.primary, *(each for other in others for each in (other.primary, other.replica))]
-    until(lambda: all(owner_of(each, shard.key) == heir for each in living), 30, "one owner")
+    until(lambda: all(owner_of(each, shard.key) == successor for each in living), 30, "one owner")
     until(lambda: all(map(is_served, living)), 30, "the cluster is served")
     shard.restore()
     assert my_id(shard.replica) == old
@@ -61,14 +60,14 @@ def kill(shard: Shard, others: Sequence[Shard]) -> float:
 
 
 def owner_of(node: Process, key: str) -> str:
-    """The id of the primary that has a key, in the view of a node."""
+    """Return the ID of the primary that owns a key, in the view of a node."""
     slot = slot_of(key.encode())
     ranges = node("CLUSTER", "SLOTS")
     return next((found[2][2].decode() for found in ranges if found[0] <= slot <= found[1]), "")
 
 
 def contents(node: Process, keys: Sequence[bytes]) -> dict[bytes, Any]:
-    """The values of keys; sets in order."""
+    """Return the values of keys, with sets sorted."""
     found = {}
     for key in keys:
         kind = node("TYPE", key)
@@ -78,7 +77,7 @@ def contents(node: Process, keys: Sequence[bytes]) -> dict[bytes, Any]:
 
 
 def move(source: Process, target: Process, slot: int, tag: str) -> None:
-    """Move one slot with keys of all types, one of which the target has already."""
+    """Migrate one slot with keys of all types, one of which already exists on the target."""
     for line in VALUES:
         source(*line.format(f"{{{tag}}}").split())
     keys = sorted(source("CLUSTER", "GETKEYSINSLOT", slot, 100))
@@ -98,7 +97,7 @@ def move(source: Process, target: Process, slot: int, tag: str) -> None:
 
 
 def run_kills(group: Sequence[Shard], kills: int) -> None:
-    """Kill primaries until each combination has had so many failovers; prints the results."""
+    """Kill primaries until each combination has had enough failovers, and print the results."""
     spent: dict[str, list[float]] = defaultdict(list)
     rounds = [(shard, kills * (2 if shard.primary.kind != shard.replica.kind else 1))
               for shard in group]  # fmt: skip
@@ -116,7 +115,7 @@ def run_kills(group: Sequence[Shard], kills: int) -> None:
 
 
 def run_moves(group: Sequence[Shard], moves: int) -> None:
-    """Move slots from each kind to the other; prints the results."""
+    """Migrate slots from each implementation to the other, and print the results."""
     primaries = {shard.primary.kind: shard.primary for shard in group}
     for source, target in ((OURS, REDIS), (REDIS, OURS)):
         for _ in range(moves):
@@ -129,7 +128,7 @@ def run_moves(group: Sequence[Shard], moves: int) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; the exit status is 1 if something failed."""
+    """Run the check; the exit status is 1 if it fails."""
     parser = argparse.ArgumentParser("python -m tests.soak cluster-mixtures", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--kills", type=int, default=20, help="in each combination (20)")

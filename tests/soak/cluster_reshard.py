@@ -3,13 +3,14 @@
     python -m tests.soak cluster-reshard                    200,000 pushes on 50,000 lists
     python -m tests.soak cluster-reshard --kill-every 10    also kill a node every 10 seconds
 
-Slots move in both ways in turn: key by key, as tools do it, and as a whole by CLUSTER MIGRATION.
-What a kill has cut off is finished by the steps of ``pyredis cluster doctor``. In the end every
-node is restarted. Then each list has to hold what was pushed to it, in that order; replicas have to
-be equal to their primaries; and no key may be left where it does not belong.
+Slots are migrated by the two methods in turn: key by key, as tools do, and atomically by CLUSTER
+MIGRATION. A migration that a kill interrupts is completed with the steps of ``pyredis cluster
+doctor``. At the end every node is restarted. Each list must then hold the pushed values in order,
+replicas must equal their primaries, and no key may remain on the wrong node.
 
-With kills, each push is followed by a WAIT. What a replica has confirmed must be there; what was
-only acknowledged may be lost with its primary, and of what was not answered nobody knows.
+With kills, each push is followed by WAIT. A write that a replica confirmed must be present. A write
+that only the primary acknowledged may be lost with it, and the outcome of an unanswered write is
+unknown.
 """
 
 from __future__ import annotations
@@ -38,8 +39,8 @@ from tests.sentinel.groups import OURS, Process, until
 from tests.support import ReplyError, WireClient
 
 LINES: Final = ("appendonly yes", "enable-debug-command yes", "cluster-node-timeout 2000")
-BATCH: Final = 60  # pushes on their way at once
-BATCH_CONFIRMED: Final = 600  # the same, where replicas are waited for
+BATCH: Final = 60  # pushes in flight
+BATCH_CONFIRMED: Final = 600  # pushes in flight when using WAIT
 WAIT_MS: Final = 300
 SLOTS_BY_HAND: Final = 10
 SLOTS_AS_A_WHOLE: Final = 300
@@ -47,7 +48,7 @@ LOST, ACKNOWLEDGED, CONFIRMED = "no answer", "acknowledged", "confirmed"
 
 
 class Writer:
-    """Pushes numbers to lists, and remembers what was answered."""
+    """Pushes numbers to lists, and records the replies."""
 
     def __init__(self, nodes: Sequence[Process], options: argparse.Namespace) -> None:
         self._nodes = nodes
@@ -55,13 +56,13 @@ class Writer:
         self._waits = bool(options.kill_every)
         self._rng = random.Random(options.seed)
         self._clients: dict[int, WireClient] = {}  # by port
-        self._ports: dict[int, int] = {}  # of slots
-        self.pushed: dict[bytes, dict[bytes, str]] = defaultdict(dict)  # what became of each number
+        self._ports: dict[int, int] = {}  # by slot
+        self.pushed: dict[bytes, dict[bytes, str]] = defaultdict(dict)  # the outcome of each push
         self.replies: Counter[str] = Counter()
         self.longest_s = 0.0
 
     def push(self, count: int) -> None:
-        """Push so many numbers, each as often as it takes until somebody accepts it."""
+        """Push the given count of numbers, retrying each until a node accepts it."""
         size = min(len(self._keys), BATCH_CONFIRMED if self._waits else BATCH)
         for first in range(0, count, size):
             numbers = range(first, min(first + size, count))
@@ -75,7 +76,7 @@ class Writer:
             self.longest_s = max(self.longest_s, time.monotonic() - began_s)
 
     def _send(self, wanted: dict[bytes, bytes]) -> dict[bytes, bytes]:
-        """Send pushes to where the slots should be; returns those that were refused."""
+        """Send pushes to the presumed slot owners, and return those that were rejected."""
         by_port: dict[int, list[bytes]] = defaultdict(list)
         for key in wanted:
             by_port[self._ports.get(slot_of(key), self._nodes[0].port)].append(key)
@@ -95,7 +96,7 @@ class Writer:
         return refused
 
     def _ask(self, port: int, commands: list[tuple[bytes, ...]]) -> list[Any]:
-        """The replies, with that to WAIT behind them; None for each that did not come."""
+        """Return the replies, followed by that to WAIT, with None for each missing reply."""
         requests = [*commands, (b"WAIT", b"1", b"%d" % WAIT_MS)] if self._waits else commands
         answers: list[Any] = []
         try:
@@ -103,7 +104,7 @@ class Writer:
             if client is None:
                 client = self._clients[port] = WireClient(port, 20, HOST)
         except OSError:
-            self._ports.clear()  # nobody is there: ask another one
+            self._ports.clear()  # the node is unreachable, so ask another one
             self._nodes = [*self._nodes[1:], self._nodes[0]]
             return [ReplyError(b"CLUSTERDOWN nobody listens")] * len(requests)
         try:
@@ -115,7 +116,7 @@ class Writer:
         return answers + [None] * (len(requests) - len(answers))
 
     def _follow(self, key: bytes, number: bytes, error: bytes) -> bool:
-        """Do what an error tells; returns whether the push is done by that."""
+        """Handle an error reply, and return whether the push is finished."""
         word, *rest = error.split()
         self.replies[word.decode()] += 1
         if word == b"MOVED":
@@ -132,7 +133,7 @@ class Writer:
 
 
 class Mover:
-    """Moves slots from primary to primary, in both ways in turn, until it is told to stop."""
+    """Migrates slots between primaries, alternating between the two methods, until stopped."""
 
     def __init__(self, nodes: Sequence[Process], rng: random.Random, way: str) -> None:
         self._way = way
@@ -163,23 +164,23 @@ class Mover:
                     self.repair(inspector)
                     ways[0](inspector)
             except (ToolError, ClientError, OSError, WaitTimeoutError, IndexError):
-                self.interrupted += 1  # somebody has died: go on from what is there
+                self.interrupted += 1  # a node has died: continue from the current state
                 self._stops.wait(0.5)
 
     def look(self) -> Inspector:
-        """All nodes, by one that answers."""
+        """Return the state of all nodes, starting from one that answers."""
         living = [node for node in self._nodes if node.is_up]
         return Inspector(Target(HOST, self._rng.choice(living).port))
 
     def repair(self, inspector: Inspector) -> None:
-        """Finish what was cut off."""
+        """Complete interrupted migrations."""
         for diagnosis in inspector.diagnose():
             self.repaired += bool(diagnosis.steps)
             for step in diagnosis.steps:
                 inspector.perform(step)
 
     def _ends(self, inspector: Inspector) -> tuple[Any, Any]:
-        """Two primaries; the one with more slots gives some away."""
+        """Choose two primaries; the one with more slots is the source."""
         views = [view for view in inspector.primaries() if view.myself.slots]
         pair = self._rng.sample(views, 2)
         source, target = sorted(pair, key=lambda view: view.myself.slots.bit_count(), reverse=True)
@@ -222,7 +223,7 @@ def _state(client: WireClient, task_id: bytes) -> bytes:
 
 
 class Killer:
-    """Kills a node now and then, and starts it again; the next one dies when all are in place."""
+    """Periodically kills and restarts a node, waiting for the cluster to recover in between."""
 
     def __init__(self, nodes: Sequence[Process], every_s: float, rng: random.Random) -> None:
         self._nodes = nodes
@@ -253,13 +254,13 @@ class Killer:
 
 
 def is_settled(mover: Mover) -> bool:
-    """Whether all nodes have the same opinion, and no slot is on its way."""
+    """Return whether all nodes agree and no slot is migrating."""
     with contextlib.closing(mover.look()) as inspector:
         return not [each for each in examine(inspector, inspector.diagnose()) if not each.is_note]
 
 
 def restart(nodes: Sequence[Process]) -> None:
-    """End all nodes in an orderly way, and start them again."""
+    """Shut down all nodes gracefully, and start them again."""
     until(lambda: all(is_served(each) and is_synced(each) for each in nodes), 240)
     for each in nodes:
         each.end()
@@ -270,7 +271,7 @@ def restart(nodes: Sequence[Process]) -> None:
 
 
 def compare(nodes: Sequence[Process], writer: Writer) -> None:
-    """Raise AssertionError unless the lists hold what they have to, once, on both copies."""
+    """Raise AssertionError unless each required value is present exactly once on both copies."""
     primaries = [each for each in nodes if each("ROLE")[0] == b"master"]
     found: dict[bytes, list[bytes]] = {}
     for node in primaries:
@@ -311,7 +312,7 @@ def _are_equal(one: Process, other: Process) -> bool:
 
 
 def run(group: Sequence[Shard], options: argparse.Namespace) -> None:
-    """The whole story. Raises AssertionError if something is not as it has to be."""
+    """Run the whole check. Raises AssertionError if it fails."""
     nodes = [each for shard in group for each in (shard.primary, shard.replica)]
     writer = Writer(nodes, options)
     began_s = time.monotonic()
@@ -326,7 +327,7 @@ def run(group: Sequence[Shard], options: argparse.Namespace) -> None:
     print(f"  slots moved: {moved}; {mover.repaired} repaired, {mover.interrupted} moves cut off")
     print(f"  longest batch {writer.longest_s:.2f} s; errors: {dict(writer.replies)}", flush=True)
     until(lambda: all(is_served(each) and is_synced(each) for each in nodes), 240)
-    for _ in range(2):  # a restart would tell of keys that are where they should not be
+    for _ in range(2):  # a restart would report keys on the wrong node
         with contextlib.closing(mover.look()) as inspector:
             mover.repair(inspector)
         until(lambda: is_settled(mover), 60, "all nodes agree, and no slot is open")
@@ -339,7 +340,7 @@ def run(group: Sequence[Shard], options: argparse.Namespace) -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; the exit status is 1 if something failed."""
+    """Run the check; the exit status is 1 if it fails."""
     parser = argparse.ArgumentParser("python -m tests.soak cluster-reshard", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--pushes", type=int, default=200_000)

@@ -2,9 +2,9 @@
 
     python -m tests.soak cluster-sizes 6 10 30 100 300
 
-Machines only (``tests/cluster/world.py``), half of them replicas. Up to a hundred are introduced to
-each other; larger clusters begin with a ``nodes.conf`` that names all. They are watched for a while
-with nothing to tell but that they live. Then a tenth of the nodes is killed, all of them primaries.
+Only the state machines run (``tests/cluster/world.py``), half of them replicas. Up to 100 nodes are
+joined by MEET; larger clusters start from a ``nodes.conf`` that lists all nodes. The idle traffic
+is measured for a while. Then a tenth of the nodes, all of them primaries, are killed.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ LIMIT_MS = 120_000
 
 
 def formed(size: int, timeout_ms: int) -> World:
-    """A cluster of so many nodes, with all links open."""
+    """Return a cluster of the given size with all links open."""
     world = World(1, primaries=size // 2, replicas=1, node_timeout_ms=timeout_ms)
     if size <= INTRODUCED_MAX:
         world.form()
@@ -33,7 +33,7 @@ def formed(size: int, timeout_ms: int) -> World:
 
 
 def formed_at_once(world: World) -> None:
-    """Start all nodes again as members of a cluster. Each primary has one replica."""
+    """Restart all nodes as members of a cluster. Each primary has one replica."""
     places = [InitialNode(member.id, member.host, member.port) for member in world.members]
     shards = list(zip(places, places[world.shards :], strict=False))
     for member, place in zip(world.members, places, strict=True):
@@ -42,7 +42,7 @@ def formed_at_once(world: World) -> None:
 
 
 def draw(rates: dict[int, float], timeout_ms: int, path: str) -> None:
-    """Write a chart of the bytes that a node sends in a second, by the number of nodes."""
+    """Write a chart of the bytes that a node sends per second, by cluster size."""
     from matplotlib import rc_context
     from matplotlib.figure import Figure
 
@@ -65,7 +65,7 @@ def main() -> None:
     parser = argparse.ArgumentParser("python -m tests.soak cluster-sizes", description=__doc__)
     parser.add_argument("sizes", type=int, nargs="+", help="numbers of nodes, all even")
     parser.add_argument("--node-timeout", type=int, default=15_000, help="milliseconds (15000)")
-    parser.add_argument("--only-watch", action="store_true", help="kill nobody: that takes long")
+    parser.add_argument("--only-watch", action="store_true", help="skip the kills, which take long")
     parser.add_argument("--chart", metavar="FILE", help="draw the bytes; needs the extra [chart]")
     options = parser.parse_args()
     rates: dict[int, float] = {}

@@ -1,7 +1,7 @@
 """Measure how much faster than real time the simulator runs a cluster.
 
-Six nodes, whose primary is killed and comes back, for five minutes: once as they are, and once with
-clients that write sixty times a second.
+Six nodes run for five minutes, during which a primary is killed and restarted: once idle, and once
+with clients that write 60 times a second.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.runner import Runner, reduced_gc
 from pyredis.lab.scenario.parser import parse_scenario
 
-STORY = """\
+SCENARIO = """\
 cluster 3 x 2
 config *: cluster-node-timeout 2000
 at 30s kill a1
@@ -25,8 +25,8 @@ CLIENTS = "load w to cluster rate 20 from 2s until 300s mix none\n"
 
 def main() -> None:
     """Run both, and print how long they took."""
-    Runner(CLUSTERS).run(parse_scenario("cluster 3 x 2\nend 1s\n"), 1)  # imports, tables
-    for name, text in (("without clients", STORY), ("with clients", STORY + CLIENTS)):
+    Runner(CLUSTERS).run(parse_scenario("cluster 3 x 2\nend 1s\n"), 1)  # warm up imports and tables
+    for name, text in (("without clients", SCENARIO), ("with clients", SCENARIO + CLIENTS)):
         scenario = parse_scenario(text)
         start_s = time.process_time()
         outcome = Runner(CLUSTERS).run(scenario, 1)

@@ -1,19 +1,19 @@
 """Search for inputs that block pyredis for longer than they block Redis.
 
     python -m tests.soak costs --seconds 600            # the worst ones come last
-    python -m tests.soak costs --case 17 --seed 3       # one of them again, with its story
+    python -m tests.soak costs --case 17 --seed 3       # repeat one case, with details
 
-An input is one request of up to 64 KB, of any command that a user with ``+@all -@dangerous`` may
-run; SORT, KEYS and RESTORE are taken too, since many may. Its arguments follow from the synopsis.
-Most are small, and one or two aim at time: numbers with thousands of digits, globs full of stars
-and brackets, runs of one byte, counts without bounds, lists of thousands of arguments. Or it is a
-small request, sent as often as 64 KB allow. The keys that inputs are about hold some thousand
-elements each, as nobody hinders such a user from adding them.
+An input is one request of up to 64 KB, for any command that a user with ``+@all -@dangerous`` may
+run, plus the commonly allowed SORT, KEYS and RESTORE. Its arguments follow the synopsis. Most are
+small, and one or two are adversarial: numbers with thousands of digits, globs full of stars and
+brackets, runs of one byte, huge counts, or thousands of arguments. Alternatively, an input is a
+small request repeated up to 64 KB. Each key holds a few thousand elements, since such a user could
+add them.
 
-Both servers are processes with equal data. While one runs the input, another client sends PING
-after PING: the longest wait is how long the server was *held*. Other programs may have had the
-processor meanwhile, so what looks slow is tried again, with the data made anew, and the shortest
-time counts. A case is a function of its seed and number.
+Both servers are processes with the same data. While one runs the input, another client sends PINGs
+continuously; the longest wait is the time for which the server was blocked. Other programs may have
+used the processor meanwhile, so slow inputs are retried on fresh data and the shortest time counts.
+A case is determined by its seed and number.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command
 from pyredis.specs.registry import Entry
 from pyredis.specs.synopsis import Argument, arguments
-from tests.soak.swelling import mutant
+from tests.soak.fuzz_restore import mutant
 from tests.support import WireClient
 from tests.support.world import Server
 
@@ -39,10 +39,10 @@ INPUT_MAX_BYTES: Final = 64 * 1024
 LIMIT_S: Final = 0.2
 """By so much this server may be slower."""
 
-_PATIENCE_S: Final = 15.0  # who is held for longer is killed
+_TIMEOUT_S: Final = 15.0  # a server that is blocked for longer is killed
 _MARK: Final = b"the end of the input"
 _TRIES: Final = 4
-_CASES_AT_ONCE: Final = 25  # between two times that the data are made anew
+_CASES_AT_ONCE: Final = 25  # cases between two resets of the data
 _OPTIONS: Final = (
     *("--client-output-buffer-limit", "normal 256mb 0 0 pubsub 256mb 0 0"),
     *("--proto-max-bulk-len", "16mb"),
@@ -72,8 +72,8 @@ _KEYS: Final = {
 _ALL_KEYS: Final = sorted({key for keys in _KEYS.values() for key in keys})
 
 
-def furnish() -> Iterator[Argv]:
-    """The requests that make the data."""
+def populate() -> Iterator[Argv]:
+    """Return the requests that create the data."""
     yield [b"FLUSHALL"]
     numbers = [b"%d" % number for number in range(_SIZE)]
     members = [b"member:%d" % number for number in range(_SIZE)]
@@ -110,7 +110,7 @@ def furnish() -> Iterator[Argv]:
 
 
 def _run(rng: Random, size: int) -> bytes:
-    """So many bytes with little variety."""
+    """Return the given number of bytes with little variety."""
     unit = rng.choice((b"a", b"1", b"0", b" ", b"\\", b"ab", b"\0", b"\xff", b"-", b"9", b"1,"))
     return (unit * (size // len(unit) + 1))[:size] + rng.choice((b"", b"", b"x", b"1"))
 
@@ -146,18 +146,18 @@ _OWN_POOLS: Final[dict[str, Sequence[bytes]]] = {
 
 
 class _Writer:
-    """Writes one request, an argument after the other."""
+    """Generates one request, argument by argument."""
 
     def __init__(self, rng: Random, entry: Entry) -> None:
         self.rng = rng
         self.argv: Argv = entry.spec.name.encode().split(b" ")
         self.keys = _KEYS.get(entry.spec.group, _ALL_KEYS)
         self.room = INPUT_MAX_BYTES - 500
-        self.heavy = rng.choice((0.2, 0.5, 0.9))  # how likely an argument is to aim at time
-        self.count_at = 0  # where the number of what comes next belongs
+        self.heavy = rng.choice((0.2, 0.5, 0.9))  # probability of an adversarial argument
+        self.count_at = 0  # position of the count of the following arguments
 
     def write(self, argument: Argument) -> None:
-        """Write an argument, or leave it out if it is optional."""
+        """Generate an argument, or omit it if it is optional."""
         rng = self.rng
         if argument.optional and rng.random() < 0.5:
             return
@@ -222,7 +222,7 @@ class _Writer:
 
 
 def targets(only: Sequence[str] = ()) -> list[Entry]:
-    """The commands that are tried."""
+    """Return the commands to try."""
     found = []
     for entry in command_table().all():
         name, categories = entry.spec.name, entry.spec.categories
@@ -241,11 +241,11 @@ class Input(NamedTuple):
 
     @property
     def wire(self) -> bytes:
-        """What is sent."""
+        """The bytes to send."""
         return encode_command(self.argv) * self.times
 
     def __str__(self) -> str:
-        """In one line: long arguments by their beginning, many by their number."""
+        """Format as one line, abbreviating long and numerous arguments."""
         argv = self.argv
         words = [
             repr(word)[2:-1] if len(word) < 30 else f"{repr(word[:20])[2:-1]}...({len(word)} bytes)"
@@ -256,7 +256,7 @@ class Input(NamedTuple):
 
 
 def case(entries: Sequence[Entry], seed: int, number: int) -> Input:
-    """The input of that number."""
+    """Return the input with the given number."""
     rng = Random(f"{seed}.{number}")
     often = rng.random() < 0.15
     writer = _Writer(rng, rng.choice(entries))
@@ -274,36 +274,36 @@ def case(entries: Sequence[Entry], seed: int, number: int) -> Input:
 
 
 class Side:
-    """One server, and a client that waits while others send inputs."""
+    """One server, and a client that measures its latency while other clients send inputs."""
 
     def __init__(self, kind: str) -> None:
         self.server = Server(kind, *_OPTIONS)
         self.other = self._connect()
 
     def _connect(self) -> WireClient:
-        return WireClient(self.server.port, _PATIENCE_S)
+        return WireClient(self.server.port, _TIMEOUT_S)
 
     @property
-    def lives(self) -> bool:
-        """Whether the server has survived so far."""
+    def is_alive(self) -> bool:
+        """Whether the server is still running."""
         return self.server.is_up
 
-    def furnish(self) -> None:
-        """Make the data anew. A server that has ended is started again."""
-        if not self.lives:
+    def populate(self) -> None:
+        """Recreate the data, restarting the server if it has exited."""
+        if not self.is_alive:
             self.server.start()
         self.other.close()
         self.other = self._connect()
-        requests = list(furnish())
+        requests = list(populate())
         self.other.socket.sendall(b"".join(map(encode_command, requests)))
         for _ in requests:
             self.other.read()
 
-    def held_s(self, what: Input) -> float:
-        """For how long the other client had to wait at most while this input was served.
+    def blocked_s(self, what: Input) -> float:
+        """Return the longest wait of the measuring client while this input was served.
 
-        A new client sends it and leaves then, which may take time, too. ``furnish`` has to follow
-        when the server did not survive it.
+        A new client sends the input and then disconnects, which may also take time. If the server
+        does not survive, ``populate`` must be called next.
         """
         sender = self._connect()
         try:
@@ -314,7 +314,7 @@ class Side:
             return max(served_s, time.perf_counter() - started_s)
         except OSError:
             self.server.kill()
-            return _PATIENCE_S
+            return _TIMEOUT_S
         finally:
             sender.close()
 
@@ -323,39 +323,39 @@ class Side:
         sender.setblocking(False)
         other = self.other.socket
         worst_s, tail = 0.0, b""
-        calm = 0  # for how many PINGs nothing has happened: the command waits, too
-        while calm < 4 and not tail.endswith(_MARK + b"\r\n"):
+        idle_pings = 0  # PINGs without any activity; many mean that the command is blocking
+        while idle_pings < 4 and not tail.endswith(_MARK + b"\r\n"):
             started_s = time.perf_counter()
             other.sendall(b"PING\r\n")
-            calm += 1
+            idle_pings += 1
             answered = False
             while not answered:
                 ready, room, _ = select.select(
-                    [sender, other], [sender] if wire else [], [], _PATIENCE_S
+                    [sender, other], [sender] if wire else [], [], _TIMEOUT_S
                 )
                 if not (ready or room):
                     raise TimeoutError
                 if room:
                     wire = wire[sender.send(wire) :]
-                    calm = 0
+                    idle_pings = 0
                 if sender in ready:
                     data = sender.recv(1 << 20)
-                    if not data:  # it was too much, or it was QUIT
+                    if not data:  # a limit was exceeded, or the command was QUIT
                         return max(worst_s, time.perf_counter() - started_s)
                     tail = (tail + data)[-len(_MARK) - 2 :]
-                    calm = 0
+                    idle_pings = 0
                 if other in ready:
                     answered = other.recv(100) != b""
             worst_s = max(worst_s, time.perf_counter() - started_s)
         return worst_s
 
     def close(self) -> None:
-        """The end."""
+        """Stop the server."""
         self.server.close()
 
 
 class Finding(NamedTuple):
-    """How long both were held by a case."""
+    """How long a case blocked each server."""
 
     ours_s: float
     real_s: float
@@ -364,7 +364,7 @@ class Finding(NamedTuple):
 
     @property
     def longer_s(self) -> float:
-        """By how much this server was held longer."""
+        """How much longer pyredis was blocked than Redis."""
         return self.ours_s - self.real_s
 
     def __str__(self) -> str:
@@ -372,26 +372,29 @@ class Finding(NamedTuple):
         return f"{times}  case {self.number:<6} {self.what}"
 
 
-def duel(
+def compare_servers(
     seed: int, numbers: Iterator[int], only: Sequence[str] = (), say: Callable[[str], None] = print
 ) -> list[Finding]:
-    """Run cases on both servers; returns what held ours longer, the worst first."""
+    """Run cases on both servers, and return those that blocked pyredis longer, worst first."""
     entries = targets(only)
     ours, real = Side("ours"), Side("real")
     findings: list[Finding] = []
     try:
         for done, number in enumerate(numbers):
-            if done % _CASES_AT_ONCE == 0 or not (ours.lives and real.lives):
-                ours.furnish()
-                real.furnish()
+            if done % _CASES_AT_ONCE == 0 or not (ours.is_alive and real.is_alive):
+                ours.populate()
+                real.populate()
             what = case(entries, seed, number)
-            times_s = ours.held_s(what), real.held_s(what)
+            times_s = ours.blocked_s(what), real.blocked_s(what)
             for _ in range(_TRIES):
-                if not LIMIT_S / 2 < times_s[0] - times_s[1] < _PATIENCE_S:
+                if not LIMIT_S / 2 < times_s[0] - times_s[1] < _TIMEOUT_S:
                     break
-                ours.furnish()
-                real.furnish()
-                times_s = min(times_s[0], ours.held_s(what)), max(times_s[1], real.held_s(what))
+                ours.populate()
+                real.populate()
+                times_s = (
+                    min(times_s[0], ours.blocked_s(what)),
+                    max(times_s[1], real.blocked_s(what)),
+                )
             findings.append(Finding(*times_s, number, str(what)))
             if findings[-1].longer_s > LIMIT_S:
                 say(f"TOO LONG {findings[-1]}")
@@ -409,19 +412,19 @@ def _numbers(first: int, seconds: float) -> Iterator[int]:
 
 
 def main() -> int:
-    """Command line; returns the exit status."""
+    """Run the search, and return the exit status."""
     parser = argparse.ArgumentParser(
         "python -m tests.soak costs",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("--seconds", type=float, default=60, help="how long (60)")
+    parser.add_argument("--seconds", type=float, default=60, help="duration of the search (60)")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--case", type=int, help="only this one")
+    parser.add_argument("--case", type=int, help="run only this case")
     parser.add_argument("--only", action="append", default=[], help="a command, several times")
     options = parser.parse_args()
     numbers = _numbers(1, options.seconds) if options.case is None else iter((options.case,))
-    findings = duel(options.seed, numbers, options.only)
+    findings = compare_servers(options.seed, numbers, options.only)
     slow = [each for each in findings if each.longer_s > LIMIT_S]
     print(f"\n{len(findings)} inputs, seed {options.seed}, {len(slow)} held this server too long")
     for finding in reversed(findings[:15]):

@@ -2,11 +2,11 @@
 
     python -m tests.soak crash --runs 200 --policy always
 
-A server with an append-only file is written to by three clients, each of which appends
-numbers to a list of its own, in pipelines, while now and then a fourth asks for a rewrite. At a
-random moment the process is killed and started again. Then each list must have the numbers from 0
-on, without gaps or repetitions, and at least those that the policy promises: with ``always`` all
-that were acknowledged, with ``everysec`` those acknowledged more than two seconds before the kill.
+Three clients each append numbers to their own list, in pipelines, while a fourth occasionally
+requests an AOF rewrite. At a random moment the server is killed and restarted. Each list must then
+hold consecutive numbers from 0, including at least those that the fsync policy guarantees: with
+``always`` all acknowledged writes, and with ``everysec`` those acknowledged more than two seconds
+before the kill.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         self.client = WireClient(port)
         self.name = name
-        self.sent = 0  # at the most
-        self.acknowledged: list[tuple[float, int]] = []  # when, how many by then
+        self.sent = 0  # an upper bound
+        self.acknowledged: list[tuple[float, int]] = []  # (time, writes acknowledged by then)
 
     def run(self) -> None:
         rng = random.Random(self.name)
@@ -55,21 +55,21 @@ class Writer(threading.Thread):
                     self.acknowledged.append((time.monotonic(), size))
 
     def acknowledged_before(self, when_s: float) -> int:
-        """How many writes had been acknowledged at that time."""
+        """Return how many writes had been acknowledged at the given time."""
         return max((size for at_s, size in self.acknowledged if at_s <= when_s), default=0)
 
 
 def start(folder: Path, policy: str) -> Node:
-    """A server on the folder, once it serves."""
+    """Start a server on the folder, and wait until it is ready."""
     return Node("--dir", str(folder), "--save", "", "--appendonly", "yes", "--appendfsync", policy)
 
 
 class Figures(NamedTuple):
-    """Numbers of writes."""
+    """Counts of writes."""
 
     acknowledged: int
-    lost: int  # of these
-    promised: int  # of these by the policy
+    lost: int  # acknowledged but lost
+    promised: int  # acknowledged and guaranteed by the policy
 
 
 def check(client: WireClient, writer: Writer, killed_s: float, policy: str) -> Figures:
@@ -84,11 +84,11 @@ def check(client: WireClient, writer: Writer, killed_s: float, policy: str) -> F
 
 
 def run(runs: int, policy: str, seed: int = 0) -> Figures:
-    """Kill the server so many times; returns the sums."""
+    """Kill the server the given number of times, and return the totals."""
     rng = random.Random(seed)
     folder = Path(tempfile.mkdtemp(prefix="pyredis-crash-"))
     found: list[Figures] = []
-    least_s = LOST_MAX_S if policy == "everysec" else 0.0  # before that nothing is promised
+    least_s = LOST_MAX_S if policy == "everysec" else 0.0  # nothing is guaranteed earlier
     node = start(folder, policy)
     try:
         for number in range(runs):

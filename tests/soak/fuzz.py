@@ -2,8 +2,8 @@
 
     python -m tests.soak fuzz 1000000 --seed 7      # the long run; prints the counts
 
-Each string comes from a new client, in one or several pieces. The engine must not fail, must reply
-with valid RESP, and must keep nothing of a client that has gone.
+Each input comes from a new client, in one or several chunks. The engine must not fail, must reply
+with valid RESP, and must retain nothing of a disconnected client.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _TOKENS = [b"\r\n", b"\n", b"\r", b"*", b"$", b"\0", b"'", b'"', b"\\x", b"+", b
 
 
 def mutant(rng: random.Random) -> bytes:
-    """One byte string."""
+    """Generate one input."""
     kind = rng.random()
     if kind < 0.1:
         return rng.randbytes(rng.randrange(1, 60))
@@ -85,14 +85,14 @@ def mutant(rng: random.Random) -> bytes:
 
 
 def mutants(seed: int, count: int) -> Iterator[bytes]:
-    """``count`` strings, the same for the same seed."""
+    """Generate ``count`` inputs, determined by the seed."""
     rng = random.Random(seed)
     for _ in range(count):
         yield mutant(rng)
 
 
 def feed(engine: Engine, data: bytes, cuts: list[int]) -> tuple[bytes, bool]:
-    """Feed one client's bytes in pieces; returns its output and whether it was to be closed."""
+    """Feed one client's bytes in chunks; return its output and whether it is to be closed."""
     engine.begin_batch()
     session = engine.connect(Address("127.0.0.1:1", "127.0.0.1:2"))
     pieces = [data[a:b] for a, b in zip([0, *cuts], [*cuts, len(data)], strict=True)]
@@ -110,7 +110,7 @@ def feed(engine: Engine, data: bytes, cuts: list[int]) -> tuple[bytes, bool]:
 
 
 def check_replies(out: bytes) -> Counter[str]:
-    """Assert that the bytes are whole RESP values; counts them by kind."""
+    """Assert that the bytes are complete RESP values, and count them by kind."""
     kinds: Counter[str] = Counter()
     at = 0
     while at < len(out):
@@ -123,7 +123,7 @@ def check_replies(out: bytes) -> Counter[str]:
 
 
 def run(count: int, seed: int) -> Counter[str]:
-    """The whole run; returns how many replies of each kind there were."""
+    """Run the fuzzer, and return the number of replies of each kind."""
     engine = new_node()[0].engine
     rng = random.Random(seed + 1)
     kinds: Counter[str] = Counter()
@@ -139,7 +139,7 @@ def run(count: int, seed: int) -> Counter[str]:
 
 
 def main() -> None:
-    """Command line."""
+    """Run the fuzzer from the command line."""
     parser = argparse.ArgumentParser("python -m tests.soak fuzz", description=__doc__)
     parser.add_argument("count", type=int, nargs="?", default=1_000_000)
     parser.add_argument("--seed", type=int, default=1)

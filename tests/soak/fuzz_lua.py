@@ -2,9 +2,9 @@
 
     python -m tests.soak fuzz-lua [--seed N] [--scripts N]
 
-The scripts run in a child process, with little memory, and each is killed when it takes long. It is
-a finding when the process ends, when a script cannot be killed for seconds, when our own code
-fails, or when the next client's script does not run. It names the seed that shows it again.
+The scripts run in a child process with a low memory limit, and long-running ones are killed. The
+fuzzer reports a crash of the process, a script that cannot be killed for seconds, an internal
+error, or a failure of the next client's script, each with the seed that reproduces it.
 """
 
 from __future__ import annotations
@@ -93,13 +93,13 @@ FUNCTIONS = [prefix + name for prefix, names in LIBRARIES.items() for name in na
 
 
 class Writer:
-    """Writes scripts; the same seed writes the same ones."""
+    """Generates scripts, determined by a seed."""
 
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
 
     def value(self, depth: int) -> str:
-        """An expression."""
+        """Generate an expression."""
         pick = self.rng.random()
         if depth and pick < 0.35:
             return self.call(depth - 1)
@@ -108,7 +108,7 @@ class Writer:
         return self.rng.choice(self.rng.choice((NUMBERS, TEXTS, OBJECTS)))
 
     def call(self, depth: int) -> str:
-        """A call of any function with up to five arguments."""
+        """Generate a call of any function with up to five arguments."""
         function = self.rng.choice(FUNCTIONS)
         arguments = [self.value(depth) for _ in range(self.rng.randrange(5))]
         if function in ("redis.call", "redis.pcall"):
@@ -118,7 +118,7 @@ class Writer:
         return f"{function}({', '.join(arguments)})"
 
     def statement(self, depth: int) -> str:
-        """One statement, whose errors mostly do no harm."""
+        """Generate a statement whose errors are usually caught."""
         pick = self.rng.random()
         work = f"local x = {self.value(depth)}"
         if pick < 0.1:
@@ -132,13 +132,13 @@ class Writer:
         return f"pcall(function(...) {work} end)"
 
     def script(self) -> str:
-        """A whole script."""
+        """Generate a complete script."""
         statements = [self.statement(3) for _ in range(self.rng.randrange(1, 7))]
         return PRELUDE + "\n".join(statements) + f"\nreturn {self.value(2)}"
 
 
 class RealClock(ManualClock):
-    """Real time for scripts, and none for data."""
+    """Real time for script time limits, and frozen time for expiry."""
 
     __slots__ = ()
 
@@ -147,7 +147,9 @@ class RealClock(ManualClock):
 
 
 class Watcher:
-    """A client that kills scripts which take long, and notes how long nobody was served."""
+    """A client that kills long-running scripts, and records how long the server was
+    unresponsive.
+    """
 
     def __init__(self) -> None:
         base = new_node(busy_reply_threshold=50)[0].engine
@@ -156,12 +158,12 @@ class Watcher:
         self.client = EngineClient(DataNode(self.engine), clock)
         self.other = self.client.another()
         self.engine.poll_clients = self.poll
-        self.engine.log = self.hear
+        self.engine.log = self.on_log
         self.defects: list[str] = []
         self.started_s = self.served_s = time.monotonic()
         self.silence_s = 0.0
 
-    def hear(self, level: str, text: str) -> None:
+    def on_log(self, level: str, text: str) -> None:
         if "BUG REPORT" in text:
             self.defects.append(text)
 
@@ -173,7 +175,7 @@ class Watcher:
         self.served_s = now_s
 
     def run(self, script: str) -> str:
-        """What is wrong with how the server took a script, or nothing."""
+        """Run a script, and return a description of the problem, if any."""
         self.defects.clear()
         self.started_s = self.served_s = time.monotonic()
         self.silence_s = 0.0
@@ -189,7 +191,7 @@ class Watcher:
 
 
 def run_batch(seed: int) -> None:
-    """Child: run the scripts of one seed; says before each which it is."""
+    """In the child, run the scripts of one seed, announcing each before it runs."""
     sandbox.MEMORY_MAX_BYTES = MEMORY_MB << 20
     sandbox.RESERVE_BYTES = 8 << 20
     writer, watcher = Writer(seed), Watcher()

@@ -2,8 +2,8 @@
 
     python -m tests.soak leaks 1000000   # on a real server; prints its memory use
 
-What is kept of an error refers to the frames that it came through, and these to it: such cycles
-wait for the garbage collector, and those that a fork meets stay for good.
+A stored exception refers to the frames of its traceback, which may refer back to it. Such cycles
+wait for the garbage collector, and those that exist at a fork are never freed.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ DATA: tuple[Request, ...] = (
     ("XADD", "stream", "1-1", "f", "v"),
     ("ACL", "SETUSER", "other", "on", ">right", "~*", "+get"),
 )
-_BEYOND = frozenset(  # they wait, leave, or change more than data; some are among the others
+_BEYOND = frozenset(  # these block, disconnect or change server state; some are covered separately
     "SHUTDOWN QUIT RESET MONITOR SYNC PSYNC DEBUG SUBSCRIBE PSUBSCRIBE SSUBSCRIBE REPLICAOF "
     "SLAVEOF FAILOVER HELLO MIGRATE MULTI CLIENT FLUSHALL FLUSHDB SWAPDB SAVE BGSAVE "
     "BGREWRITEAOF CONFIG SELECT WAIT WAITAOF BLPOP BRPOP BLMOVE BRPOPLPUSH BLMPOP BZPOPMIN "
@@ -73,12 +73,12 @@ _OTHERS: tuple[Request, ...] = (
 
 
 def failing(table: Table) -> Iterator[tuple[Request, ...]]:
-    """Requests that fail, nearly all, by groups that belong together."""
+    """Yield groups of related requests, nearly all of which fail."""
     for entry in table.all():
         words = entry.spec.name.split()
         if words[0] in _BEYOND or entry.children:
             continue
-        yield DATA  # some succeed, after all
+        yield DATA  # restore the data, because some requests succeed
         for key in ("string", "list", "hash", "zset", "stream"):
             for count in range(max(len(words), entry.arity_min), 7):
                 if count <= entry.arity_max:
@@ -94,7 +94,7 @@ def failing(table: Table) -> Iterator[tuple[Request, ...]]:
 
 
 def main() -> None:
-    """Send so many failing requests to a server, saving ten times on the way."""
+    """Send the given number of failing requests to a server, saving ten times meanwhile."""
     parser = argparse.ArgumentParser("python -m tests.soak leaks", description=__doc__)
     parser.add_argument("requests", type=int, nargs="?", default=1_000_000)
     options = parser.parse_args()
@@ -120,7 +120,7 @@ def main() -> None:
 
 
 def _send(client: WireClient, wires: list[bytes], counts: list[int]) -> int:
-    """All of them once, in pipelines; returns how many requests that were."""
+    """Send all requests once, in pipelines, and return their number."""
     for at in range(0, len(wires), 50):
         client.socket.sendall(b"".join(wires[at : at + 50]))
         for _ in range(sum(counts[at : at + 50])):

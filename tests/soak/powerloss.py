@@ -44,7 +44,7 @@ SYNC_MAX_MS = 900
 
 
 def digest_of(client: EngineClient | SimServer) -> bytes:
-    """A signature of all data."""
+    """Return a digest of all data."""
     return data_digest(client.engine.ks.dbs)
 
 
@@ -52,7 +52,7 @@ class Run:
     """The run of one seed."""
 
     def __init__(self, seed: int, table: Table, model: EngineClient) -> None:
-        """``model`` is a client of a server without a disk: it has the expected data."""
+        """``model`` is a client of a diskless server that holds the expected data."""
         self.rng = random.Random(seed)
         self.table = table
         self.model = model
@@ -70,9 +70,9 @@ class Run:
         self.disk = SimDisk()
         self.units: list[Unit] = []
         self.answered: list[int] = []  # the times of their replies in ms
-        self.digests: list[bytes] = []  # of the data after each, the first before all
-        self.safe = 0  # so many are safe with any policy
-        self.off_since: int | None = None  # how many there were when the log was switched off
+        self.digests: list[bytes] = []  # the digest before the first unit and after each unit
+        self.safe = 0  # units that are durable under any policy
+        self.off_since: int | None = None  # the number of units when the AOF was disabled
         self.sync_end_ms = 0
         self.starts = 0
         self.lost = 0  # units with a reply that are lost
@@ -82,7 +82,7 @@ class Run:
     # The model
 
     def _replay(self, count: int) -> None:
-        """Reset the model to the data after so many units."""
+        """Reset the model to the data after the given number of units."""
         self.model("FLUSHALL")
         for unit in self.units[:count]:
             for command in unit:
@@ -151,10 +151,10 @@ class Run:
             self._end_life(server, killed)
 
     def _end_life(self, server: SimServer, killed: bool) -> None:
-        """The end of a life: compute how many units must be there after the next start."""
+        """Before a crash, compute how many units must be present after the next start."""
         disk, now_ms = self.disk, self.clock.time_ms
         if self.off_since is not None:
-            pass  # nothing was promised since
+            pass  # nothing has been guaranteed since
         elif self.policy == "always" or (killed and self.policy == "no"):
             self.safe = max(self.safe, len(self.answered))
         elif self.policy == "everysec":
@@ -197,7 +197,7 @@ class Run:
             self.safe = max(self.safe, aof_base_count(self))
 
     def _pass_time(self, server: SimServer, duration_ms: int) -> None:
-        """Let time pass, with the cron and the ends of syncs."""
+        """Advance the clock, running the cron and completing syncs."""
         end_ms = self.clock.time_ms + duration_ms
         while True:
             if self.disk.pending and not self.sync_end_ms:
@@ -213,24 +213,24 @@ class Run:
             server.tick(min(100, left_ms))
 
     def _compare(self, server: SimServer) -> None:
-        """The server has started: find out how many units it has, and continue from there."""
+        """After a start, determine how many units the server has, and continue from there."""
         digest = digest_of(server)
         found = [at for at, each in enumerate(self.digests) if each == digest]
         assert found, f"the data are those of no moment: {server('KEYS', '*')} {server.log}"
-        # Units that change nothing leave several places to choose from: the last is right.
+        # Units that change nothing make several counts match; the last one is correct.
         count = max(found)
         assert count >= self.safe, f"only {count} units are left of {self.safe} safe ones"
         self.lost += max(0, len(self.answered) - count)
         del self.units[count:], self.answered[count:]
         self.answered += [self.clock.time_ms] * (count - len(self.answered))
-        self.safe = count  # a start syncs what it has found
+        self.safe = count  # the server syncs the loaded files at startup
         self.off_since = None
         self.sync_end_ms = 0
         self._replay(count)
 
 
 def aof_base_count(run: Run) -> int:
-    """How many units the new base file has at least."""
+    """Return the minimum number of units in the new base file."""
     return run.off_since or 0
 
 

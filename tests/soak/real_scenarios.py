@@ -5,10 +5,10 @@
     python -m tests.soak real-scenarios --kind sentinels -- --server sentinels=redis-sentinel
     python -m tests.soak real-scenarios --only 'loss-*' --redis -- --patience 30
 
-The last line shows on Redis itself each property of the protocol for which a write may be lost.
+The last example shows that Redis itself has each protocol weakness that can lose a write.
 
-What follows ``--`` is for ``pyredis lab run --real``. A scenario holds, holds late (within the
-patience), fails, or is refused with a reason. The exit status is 1 if one fails.
+Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario passes, passes late
+(within ``--patience``), fails, or is refused with a reason. The exit status is 1 if one fails.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Replicate between pyredis and Redis under load, while links are cut.
 
-python -m tests.soak replication --seconds 60
+    python -m tests.soak replication --seconds 60
 
-Writes of every type go on while links are cut, servers stopped, killed and promoted; then
-everything has to be equal. Each story gets so many seconds.
+Writes of every type continue while links are cut and servers are stopped, killed and promoted.
+Afterwards all nodes must hold the same data. Each scenario runs for the given time.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ PAIRS = [("ours", "real"), ("real", "ours"), ("ours", "ours")]
 
 
 def cut_links(kinds: tuple[str, str], seconds: float, seed: int) -> str:
-    """Mixed writes, and the link cut at either end about twice a second."""
+    """Cut the link at either end about twice a second, under mixed writes."""
     world = World()
     try:
         primary, replica = (world.start(kind) for kind in kinds)
@@ -49,7 +49,9 @@ def cut_links(kinds: tuple[str, str], seconds: float, seed: int) -> str:
 
 
 def cut_chain(kinds: tuple[str, ...], seconds: float, seed: int) -> str:
-    """A chain with diskless syncs and a small backlog, cut under writes and compared each round."""
+    """Cut the links of a chain with diskless syncs and a small backlog; compare after
+    each round.
+    """
     world = World()
     try:
         nodes = [world.start(kind, "--repl-diskless-sync", "yes") for kind in kinds]
@@ -75,10 +77,11 @@ def cut_chain(kinds: tuple[str, ...], seconds: float, seed: int) -> str:
 
 
 def promote_in_turn(kinds: tuple[str, ...], seconds: float, seed: int) -> str:
-    """A chain of servers whose order changes all the time; no full copy after the first ones."""
+    """Keep reordering a chain of servers; only the initial syncs may be full ones."""
     world = World()
     try:
-        # A ping or an expired key between two layouts would be a write of the old top alone.
+        # A PING or an expiry between two topologies would be an unreplicated write of the old
+        # primary.
         nodes = [world.start(kind, "--repl-ping-replica-period", "3600") for kind in kinds]
         top = nodes[0]
         for each in nodes[1:]:
@@ -107,7 +110,9 @@ def promote_in_turn(kinds: tuple[str, ...], seconds: float, seed: int) -> str:
 
 
 def kill_and_stop(kinds: tuple[str, str], seconds: float, seed: int) -> str:
-    """kill -9 and SIGSTOP of either side; what a primary has lost, its replica gives up."""
+    """Send SIGKILL and SIGSTOP to either side; the replica must drop writes that the
+    primary lost.
+    """
     world = World()
     try:
         primary, replica = (world.start(kind, "--save", "3600 1") for kind in kinds)
@@ -140,7 +145,7 @@ def kill_and_stop(kinds: tuple[str, str], seconds: float, seed: int) -> str:
 
 
 def cut_transfers(kinds: tuple[str, str], seconds: float, seed: int) -> str:
-    """Full copies cut at random points: afterwards there are old data or new ones, never half."""
+    """Interrupt full syncs at random points; the replica must have the old or the new data."""
     world = World()
     try:
         primary, replica = (world.start(kind) for kind in kinds)
@@ -170,7 +175,7 @@ def cut_transfers(kinds: tuple[str, str], seconds: float, seed: int) -> str:
             proxy.cut()
             replica("REPLICAOF", "NO", "ONE")
             found = replica.digest()
-            assert found in (old, new), "half of the data"
+            assert found in (old, new), "the replica has partial data"
             cuts["old" if found == old else "new"] += 1
             world.proxies.remove(proxy)
             proxy.close()
@@ -181,12 +186,12 @@ def cut_transfers(kinds: tuple[str, str], seconds: float, seed: int) -> str:
         world.close()
 
 
-def _told(name: str, found: str) -> None:
+def _report(name: str, found: str) -> None:
     print(f"{name}: {found}", flush=True)
 
 
 def main() -> None:
-    """The command line."""
+    """Run the check from the command line."""
     parser = argparse.ArgumentParser("python -m tests.soak replication", description=__doc__)
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--seed", type=int, default=1)
@@ -195,21 +200,21 @@ def main() -> None:
     for kinds in PAIRS:
         name = "cut links " + " <- ".join(kinds)
         if given.only in name:
-            _told(name, cut_links(kinds, given.seconds, given.seed))
+            _report(name, cut_links(kinds, given.seconds, given.seed))
     if given.only in "cut chain":
-        _told("cut chain", cut_chain(("ours", "real", "ours"), given.seconds, given.seed))
+        _report("cut chain", cut_chain(("ours", "real", "ours"), given.seconds, given.seed))
     for chain in (("ours", "real", "ours", "real", "ours"), ("real", "ours", "real")):
         name = "layouts " + " ".join(chain)
         if given.only in name:
-            _told(name, promote_in_turn(chain, given.seconds, given.seed))
+            _report(name, promote_in_turn(chain, given.seconds, given.seed))
     for kinds in (("real", "ours"), ("ours", "ours")):
         name = "cut transfers " + " <- ".join(kinds)
         if given.only in name:
-            _told(name, cut_transfers(kinds, given.seconds, given.seed))
+            _report(name, cut_transfers(kinds, given.seconds, given.seed))
     for kinds in PAIRS:
         name = "faults " + " <- ".join(kinds)
         if given.only in name:
-            _told(name, kill_and_stop(kinds, given.seconds, given.seed))
+            _report(name, kill_and_stop(kinds, given.seconds, given.seed))
 
 
 if __name__ == "__main__":

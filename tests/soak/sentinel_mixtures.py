@@ -3,10 +3,10 @@
     python -m tests.soak sentinel-mixtures --kills 20                all mixtures, side by side
     python -m tests.soak sentinel-mixtures --only 2+1 --data redis   one of them
 
-In each mixture the primary is killed again and again. After each kill all Sentinels have to name
-one new primary with one epoch; redis-py's and ioredis' clients write all the time, and have to go
-on there; and the old primary has to come back as a replica. Then each Sentinel is replaced by the
-other program, which goes on with the configuration file of the first, and the other way round.
+In each mix the primary is killed repeatedly. After each kill, all Sentinels must name the same new
+primary with the same epoch; the redis-py and ioredis clients, which write continuously, must follow
+it; and the old primary must rejoin as a replica. Finally each Sentinel is replaced by the other
+implementation, which continues with the same configuration file, and then replaced again.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ MIXTURES: Final = {
 
 
 class PythonClient:
-    """redis-py's Sentinel client with its default settings, writing all the time."""
+    """redis-py's Sentinel client with its default settings, writing continuously."""
 
     key = "by-redis-py"
 
@@ -59,7 +59,7 @@ class PythonClient:
             time.sleep(0.005)
 
     def end(self) -> list[str]:
-        """Stop; returns the errors that the program would have seen."""
+        """Stop, and return the errors that the application would have seen."""
         self._is_over = True
         self._thread.join()
         self._client.close()
@@ -67,7 +67,7 @@ class PythonClient:
 
 
 class NodeClient:
-    """The same with ioredis, in a process of its own."""
+    """ioredis' Sentinel client, writing continuously in a separate process."""
 
     key = "by-ioredis"
 
@@ -82,7 +82,7 @@ class NodeClient:
         )  # fmt: skip
 
     def end(self) -> list[str]:
-        """Stop; returns the errors that the program would have seen."""
+        """Stop, and return the errors that the application would have seen."""
         try:
             output, _ = self._process.communicate(timeout=20)
         finally:
@@ -93,14 +93,14 @@ class NodeClient:
 
 
 def follows(group: Group, client: Any) -> None:
-    """Return when the client writes to the present primary."""
+    """Wait until the client writes to the current primary."""
     primary = group.primary()
     before = int(primary("GET", client.key) or 0)
     until(lambda: int(primary("GET", client.key) or 0) > before, 30, f"{client.key} goes on")
 
 
 def kill(group: Group, clients: Sequence[Any]) -> float:
-    """One failover and all that belongs to it; returns the seconds until there was a primary."""
+    """Kill the primary and check the failover; return the seconds without a primary."""
     old = group.primary()
     started_s = time.monotonic()
     old.kill()
@@ -116,7 +116,7 @@ def kill(group: Group, clients: Sequence[Any]) -> float:
 
 
 def exchange(group: Group) -> None:
-    """Have each Sentinel go on as the other program, with the same file."""
+    """Replace each Sentinel by the other implementation, using the same file."""
     for each in group.sentinels:
         my_id, epochs = each("SENTINEL", "MYID"), group.epochs()
         each.stop()
@@ -128,7 +128,7 @@ def exchange(group: Group) -> None:
 
 
 def run(name: str, data: str, kills: int) -> str:
-    """All kills of a mixture; returns what there is to say. Raises AssertionError."""
+    """Run all kills of a mix, and return a summary. Raises AssertionError on failure."""
     with Group([data] * 3, MIXTURES[name], down_after_ms=1000) as group:
         clients: list[Any] = [PythonClient(group), NodeClient(group)]
         try:
@@ -144,7 +144,7 @@ def run(name: str, data: str, kills: int) -> str:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; the exit status is 1 if a mixture failed."""
+    """Run the check; the exit status is 1 if a mix fails."""
     parser = argparse.ArgumentParser("python -m tests.soak sentinel-mixtures", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--kills", type=int, default=20, help="in each mixture (20)")
@@ -164,7 +164,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def side_by_side(mixtures: Sequence[tuple[str, str]], kills: int) -> int:
-    """Give each mixture a process of its own, that prints its result; returns the worst status."""
+    """Run each mix in its own process, which prints its result; return the worst exit status."""
     command = [sys.executable, "-m", "tests.soak.sentinel_mixtures", "--kills", str(kills)]
     processes = [
         subprocess.Popen([*command, "--only", name, "--data", data]) for name, data in mixtures

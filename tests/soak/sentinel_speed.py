@@ -1,7 +1,7 @@
 """Measure how much faster than real time the simulator runs a Sentinel group.
 
-Three nodes and three Sentinels for five minutes, in which the primary is killed and comes back. The
-cost is that of the messages, so it depends on how often Sentinels ask and clients write.
+Three nodes and three Sentinels run for five minutes, during which the primary is killed and
+restarted. Messages dominate the cost, so it depends on how often Sentinels poll and clients write.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pyredis.lab.runner import Runner, reduced_gc
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 
-STORY = """\
+SCENARIO = """\
 nodes a b c
 config {b,c}: replicaof {a}
 sentinels s t u
@@ -26,7 +26,7 @@ end 300s
 
 
 def speed(text: str) -> float:
-    """Virtual time by CPU time, for one run of a scenario."""
+    """Return virtual time divided by CPU time for one run of a scenario."""
     scenario = parse_scenario(text)
     start_s = time.process_time()
     outcome = Runner(SENTINELS).run(scenario, 1)
@@ -38,7 +38,7 @@ def main() -> None:
     """Print the better of two runs for each setting."""
     for down_after in ("5s", "1s"):
         for rate in (0, 5, 20):
-            text = STORY.replace("DOWN", down_after)
+            text = SCENARIO.replace("DOWN", down_after)
             if rate:
                 text += f"load w to mymaster rate {rate} from 2s until 299s mix none\n"
             best = int(max(speed(text), speed(text)))

@@ -3,10 +3,10 @@
     python -m tests.soak sentinel-switches --switches 50                 all clients
     python -m tests.soak sentinel-switches --only redis-py --clients 4   some of it
 
-Clients of unchanged libraries write all the time while Sentinel moves the primary, by SENTINEL
-FAILOVER name COORDINATED, from node to node. Counted are the errors that the programs see, the
-acknowledged writes that are missing in the end, and the longest time that a write has taken. The
-nodes share a port on several addresses, as ``replication/maintenance_notifications.py`` explains.
+Unmodified client libraries write continuously while Sentinel moves the primary from node to node
+with SENTINEL FAILOVER name COORDINATED. The check counts the errors that applications see and the
+acknowledged writes that are lost, and measures the slowest write. The nodes share a port on several
+addresses, as ``replication/maintenance_notifications.py`` explains.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _PARTS: Final = ("held by the old primary", "the library sleeps", "it connects a
 
 
 class Result(NamedTuple):
-    """What the clients have seen."""
+    """The errors, losses and latencies that the clients observed."""
 
     acknowledged: dict[str, int]
     errors: list[str]
@@ -49,7 +49,7 @@ End = Callable[[], Result]
 
 
 class Notes:
-    """What clients in this process see."""
+    """Collects the observations of the clients in this process."""
 
     def __init__(self) -> None:
         self.result = Result({}, [], 0.0)
@@ -99,7 +99,7 @@ def sync_clients(group: Group, count: int) -> End:
 
 
 def async_clients(group: Group, count: int) -> End:
-    """The same with asyncio."""
+    """redis-py's asyncio client with its default settings."""
     notes, (host, port) = Notes(), group.primary().address
 
     async def write(key: str, client: Any) -> None:
@@ -133,7 +133,7 @@ def async_clients(group: Group, count: int) -> End:
 
 
 def node_clients(library: str) -> Callable[[Group, int], End]:
-    """A library for Node.js, in a process of its own. ioredis finds the primary by Sentinel."""
+    """A Node.js library, in a separate process. ioredis finds the primary through Sentinel."""
 
     def start(group: Group, count: int) -> End:
         host, port = group.primary().address
@@ -176,7 +176,7 @@ CLIENTS: Final[dict[str, Callable[[Group, int], End]]] = {
 
 
 def switch(group: Group, keys: Sequence[str]) -> None:
-    """Move the primary, and wait until everybody is in his place, and each client writes again."""
+    """Fail over, and wait until all nodes have their new roles and each client writes again."""
     old, sentinel = group.primary(), group.sentinels[0]
     until(lambda: sentinel("SENTINEL", "FAILOVER", NAME, "COORDINATED") == b"OK", 20)
     new = group.wait_for_failover(old)
@@ -186,7 +186,7 @@ def switch(group: Group, keys: Sequence[str]) -> None:
 
 
 def run(name: str, switches: int, count: int) -> tuple[Result, dict[str, int]]:
-    """What these clients have seen, and which acknowledged writes are lost."""
+    """Return what these clients observed, and which acknowledged writes were lost."""
     with Group([OURS] * 3, [OURS] * 3, down_after_ms=5000, one_port=True) as group:
         primary, keys = group.primary(), [f"key-{n}" for n in range(count)]
         end = CLIENTS[name](group, count)
@@ -202,7 +202,7 @@ def run(name: str, switches: int, count: int) -> tuple[Result, dict[str, int]]:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """The command line; the exit status is 1 if a client has seen an error or lost a write."""
+    """Run the check; the exit status is 1 if a client saw an error or a write was lost."""
     parser = argparse.ArgumentParser("python -m tests.soak sentinel-switches", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--switches", type=int, default=50, help="for each library (50)")

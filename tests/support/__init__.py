@@ -1,4 +1,4 @@
-"""Helpers for tests: an in-process client, a client of a real redis-server, and a twin of both.
+"""Test helpers: an in-process client, server processes, and a client that compares both servers.
 
 client = new_client()                # our engine, no sockets, a clock set by hand
 client("SET", "a", 1)                # Simple reply -> Status(b"OK"), bulk -> bytes, ...
@@ -40,13 +40,13 @@ REDIS_SERVER = shutil.which("redis-server")
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def raise_again(session: Session) -> None:
-    """What would cost a client its connection fails the test."""
+def reraise(session: Session) -> None:
+    """Re-raise an internal error, so that it fails the test instead of closing a connection."""
     raise
 
 
 class EngineClient:
-    """A client of an engine in this process. Every call is a batch of its own."""
+    """A client of an in-process engine. Every call is a separate batch."""
 
     def __init__(self, node: AnyNode, clock: ManualClock) -> None:
         self.node: Any = node
@@ -56,37 +56,37 @@ class EngineClient:
         self.session = engine.connect(Address("127.0.0.1:50000", "127.0.0.1:6379", 10))
 
     def another(self) -> EngineClient:
-        """A second connection to the same engine."""
+        """Return a second connection to the same engine."""
         return EngineClient(self.node, self.clock)
 
     def raw(self, data: bytes) -> bytes:
-        """Feed bytes; returns all bytes sent back to this client."""
+        """Feed bytes to the engine, and return all bytes sent back to this client."""
         self.engine.begin_batch()
-        serve(self.engine, [(self.session, data)], raise_again)
+        serve(self.engine, [(self.session, data)], reraise)
         self.engine.end_batch()
         self.engine.take_output()
         return self.take()
 
     def take(self) -> bytes:
-        """What this client was sent since the last look."""
+        """Return the bytes sent to this client since the last call."""
         wire = b"".join(self.session.out)
         self.session.out.clear()
         return wire
 
     def send(self, *args: Any) -> None:
-        """Send a command without looking at the reply (see ``replies``)."""
+        """Send a command without reading the reply (see ``replies``)."""
         self.engine.begin_batch()
         self.engine.feed(self.session, encode_command(to_argv(args)))
         self.engine.end_batch()
 
     def tick(self, duration_ms: int = 0) -> None:
-        """Let time pass and do what is due."""
+        """Advance the clock and run the timers that are due."""
         self.clock.advance(duration_ms)
         self.engine.begin_batch()
         self.engine.end_batch()
 
     def replies(self) -> list[Any]:
-        """All replies and pushes received since the last look."""
+        """Return all replies and pushes received since the last call."""
         data, at, found = self.take(), 0, []
         while at < len(data):
             reply, at = parse_reply(data, at)
@@ -101,7 +101,7 @@ class EngineClient:
 
 
 def new_node(**settings: Any) -> tuple[DataNode, ManualClock]:
-    """A data node with the full command table, default settings but for those given."""
+    """Return a data node with the full command table and the given settings, and its clock."""
     from pyredis.commands.table import command_table
     from pyredis.config.config import Config
 
@@ -113,7 +113,7 @@ def new_node(**settings: Any) -> tuple[DataNode, ManualClock]:
 
 
 def new_client(**settings: Any) -> EngineClient:
-    """A client of a fresh data node."""
+    """Return a client of a fresh data node."""
     return EngineClient(*new_node(**settings))
 
 
@@ -190,7 +190,9 @@ class Node(ServerProcess):
 
 
 class Twin:
-    """The same commands to a real server and to ours; replies must be equal."""
+    """Sends each command to both redis-server and pyredis, and asserts that the replies
+    are equal.
+    """
 
     def __init__(self, real: WireClient, ours: EngineClient) -> None:
         self.real = real
@@ -204,11 +206,11 @@ class Twin:
         return got
 
     def another(self) -> Twin:
-        """A second connection to each of the two servers."""
+        """Return a second connection to each of the two servers."""
         return Twin(WireClient(self.real.socket.getpeername()[1]), self.ours.another())
 
     def messages(self, count: int, *args: Any) -> list[Any]:
-        """Send a command, if one is given; both servers then answer with so many messages."""
+        """Send a command, if one is given, then read and compare the given number of messages."""
         if args:
             self.real.send(*args)
             self.ours.send(*args)
@@ -218,14 +220,14 @@ class Twin:
         return got
 
     def block(self, other: Twin, *args: Any) -> None:
-        """Have another connection send a command that blocks; returns when it does."""
+        """Send a blocking command on another connection, and return once it has blocked."""
         client_id = other.real("CLIENT", "ID")
         other.messages(0, *args)
         while b" flags=b " not in self.real("CLIENT", "LIST", "ID", client_id):
             pass  # Redis reads its connections in any order
 
     def unordered(self, *args: Any) -> Any:
-        """As a call, for replies whose order Redis leaves open."""
+        """Like a call, but ignore the order of the elements, which Redis leaves undefined."""
         expected, got = self.real(*args), self.ours(*args)
         assert _sorted(got) == _sorted(expected), f"{args!r}: redis {expected!r}, ours {got!r}"
         return got
@@ -238,13 +240,15 @@ def _sorted(reply: Any) -> Any:
 
 
 class Listener:
-    """A feed that gives what is propagated to a function, as (database, request) pairs."""
+    """A feed that passes propagated commands to a callback, as (database, request) pairs."""
 
     def __init__(
-        self, tell: Callable[[list[tuple[int, tuple[bytes, ...]]]], object], kind: str = "replicas"
+        self,
+        callback: Callable[[list[tuple[int, tuple[bytes, ...]]]], object],
+        kind: str = "replicas",
     ) -> None:
         self.kind = kind
-        self._tell = tell
+        self._callback = callback
 
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
         reader = RequestReader()
@@ -252,4 +256,4 @@ class Listener:
         commands = []
         while (argv := reader.next(1 << 29, True)) is not None:
             commands.append((db_index, tuple(argv)))
-        self._tell(commands)
+        self._callback(commands)

@@ -1,4 +1,4 @@
-"""A disk and children that live in the test: made to fail, and looked into afterwards."""
+"""An in-memory disk and in-process children, with fault injection and inspection."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from pyredis.ports.system import ChildEnd, ChildReport, Job, StreamJob
 
 
 def safe_bytes(disk: SimDisk, name: str) -> bytes:
-    """What of a file is on the medium for certain."""
+    """Return the part of a file that is guaranteed to be durable."""
     return disk._find(name).safe
 
 
 class MemoryFile:
-    """An output that remembers how much of it is safe."""
+    """An output file that tracks how much of it has been synced."""
 
     def __init__(self, disk: MemoryDisk, name: str) -> None:
         self.disk = disk
@@ -39,7 +39,7 @@ class MemoryFile:
 
 
 class MemoryInput:
-    """An input."""
+    """An input file."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
@@ -55,7 +55,7 @@ class MemoryInput:
 
 
 class MemoryDisk:
-    """A folder of files. ``failures`` says what fails, and how; ``done`` what has been done."""
+    """An in-memory directory. ``failures`` maps operations to errors; ``done`` logs operations."""
 
     folder = "/data"
 
@@ -97,10 +97,10 @@ class MemoryDisk:
 
 
 class InlineChildren:
-    """Children that do their job at once, and have it seen when ``finish`` is called.
+    """Fake child processes that run their job immediately and exit when ``finish`` is called.
 
-    With ``auto`` that is done by itself. Of a stream only ``room`` bytes more can be read, if
-    that is set; whoever raises it has to ask ``wants_to_read``.
+    With ``auto``, they exit without that call. If ``room`` is set, only that many more bytes of a
+    stream can be read; a test that raises it must then call ``wants_to_read``.
     """
 
     def __init__(self, auto: bool = False) -> None:
@@ -110,7 +110,7 @@ class InlineChildren:
         self.killed = False
         self.auto = auto
         self.ended: ChildEnd | None = None
-        self.jobs: list[str] = []  # the titles of all so far
+        self.jobs: list[str] = []  # the titles of all jobs started so far
         self.at_work = False
         self.room: int | None = None
         self.on_readable: Callable[[], None] | None = None
@@ -119,13 +119,13 @@ class InlineChildren:
 
     def start(self, title: str, job: Job) -> int:
         self._begin(title)
-        self._status = 0 if job(self.number, self._told) else 1
+        self._status = 0 if job(self.number, self._on_progress) else 1
         return self.number
 
     def start_stream(self, title: str, job: StreamJob) -> int:
         self._begin(title)
         pieces: list[bytes] = []
-        self._status = 0 if job(self.number, self._told, pieces.append) else 1
+        self._status = 0 if job(self.number, self._on_progress, pieces.append) else 1
         self._stream = b"".join(pieces)
         return self.number
 
@@ -137,11 +137,11 @@ class InlineChildren:
         self.killed = False
         self.at_work = True
 
-    def _told(self, keys: int) -> None:
+    def _on_progress(self, keys: int) -> None:
         self.report = ChildReport(keys, 5 << 20, 6 << 20)
 
     def finish(self, signal: int = 0) -> None:
-        """The child ends by itself, or by a signal. Does nothing if there is none."""
+        """Make the child exit, normally or by a signal. Does nothing if there is no child."""
         if not self.at_work:
             return
         self.at_work = False
@@ -183,6 +183,6 @@ class InlineChildren:
 
     @property
     def wants_to_read(self) -> Callable[[], None] | None:
-        """What is to be called now, as a batch of its own."""
+        """Return the read callback if it is due; the caller runs it as a separate batch."""
         at_end = not self._stream
         return self.on_readable if at_end or self.room is None or self.room > 0 else None

@@ -1,12 +1,12 @@
-"""Several servers in this process, with connections that a test can cut, delay and read.
+"""Several in-process servers, with connections that a test can cut, delay and inspect.
 
-group = Group()
-primary, replica = group.pair()       # a replica that has synchronised
-primary("SET", "a", "1")
-assert replica("GET", "a") == b"1"    # what was sent has arrived
+    group = Group()
+    primary, replica = group.pair()       # a replica that has synchronised
+    primary("SET", "a", "1")
+    assert replica("GET", "a") == b"1"    # what was sent has arrived
 
-Every call is a batch, followed by ``settle``: bytes flow until all is quiet. Time passes only in
-``group.wait``, for everybody and in steps of the cron.
+Every call is a batch, followed by ``settle``, which delivers bytes until none are in flight. Time
+advances only in ``group.wait``, on all servers together, one cron period at a time.
 """
 
 from __future__ import annotations
@@ -56,11 +56,11 @@ class Wire:
         self.session = session
         self.up: deque[bytes] = deque()
         self.down: deque[bytes] = deque()
-        self.held = False  # bytes pile up on the way
-        self.unread = False  # the opener reads nothing, and bytes for it wait
+        self.held = False  # if set, bytes stay in flight
+        self.unread = False  # if set, the connecting side does not read
         self.sent_up = b""
         self.sent_down = b""  # all bytes that the server has sent
-        self.room: int | None = None  # how much more arrives downwards, if that is limited
+        self.room: int | None = None  # if set, how many more bytes reach the connecting side
 
     @property
     def name(self) -> tuple[str, str]:
@@ -77,33 +77,33 @@ class Client:
         self.received = b""
 
     def __call__(self, *args: Any) -> Any:
-        """Send a command, let all settle; its reply."""
+        """Send a command, settle the group, and return the reply."""
         self.send(*args)
         found = self.replies()
         assert len(found) == 1, f"{args!r} got {found!r}"
         return found[0]
 
     def send(self, *args: Any) -> None:
-        """Send a command and let all settle."""
+        """Send a command and settle the group."""
         self.feed(encode_command(to_argv(args)))
 
     def feed(self, data: bytes) -> None:
-        """Send bytes and let all settle."""
+        """Send bytes and settle the group."""
         self.member.batch(lambda: self.member.engine.feed(self.session, data))
         self.member.group.settle()
 
     def pipeline(self, *commands: str) -> list[Any]:
-        """Several commands in one batch; their replies."""
+        """Run several commands in one batch, and return their replies."""
         self.feed(b"".join(encode_command(to_argv(tuple(each.split()))) for each in commands))
         return self.replies()
 
     def raw(self) -> bytes:
-        """The bytes received since the last look."""
+        """Return the bytes received since the last call."""
         data, self.received = self.received, b""
         return data
 
     def replies(self) -> list[Any]:
-        """All replies received since the last look."""
+        """Return all replies received since the last call."""
         data, at, found = self.raw(), 0, []
         while at < len(data):
             reply, at = parse_reply(data, at)
@@ -116,7 +116,7 @@ class Client:
 
 
 class Member:
-    """One server, with what belongs to its machine: a clock, a disk, children."""
+    """One server with its own clock, disk and child processes."""
 
     def __init__(self, group: Group, name: str, host: str, **settings: Any) -> None:
         self.group = group
@@ -126,7 +126,7 @@ class Member:
         self.settings = settings
         self.clock = ManualClock(group.time_ms)
         self.disk = SimDisk()
-        self.lives = 0
+        self.boots = 0
         self.log: list[str] = []
         self.up = False
         self.engine: Engine
@@ -134,8 +134,8 @@ class Member:
         self.client: Client
 
     def boot(self) -> None:
-        """Start, and load what is on the disk."""
-        self.lives += 1
+        """Start the server and load its files."""
+        self.boots += 1
         config = Config()
         usual: dict[str, Any] = {
             "save": "",
@@ -150,7 +150,7 @@ class Member:
         self.engine = Engine(
             config,
             self.clock,
-            random.Random(f"{self.name} {self.lives}"),
+            random.Random(f"{self.name} {self.boots}"),
             command_table(),
             lambda level, text: self.log.append(text),
         )
@@ -174,7 +174,7 @@ class Member:
         self.replication.start()
 
     def kill(self) -> None:
-        """The process dies: its connections go, its files stay."""
+        """Simulate a crash: connections are closed and files remain."""
         self.up = False
         for wire in self.group.wires_of(self):
             self.group.cut_wire(wire, closed_by=self)
@@ -182,24 +182,24 @@ class Member:
         self.group.settle()
 
     def restart(self, **settings: Any) -> None:
-        """SHUTDOWN SAVE and start again, with other settings."""
+        """Run SHUTDOWN SAVE and start again, optionally with other settings."""
         self.batch(lambda: self.node.saver.prepare_exit(save=True))
         self.kill()
         self.settings |= settings
         self.boot()
 
-    # Use
+    # Clients and batches
 
     def __call__(self, *args: Any) -> Any:
         return self.client(*args)
 
     def connect(self) -> Client:
-        """Another client."""
+        """Return a new client."""
         self.engine.begin_batch()
         return Client(self)
 
     def batch(self, what: Callable[[], object] = lambda: None) -> None:
-        """Do something as a batch."""
+        """Run a function as a batch."""
         engine = self.engine
         engine.begin_batch()
         what()
@@ -207,7 +207,7 @@ class Member:
         self.emit()
 
     def emit(self) -> None:
-        """What a shell does at the end of a batch."""
+        """Flush output at the end of a batch, as the I/O layer does."""
         engine = self.engine
         for session in engine.take_output():
             self.flush(session)
@@ -240,29 +240,29 @@ class Member:
             self.group.cut_wire(wire, closed_by=self)
 
     def deliver(self, event: Event) -> None:
-        """Something has happened to a link of this member's."""
+        """Deliver an event on one of this member's links."""
         self.batch(lambda: self.replication.deliver(event))
 
-    # What tests look at
+    # Inspection
 
     @property
     def replication(self) -> Replication:
         return self.node.replication
 
     def info(self, section: str = "replication") -> dict[str, str]:
-        """INFO as a dict."""
+        """Return INFO as a dict."""
         return parse_info(self("INFO", section))
 
     def digest(self) -> bytes:
-        """DEBUG DIGEST."""
+        """Return the result of DEBUG DIGEST."""
         return bytes(self("DEBUG", "DIGEST"))
 
     def follow(self, other: Member) -> Any:
-        """REPLICAOF."""
+        """Make this member a replica of another one with REPLICAOF."""
         return self("REPLICAOF", other.host, other.port)
 
-    def said(self, text: str) -> bool:
-        """Whether that is in the log; what is there is forgotten then."""
+    def logged(self, text: str) -> bool:
+        """Return whether the log contains the text, and clear the log if it does."""
         found = any(text in line for line in self.log)
         if found:
             self.log.clear()
@@ -274,28 +274,28 @@ class Member:
 
 
 class Group:
-    """Servers and the wires between them."""
+    """Servers and the connections between them."""
 
     def __init__(self) -> None:
         self.time_ms = 1_700_000_000_000
         self.members: list[Member] = []
         self.wires: list[Wire] = []
-        self.piece: Callable[[], int] | None = None  # how many bytes arrive at once
-        self.room: int | None = None  # how much arrives downwards by new wires, if limited
-        self.refusing: set[str] = set()  # names of members that nobody reaches
-        self.deaf: set[str] = set()  # connections to these neither come about nor fail
+        self.piece: Callable[[], int] | None = None  # returns the size of the next chunk
+        self.room: int | None = None  # the initial ``room`` of new wires
+        self.refusing: set[str] = set()  # names of members that refuse connections
+        self.unresponsive: set[str] = set()  # connection attempts to these members hang
         self._next_port = 50_001
         self._settling = False
 
     def add(self, name: str, **settings: Any) -> Member:
-        """One more server."""
+        """Add a server."""
         member = Member(self, name, f"10.0.0.{len(self.members) + 1}", **settings)
         self.members.append(member)
         member.boot()
         return member
 
     def pair(self, **settings: Any) -> tuple[Member, Member]:
-        """A primary and a replica that has all of its data."""
+        """Return a primary and a synchronized replica."""
         primary, replica = self.add("primary", **settings), self.add("replica", **settings)
         replica.follow(primary)
         self.wait_for_links()
@@ -326,7 +326,7 @@ class Group:
             ),
             None,
         )
-        if server is not None and server.name in self.deaf:
+        if server is not None and server.name in self.unresponsive:
             return
         if server is None or server.name in self.refusing:
             member.deliver(Lost(action.link, "Connection refused"))
@@ -345,18 +345,18 @@ class Group:
         return [each for each in self.wires if member in (each.opener, each.server)]
 
     def wire(self, opener: Member, server: Member) -> Wire:
-        """The connection that one has opened to the other."""
+        """Return the connection that one member has opened to the other."""
         found = [each for each in self.wires if (each.opener, each.server) == (opener, server)]
         assert len(found) == 1, f"{len(found)} wires from {opener.name} to {server.name}"
         return found[0]
 
     def cut(self, opener: Member, server: Member) -> None:
-        """Lose the connection, with what is under way."""
+        """Drop the connection, losing the bytes in flight."""
         self.cut_wire(self.wire(opener, server))
         self.settle()
 
     def cut_wire(self, wire: Wire, closed_by: Member | None = None) -> None:
-        """End the connection. The other side first gets the bytes that are on their way."""
+        """Close the connection after delivering the bytes in flight."""
         if wire not in self.wires:
             return
         self.wires.remove(wire)
@@ -437,7 +437,7 @@ class Group:
         return moved
 
     def wait(self, duration_ms: int) -> None:
-        """Let time pass for all."""
+        """Advance the clocks of all servers."""
         left = duration_ms
         while left > 0:
             step = min(left, CRON_MS)
@@ -450,20 +450,20 @@ class Group:
             self.settle()
 
     def wait_until(self, met: Callable[[], object], limit_ms: int = 30_000) -> int:
-        """Let time pass until a condition holds; returns how long that took."""
+        """Advance the clocks until a condition holds, and return the elapsed time."""
         for passed_ms in range(0, limit_ms, CRON_MS):
             if met():
                 return passed_ms
             self.wait(CRON_MS)
-        story = "\n".join(f"{each.name}: {line}" for each in self.members for line in each.log)
-        raise AssertionError(f"not within {limit_ms} ms\n{story}")
+        logs = "\n".join(f"{each.name}: {line}" for each in self.members for line in each.log)
+        raise AssertionError(f"not within {limit_ms} ms\n{logs}")
 
     def wait_for_links(self, limit_ms: int = 30_000) -> int:
-        """Until every replica's link is up, and all have what their primaries have."""
+        """Wait until every replica's link is up and it has caught up with its primary."""
         return self.wait_until(self.in_sync, limit_ms)
 
     def in_sync(self) -> bool:
-        """Whether all links are up, and every replica is acknowledged as online."""
+        """Return whether all links are up and every primary lists its replicas as online."""
         for member in self.members:
             node = member.replication
             if member.up and node.address is not None:

@@ -9,7 +9,7 @@ from tests.support import EngineClient, Listener
 
 
 class Observer:
-    """Listens to the engine of a client from now on."""
+    """Records the events and propagated commands of a client's engine from now on."""
 
     def __init__(self, client: EngineClient) -> None:
         self.client = client
@@ -22,7 +22,7 @@ class Observer:
         engine.update_observers()
 
     def events(self) -> list[str]:
-        """The events since the last look, as ``"0:key event"``."""
+        """Return the events since the last call, as ``"0:key event"``."""
         found = []
         for _, _, channel, event in self.listener.replies():
             db, _, key = channel.removeprefix(b"__keyspace@").partition(b"__:")
@@ -30,13 +30,13 @@ class Observer:
         return found
 
     def propagated(self) -> list[str]:
-        """The commands since the last look, as ``"0:DEL key"``."""
+        """Return the commands propagated since the last call, as ``"0:DEL key"``."""
         found = [f"{db}:{b' '.join(argv).decode()}" for db, argv in self.commands]
         self.commands.clear()
         return found
 
     def after(self, *args: Any) -> tuple[list[str], list[str]]:
-        """Run a command; its events and what was propagated."""
+        """Run a command, and return its events and the propagated commands."""
         self.events(), self.propagated()
         self.client(*args)
         return self.events(), self.propagated()

@@ -1,4 +1,4 @@
-"""Values in the RDB format made by hand, sound or with a flaw, to be read by tests."""
+"""Handmade values in the RDB format, both valid and inconsistent."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ _TIME = TIME_MS.to_bytes(8, "little")
 
 
 def seal(content: bytes, version: int = 10) -> bytes:
-    """A type and a body as a genuine payload."""
+    """Build a valid DUMP payload from a type and a body."""
     payload = content + version.to_bytes(2, "little")
     return payload + crc64(payload).to_bytes(8, "little")
 
 
 def file(*records: bytes, head: bytes = b"REDIS0010") -> bytes:
-    """A file with these records, complete with its checksum."""
+    """Build a complete file with these records and a checksum."""
     body = head + b"".join(records) + b"\xff"
     return body + crc64(body).to_bytes(8, "little")
 
 
 def string(data: bytes) -> bytes:
-    """A string as it is."""
+    """Encode a string without compression."""
     return encode_length(len(data)) + data
 
 
 def packed(*entries: listpack.Entry, count: int | None = None) -> bytes:
-    """A listpack as a string; it may say another count than it has."""
+    """Encode a listpack as a string, optionally with a wrong count in its header."""
     data = bytearray(listpack.encode(entries))
     if count is not None:
         data[4:6] = count.to_bytes(2, "little")
@@ -37,18 +37,18 @@ def packed(*entries: listpack.Entry, count: int | None = None) -> bytes:
 
 
 def intset(*numbers: int) -> bytes:
-    """An intset of 16 bits as a string, in the order given."""
+    """Encode a 16-bit intset as a string, in the given order."""
     head = (2).to_bytes(4, "little") + len(numbers).to_bytes(4, "little")
     return string(head + b"".join(number.to_bytes(2, "little") for number in numbers))
 
 
 def raw_id(ms: int) -> bytes:
-    """The ID ms-0 in 16 bytes."""
+    """Encode the stream ID ms-0 in 16 bytes."""
     return (ms << 64).to_bytes(16, "big")
 
 
 def node(first_ms: int, *ms: int, count: int | None = None, entry_size: int = 4) -> bytes:
-    """A stream's node: entries with these IDs, a field "f" each."""
+    """Encode a stream node whose entries have these IDs and a field "f"."""
     entries: list[listpack.Entry] = [len(ms) if count is None else count, 0, 1, b"f", 0]
     for each in ms:
         entries += (2, each - first_ms, 0, b"v%d" % each, entry_size)
@@ -58,7 +58,7 @@ def node(first_ms: int, *ms: int, count: int | None = None, entry_size: int = 4)
 def group(
     pending: Sequence[int], consumers: dict[bytes, Sequence[int]], kind: int = 15, more: bytes = b""
 ) -> bytes:
-    """A consumer group "g": pending entries, and what each consumer has."""
+    """Encode a consumer group "g" with its pending entries and those of each consumer."""
     body = string(b"g") + b"\1\0" + (b"\0" if kind > 15 else b"") + encode_length(len(pending))
     body += b"".join(raw_id(ms) + _TIME + b"\1" for ms in pending)
     body += encode_length(len(consumers))
@@ -76,7 +76,7 @@ def stream(
     kind: int = 15,
     more: bytes = b"",
 ) -> bytes:
-    """A stream, its type in front."""
+    """Encode a stream, preceded by its type."""
     body = bytes((kind, len(nodes))) + b"".join(nodes) + encode_length(length)
     body += encode_length(last_ms) + b"\0"
     if kind > 15:
@@ -84,8 +84,8 @@ def stream(
     return body + encode_length(len(groups)) + b"".join(groups) + more
 
 
-def swollen(head: bytes, unit: bytes, count: int, tail: bytes = b"") -> bytes:
-    """head + unit * count + tail as a compressed string that takes next to nothing."""
+def expanding(head: bytes, unit: bytes, count: int, tail: bytes = b"") -> bytes:
+    """Encode head + unit * count + tail as a very small compressed string."""
     packed = bytearray(_literals(head + unit))
     left = len(unit) * (count - 1)
     back = len(unit) - 1
@@ -107,15 +107,15 @@ def _literals(data: bytes) -> bytes:
     return b"".join(bytes((len(piece) - 1,)) + piece for piece in pieces)
 
 
-def swollen_listpack(before: bytes, unit: bytes, count: int, after: bytes = b"") -> bytes:
-    """A listpack in which some entries come again and again, as a compressed string."""
+def expanding_listpack(before: bytes, unit: bytes, count: int, after: bytes = b"") -> bytes:
+    """Encode a listpack with repeated entries as a compressed string."""
     size = 7 + len(before) + len(unit) * count + len(after)
     head = size.to_bytes(4, "little") + b"\xff\xff" + before
-    return swollen(head, unit, count, after + b"\xff")
+    return expanding(head, unit, count, after + b"\xff")
 
 
-def swollen_ziplist(count: int) -> bytes:
-    """The same for a ziplist of that many small numbers."""
+def expanding_ziplist(count: int) -> bytes:
+    """Encode a ziplist of the given number of small integers as a compressed string."""
     size = 11 + 2 * count
     head = size.to_bytes(4, "little") + (size - 3).to_bytes(4, "little") + b"\xff\xff\0\xf2"
-    return swollen(head, b"\2\xf2", count - 1, b"\xff")
+    return expanding(head, b"\2\xf2", count - 1, b"\xff")

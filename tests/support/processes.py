@@ -1,4 +1,4 @@
-"""Server processes with files: started in a folder, filled, and asked how it goes."""
+"""Helpers for persistence tests with real processes: starting, filling and querying servers."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def real(folder: Path, *options: str, within: Sequence[str] = ()) -> Iterator[Re
 
 
 def fill(client: WireClient) -> None:
-    """A value of every type and encoding, expiries, a second database and a library."""
+    """Write a value of every type and encoding, expiries, a second database and a library."""
     for name, commands in VALUES.items():
         for command in commands:
             client(*(name if part == "k" else part for part in command))

@@ -1,4 +1,4 @@
-"""Commands that make a value of every type, encoding and size: for tests of what is stored."""
+"""Commands that create a value of every type, encoding and size, for persistence tests."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SIZES = (0, 1, 19, 20, 21, 63, 64, 127, 128, 4095, 4096, 16383, 16384, 70000)
 
 
 def _text(size: int) -> str:
-    """A text of that size that does not repeat itself much."""
+    """Return a text of the given size that compresses poorly."""
     words = " ".join(str(number * 7919 % 100003) for number in range(size // 4 + 1))
     return ("v" + words)[:size]
 

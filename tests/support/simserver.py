@@ -1,4 +1,4 @@
-"""A server in this process with a simulated disk, which can be killed and started again."""
+"""An in-process server with a simulated disk, which can be killed and restarted."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Processes of pyredis and of redis-server for replication tests, and writes of every type.
+"""Processes of pyredis and of redis-server for replication tests, and a mixed write load.
 
-world = World()
-primary, replica = world.start("ours"), world.start("real")
-replica("REPLICAOF", "127.0.0.1", primary.port)
-world.wait_in_sync(primary, replica)
+    world = World()
+    primary, replica = world.start("ours"), world.start("real")
+    replica("REPLICAOF", "127.0.0.1", primary.port)
+    world.wait_in_sync(primary, replica)
 
 ``Load`` writes values of all types, so that errors in replication show in the digests. ``CutProxy``
 is a proxy between two servers that cuts the connection after a number of bytes.
@@ -109,11 +109,11 @@ class World:
             server.close()
 
     def wait_links(self, *servers: Server, limit_s: float = 20) -> None:
-        """Until all of these have their link."""
-        wait_until(lambda: all(each.link_up for each in servers), limit_s, self.story)
+        """Wait until the links of these replicas are up."""
+        wait_until(lambda: all(each.link_up for each in servers), limit_s, self.describe_logs)
 
     def wait_in_sync(self, primary: Server, *replicas: Server, limit_s: float = 20) -> None:
-        """Until all links are up, all offsets and all digests equal."""
+        """Wait until all links are up and all offsets and digests are equal."""
         self.wait_links(*replicas, limit_s=limit_s)
 
         def in_sync() -> bool:
@@ -122,13 +122,15 @@ class World:
             offset = primary.offset
             return all(each.offset == offset for each in replicas) and primary.offset == offset
 
-        wait_until(in_sync, limit_s, self.story)
+        wait_until(in_sync, limit_s, self.describe_logs)
         wait_until(
-            lambda: len({each.digest() for each in (primary, *replicas)}) == 1, 10, self.story
+            lambda: len({each.digest() for each in (primary, *replicas)}) == 1,
+            10,
+            self.describe_logs,
         )
 
     def refusals(self) -> str:
-        """Why copies were made, in the words of the logs."""
+        """Return the logged reasons for full syncs."""
         return "\n".join(
             line
             for each in self.servers
@@ -136,7 +138,7 @@ class World:
             if any(word in line for word in ("not accepted", "Unable to partial", "Full resync"))
         )
 
-    def story(self) -> str:
+    def describe_logs(self) -> str:
         return "\n".join(
             f"== {each.kind} {each.port}\n" + "\n".join(each.read_log().splitlines()[-25:])
             for each in self.servers
@@ -144,22 +146,22 @@ class World:
 
 
 def wait_until(
-    met: Callable[[], object], limit_s: float = 10, story: Callable[[], str] = str
+    met: Callable[[], object], limit_s: float = 10, describe: Callable[[], str] = str
 ) -> None:
-    """Wait until a condition holds; fails after some seconds."""
+    """Wait until a condition holds; fail after a few seconds."""
     try:
         local.wait_until(met, limit_s)
     except local.WaitTimeoutError as error:
-        raise AssertionError(f"{error}\n{story()}") from None
+        raise AssertionError(f"{error}\n{describe()}") from None
 
 
 class CutProxy:
-    """Passes bytes between a server and whoever connects; ``cut_after`` bytes down it cuts."""
+    """A TCP proxy that cuts a connection after ``cut_after`` bytes from the server."""
 
     def __init__(self, target: int) -> None:
         self.target = target
         self.cut_after: int | None = None
-        self.passed = 0  # bytes downwards by the last connection
+        self.passed = 0  # bytes from the server on the latest connection
         self.refuses = False
         self._listener = socket.create_server((HOST, 0))
         self.port: int = self._listener.getsockname()[1]
@@ -169,7 +171,7 @@ class CutProxy:
         self._thread.start()
 
     def cut(self) -> None:
-        """End all connections."""
+        """Close all connections."""
         for pair in list(self._pairs):
             self._end(pair)
 
@@ -236,10 +238,10 @@ class CutProxy:
 
 
 class Load:
-    """Writes of every type, from one source of chance, to one server."""
+    """Seeded random writes of every type to one server."""
 
     def __init__(self, server: Server, seed: int = 1, expires: bool = True) -> None:
-        """Without ``expires`` no key has a time to live, so nothing is written by itself."""
+        """Without ``expires``, no key has a TTL, so the server generates no writes of its own."""
         self.server = server
         self.rng = random.Random(seed)
         self.count = 0
@@ -247,14 +249,14 @@ class Load:
         self._expires = expires
 
     def run(self, duration_s: float) -> int:
-        """Write for so long; returns how many commands."""
+        """Write for the given time, and return the number of commands."""
         end, before = time.monotonic() + duration_s, self.count
         while time.monotonic() < end:
             self.some()
         return self.count - before
 
     def some(self, count: int = 50) -> None:
-        """Write a few commands, in a pipeline. Errors are a part of life."""
+        """Write a few commands in a pipeline. Error replies are expected and ignored."""
         commands = [command for _ in range(count) for command in self._make()]
         for last in (False, True):
             try:

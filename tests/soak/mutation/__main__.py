@@ -35,7 +35,12 @@ def main() -> int:
     add("--seed", type=int, default=1)
     add("--count", type=int, default=60, help="how many faults, with the three named ones")
     add("--limit", type=float, default=60, help="CPU seconds after which a fault has survived")
-    add("--only", action="append", metavar="FILE[:LINE]", help="all faults there, and no draw")
+    add(
+        "--only",
+        action="append",
+        metavar="FILE[:LINE]",
+        help="try all faults there instead of a sample",
+    )
     add("--cache", type=Path, metavar="FOLDER", help="keep the baseline; add only new tests to it")
     add("--in-copy", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()

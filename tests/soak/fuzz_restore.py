@@ -1,9 +1,9 @@
 """Mutate small RESTORE payloads, searching for ones that expand enormously.
 
-    python -m tests.soak swelling 20000 --seed 7      # the long run; prints the costliest
+    python -m tests.soak fuzz-restore 20000 --seed 7      # the long run; prints the costliest
 
-What reading one may cost is measured in lines of Python that are run, so it is the same on any
-machine: so many for each byte of the payload. The long run looks at time and memory, too.
+The cost of decoding is measured in executed lines of Python per byte of payload, so it is the same
+on any machine. The long run also measures time and memory.
 """
 
 from __future__ import annotations
@@ -22,7 +22,14 @@ from pyredis.persistence.rdb import listpack
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.persistence.rdb.payload import restore
 from tests.persistence.test_golden_rdb import GOLDEN
-from tests.support.payloads import raw_id, seal, string, swollen, swollen_listpack, swollen_ziplist
+from tests.support.payloads import (
+    expanding,
+    expanding_listpack,
+    expanding_ziplist,
+    raw_id,
+    seal,
+    string,
+)
 
 LINES_PER_BYTE: Final = 64
 LINES_FREE: Final = 30_000
@@ -39,7 +46,7 @@ _BLOCKS: Final = {16: b"", 17: b"", 18: b"\1\2", 20: b"", 23: b"", 25: bytes(8)}
 
 
 def body(rng: random.Random) -> bytes:
-    """A type and a value, sound or not."""
+    """Generate a type and a value, valid or not."""
     form = rng.random()
     count = rng.choice(_COUNTS)
     if form < 0.3:
@@ -48,20 +55,20 @@ def body(rng: random.Random) -> bytes:
     unit = b"".join(listpack.encode_entries(rng.choice(_UNITS)))
     if form < 0.7:
         kind = rng.choice([*_BLOCKS])
-        return bytes((kind,)) + _BLOCKS[kind] + swollen_listpack(b"", unit, count)
+        return bytes((kind,)) + _BLOCKS[kind] + expanding_listpack(b"", unit, count)
     if form < 0.8:
         kind = rng.choice((10, 12, 13))
-        return bytes((kind,)) + swollen_ziplist(count + 1)
+        return bytes((kind,)) + expanding_ziplist(count + 1)
     if form < 0.9:
         head = b"".join(listpack.encode_entries([count, 0, rng.choice((1, 2, count)), b"f", 0]))
-        node = string(raw_id(1)) + swollen_listpack(head, unit, count)
+        node = string(raw_id(1)) + expanding_listpack(head, unit, count)
         return b"\x0f\1" + node + b"\1\x09\0\0"
     head = (rng.choice((2, 4, 8))).to_bytes(4, "little") + count.to_bytes(4, "little")
-    return rng.choice((b"\x0b", b"\x09", b"\0", b"\1\1", b"\2\1")) + swollen(head, b"ab", count)
+    return rng.choice((b"\x0b", b"\x09", b"\0", b"\1\1", b"\2\1")) + expanding(head, b"ab", count)
 
 
 def mutant(rng: random.Random) -> bytes:
-    """One payload."""
+    """Generate one payload."""
     content = bytearray(body(rng))
     for _ in range(rng.choice((0, 0, 1, 1, 2, 4))):
         at = rng.randrange(min(len(content), 60) if rng.random() < 0.5 else len(content))
@@ -78,7 +85,7 @@ def mutant(rng: random.Random) -> bytes:
 
 
 def read(payload: bytes) -> Any:
-    """What RESTORE makes of it, None if it refuses."""
+    """Return the value that RESTORE decodes, or None if it rejects the payload."""
     try:
         return restore(payload, _LIMITS, strict=len(payload) % 2 == 0)
     except RdbError:
@@ -86,7 +93,7 @@ def read(payload: bytes) -> Any:
 
 
 def lines_of(call: Callable[[], object]) -> int:
-    """How many lines of Python a call runs."""
+    """Return the number of Python lines that a call executes."""
     lines = 0
 
     def trace(frame: FrameType, event: str, arg: object) -> Any:
@@ -104,7 +111,7 @@ def lines_of(call: Callable[[], object]) -> int:
 
 
 def costs_too_much(payload: bytes) -> str:
-    """What is wrong with the cost of reading a payload, or nothing."""
+    """Return a description of the problem if decoding a payload is too expensive."""
     lines = lines_of(lambda: read(payload))
     if lines > LINES_FREE + LINES_PER_BYTE * len(payload):
         return f"{lines} lines for {len(payload)} bytes"
@@ -112,9 +119,9 @@ def costs_too_much(payload: bytes) -> str:
 
 
 def main() -> None:
-    """The long run."""
+    """Run the search from the command line."""
     parser = argparse.ArgumentParser(
-        "python -m tests.soak swelling", description=__doc__.splitlines()[0] if __doc__ else ""
+        "python -m tests.soak fuzz-restore", description=__doc__.splitlines()[0] if __doc__ else ""
     )
     parser.add_argument("count", type=int)
     parser.add_argument("--seed", type=int, default=1)
