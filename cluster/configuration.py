@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages, slots
-from pyredis.cluster.model.actions import Follow
+from pyredis.cluster.model.actions import ReplicateFrom
 from pyredis.cluster.model.nodes import (
     BUS_PORT_OFFSET,
     Handshake,
@@ -285,7 +285,7 @@ def resume(cluster: Cluster) -> None:
     for node in cluster.fail_nodes:
         node.health_since_ms = cluster.now_ms
     if myself.primary is not None and myself.primary.host:
-        cluster.actions.append(Follow(*data_address(cluster, myself.primary)))
+        cluster.actions.append(ReplicateFrom(*data_address(cluster, myself.primary)))
     cluster.save(is_urgent=True)  # the ID must survive a restart
 
 

@@ -17,18 +17,18 @@ OVERFLOW: Final = "cluster-link-sendbuf-limit"
 """The reason in ``Lost`` when the driver closes a link because its send buffer is too large."""
 
 
-class Follow(NamedTuple):
+class ReplicateFrom(NamedTuple):
     """An action: replicate the server at this address; ``host`` is empty while it is unknown."""
 
     host: str
     port: int
 
 
-AWAIT_ADDRESS: Final = Follow("", 0)
+AWAIT_ADDRESS: Final = ReplicateFrom("", 0)
 """An action: stay a replica, but connect to no server until the primary's address is known."""
 
 
-class Lead(NamedTuple):
+class StopReplicating(NamedTuple):
     """An action: stop replicating and become a primary, keeping the data."""
 
 
@@ -87,8 +87,8 @@ Action = (
     LinkAction
     | Log
     | ClusterDecision
-    | Follow
-    | Lead
+    | ReplicateFrom
+    | StopReplicating
     | PauseWrites
     | ResumeWrites
     | DeferWrites

@@ -450,7 +450,7 @@ class SlotMigrationStarted(SlotMigrationDecision):
     log_level = "notice"
 
     def describe(self) -> str:
-        return f"{self._subject} has begun"
+        return f"{self._subject} started"
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,11 +118,11 @@ class PacketReader:
 def _length(data: bytes, start: int) -> int:
     """Return the length of the packet at offset ``start``. Raises StreamError."""
     if not data.startswith(SIGNATURE, start):
-        raise StreamError("no signature")
+        raise StreamError("invalid signature")
     length, kind = _LENGTH_AND_TYPE.unpack_from(data, start + 4)
     shortest = LIGHT_HEADER_BYTES if kind & _LIGHT else HEADER_BYTES
     if not shortest <= length <= PACKET_MAX_BYTES:
-        raise StreamError(f"a packet of {length} bytes")
+        raise StreamError(f"invalid packet length {length}")
     return int(length)
 
 
@@ -132,15 +132,15 @@ def _length(data: bytes, start: int) -> int:
 def decode(data: bytes) -> Message:
     """Decode one complete packet. Raises PacketError."""
     if len(data) < HEADER_BYTES or data[12] & _LIGHT >> 8:
-        raise PacketError("a short header")
+        raise PacketError("header too short")
     fields = _VARIABLE.unpack_from(data)
     signature, length, version, _, kind, count, epoch, config_epoch, offset = fields
     if signature != SIGNATURE or length != len(data):
-        raise PacketError("a wrong length")
+        raise PacketError("invalid signature or length")
     if version != VERSION:
-        raise PacketError(f"version {version}")
+        raise PacketError(f"unsupported version {version}")
     if max(epoch, config_epoch) >= EPOCH_END:
-        raise PacketError("an epoch after which there is no other")
+        raise PacketError("epoch out of range")
     message_flags = data[2253]
     body: Body = None
     if kind <= MEET:
@@ -158,7 +158,7 @@ def _header(raw: bytes) -> Header:
     port, config_epoch, node_id, slots, primary_id, *rest = _HEADER.unpack(raw)
     host, other_port, bus_port, flags, state = rest
     if not (is_id(text(node_id)) and is_word(text(host))):
-        raise PacketError("a sender whose id or address is none")
+        raise PacketError("invalid sender ID or address")
     return Header(
         text(node_id),
         config_epoch,
@@ -176,19 +176,19 @@ def _header(raw: bytes) -> Header:
 def _heartbeat(data: bytes, count: int, extensions: int) -> Heartbeat:
     position = HEADER_BYTES + count * _GOSSIP.size
     if position > len(data):
-        raise PacketError("gossip is missing")
+        raise PacketError("truncated gossip section")
     gossip = tuple(map(make_gossip, _GOSSIP.iter_unpack(data[HEADER_BYTES:position])))
     found = []
     for _ in range(extensions):
         if len(data) - position < _EXTENSION.size:
-            raise PacketError("an extension is missing")
+            raise PacketError("truncated extension")
         length, kind = _EXTENSION.unpack_from(data, position)
         if length % 8 or not _EXTENSION.size <= length <= len(data) - position:
-            raise PacketError("an extension of a wrong length")
+            raise PacketError("invalid extension length")
         found.append(Extension(kind, data[position + _EXTENSION.size : position + length]))
         position += length
     if position != len(data):
-        raise PacketError("bytes are left")
+        raise PacketError("trailing bytes")
     return Heartbeat(gossip, tuple(found))
 
 
@@ -209,7 +209,7 @@ def _body(kind: int, data: bytes) -> Body:
         return None
     elif kind == MODULE or kind > PUBLISHSHARD:
         return None  # the length of a module message or unknown type cannot be checked
-    raise PacketError(f"a packet of type {kind} with {size} bytes")
+    raise PacketError(f"invalid body of {size} bytes for type {kind}")
 
 
 # Values to bytes

@@ -157,7 +157,9 @@ def _keep_unmoved_keys(cluster: Cluster, claimant: KnownNode, lost: int) -> None
     for slot, target in cluster.migrating.items():
         is_target = target is claimant or target.shard_id == claimant.shard_id != ""
         if is_target and lost >> slot & 1 and cluster.server.count_keys(slot):
-            cluster.log("warning", f"Slot {slot} went to {claimant.id} before all of its keys did")
+            cluster.log(
+                "warning", f"{claimant.id} has claimed slot {slot}, which still has keys here"
+            )
             cluster.importing[slot] = claimant
 
 
@@ -173,7 +175,7 @@ def confirm(cluster: Cluster, claimant: KnownNode) -> None:
     cluster.unconfirmed_slots &= ~claimant.slots
     # With a newer epoch than we had then, our claim could beat that of a legitimate later owner.
     if denied and not myself.is_replica and myself.config_epoch == cluster.unconfirmed_epoch:
-        cluster.log("warning", f"{claimant.id} does not claim {slots.describe(denied)}: still ours")
+        cluster.log("warning", f"Reclaiming slots {slots.describe(denied)} from {claimant.id}")
         for slot in slots.members(denied & slots.of(cluster.importing)):
             del cluster.importing[slot]
         cluster.assign(denied, myself)
@@ -221,7 +223,7 @@ def _successor(cluster: Cluster, claimant: KnownNode) -> KnownNode | None:
 
 
 def _follow(cluster: Cluster, new_primary: KnownNode) -> None:
-    cluster.log("warning", f"All our slots belong to {new_primary.id} now: we become its replica")
+    cluster.log("warning", f"No slots left in this shard: now a replica of {new_primary.id}")
     roles.become_replica(cluster, new_primary, RoleReason.LOST_LAST_SLOT)
 
 
@@ -294,7 +296,7 @@ def _resume_claim(cluster: Cluster, replica: messages.Header) -> None:
         for owner in cluster.voters()
     ):
         return  # the claim has been superseded
-    cluster.log("warning", f"Others know our claim of epoch {replica.config_epoch}: we keep it")
+    cluster.log("warning", f"Restoring config epoch {replica.config_epoch} from a replica")
     # Slots that only the old file lists have moved since. With this epoch we would win them back,
     # and their owner would delete its keys.
     cluster.assign(cluster.myself.slots & ~replica.slots, None)

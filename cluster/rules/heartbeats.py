@@ -188,7 +188,7 @@ def on_stall(cluster: Cluster, since_ms: int) -> None:
     majority has answered (``availability.end_stall``).
     """
     now_ms = cluster.now_ms
-    cluster.log("warning", f"No time passed here for {now_ms - since_ms} milliseconds")
+    cluster.log("warning", f"This process was stalled for {now_ms - since_ms} milliseconds")
     cluster.stale_until_ms = now_ms + cluster.node_timeout_ms
     for node in cluster.nodes.values():
         if node is cluster.myself:
@@ -344,7 +344,7 @@ def _has_own_address_changed(cluster: Cluster, link: Link) -> bool:
 
 def _on_wrong_node_id(cluster: Cluster, peer: Peer) -> None:
     """Handle a reply with the wrong node ID: try the host name, or drop the address (NOADDR)."""
-    cluster.log("debug", f"At {peer.host}:{peer.port} there is no {peer.id} any more")
+    cluster.log("debug", f"The node at {peer.host}:{peer.port} is no longer {peer.id}")
     name, host = peer.hostname if isinstance(peer, KnownNode) else "", ""
     if peer.link is not None:
         host = peer.link.host

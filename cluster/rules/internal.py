@@ -5,9 +5,9 @@ member presents it with ``AUTH "internal connection" <secret>``. The connection 
 user, so it needs neither ``masterauth`` nor any ACL rule. It may run CLUSTER SYNCSLOTS, which is
 closed to clients, and no other command. The secret is never saved, and no command shows it.
 
-As in Redis, the bus authenticates nobody unless it uses TLS with client certificates. Any host that
-can reach it, or that a user with the right to CLUSTER MEET introduces, can obtain the secret, and
-with it the keys of this node. Protect the bus with TLS or a firewall.
+As in Redis, the bus has no authentication unless it uses TLS with client certificates. Any host
+that can reach it, or that a user with the right to CLUSTER MEET introduces, can obtain the secret,
+and with it the keys of this node. Protect the bus with TLS or a firewall.
 
 Source: the behavior of Redis 8.8.
 """

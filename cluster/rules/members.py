@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster.model.actions import DropData, Follow, Lead
+from pyredis.cluster.model.actions import DropData, ReplicateFrom, StopReplicating
 from pyredis.cluster.model.events import RoleChanged, RoleReason
 from pyredis.cluster.model.nodes import Handshake, KnownNode
 from pyredis.cluster.rules import epochs
@@ -86,7 +86,7 @@ def update_address(
     cluster.wake_for(node)
     cluster.changed()
     if node is cluster.myself.primary:
-        cluster.actions.append(Follow(*data_address(cluster, node)))
+        cluster.actions.append(ReplicateFrom(*data_address(cluster, node)))
 
 
 # Handshakes
@@ -177,7 +177,7 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
     myself = cluster.myself
     if myself.is_replica:
         myself.is_replica, myself.primary = False, None
-        cluster.actions += [Lead(), DropData()]
+        cluster.actions += [StopReplicating(), DropData()]
         cluster.emit(RoleChanged(None, RoleReason.COMMAND))
     for handshake in list(cluster.handshakes.values()):
         end_handshake(cluster, handshake)

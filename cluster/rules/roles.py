@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.cluster.model.actions import DropKeys, Follow, Lead, Switched
+from pyredis.cluster.model.actions import DropKeys, ReplicateFrom, StopReplicating, Switched
 from pyredis.cluster.model.events import RoleChanged, RoleReason
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import of
@@ -37,7 +37,7 @@ def become_replica(
     myself.is_replica = True
     set_primary_of(cluster, myself, primary)
     cluster.reroute()
-    cluster.actions.append(Follow(*data_address(cluster, primary)))
+    cluster.actions.append(ReplicateFrom(*data_address(cluster, primary)))
     cluster.emit(RoleChanged(primary.id, reason))
 
 
@@ -49,7 +49,7 @@ def become_primary(
     set_primary_of(cluster, myself, None)
     epochs.set_own_config_epoch(cluster, config_epoch)
     cluster.reroute()
-    cluster.actions.append(Lead())
+    cluster.actions.append(StopReplicating())
     cluster.assign(slots, myself)
     cluster.emit(RoleChanged(None, reason))
 

@@ -10,7 +10,7 @@ import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import slots
-from pyredis.cluster.model.actions import Follow
+from pyredis.cluster.model.actions import ReplicateFrom
 from pyredis.cluster.model.events import RoleReason
 from pyredis.cluster.model.nodes import BUS_PORT_OFFSET, Health, KnownNode
 from pyredis.cluster.model.packets import EPOCH_END
@@ -305,7 +305,7 @@ def replicate(cluster: Cluster, node_id: bytes) -> Reply:
     if myself.primary is not node:
         roles.become_replica(cluster, node)
     else:  # reconnects a replica that has stopped after an error; no effect otherwise
-        cluster.actions.append(Follow(*data_address(cluster, node)))
+        cluster.actions.append(ReplicateFrom(*data_address(cluster, node)))
     return OK
 
 

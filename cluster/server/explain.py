@@ -123,8 +123,8 @@ def _expected(cluster: Cluster) -> str:
     """Describe how long a shard would be without a primary after a crash."""
     timeout_ms = cluster.node_timeout_ms
     return (
-        f"about {seconds(timeout_ms + ELECTION_MS)} after a crash, most of it "
-        f"cluster-node-timeout {timeout_ms}"
+        f"about {seconds(timeout_ms + ELECTION_MS)} after a crash, mostly "
+        f"cluster-node-timeout ({timeout_ms} ms)"
     )
 
 

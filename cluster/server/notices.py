@@ -43,7 +43,7 @@ class Notices:
 
     def __init__(self, engine: Engine, cluster: Cluster) -> None:
         self._engine, self._cluster = engine, cluster
-        self._slots = 0  # our slots at the last call of look
+        self._slots = 0  # our slots at the last call of ``on_slots_changed``
         self._lost = 0  # lost slots that have not been reported yet
         self._last_push_ms = -PERIOD_MS
         engine.cron_jobs.append(self._cron)

@@ -124,7 +124,7 @@ class ClusterServer(DataServer):
     ) -> None:
         self.file = NodesFile(config.cluster_config_file)
         self._is_new = True  # ``nodes.conf`` was empty or absent
-        config.subscribe(("tls-cluster",), self._keep_bus)  # before other nodes are told
+        config.subscribe(("tls-cluster",), self._reject_tls_change)  # before other nodes are told
         super().__init__(config, path, log, supervisor, home)
         self._driver = self.server.driver_of(self.node.service)
         self._bus: list[Listener] = []
@@ -146,8 +146,8 @@ class ClusterServer(DataServer):
         if not base or port > PORT_MAX:
             self.log(
                 "warning",
-                "The cluster bus needs a port: that for clients plus 10000, no higher than 65535, "
-                "or cluster-port. With tls-cluster that for clients is tls-port.",
+                "The cluster bus has no valid port. Set cluster-port, or use a client port "
+                "(tls-port with tls-cluster) from 1 to 55535: the default bus port is 10000 higher.",
             )
             return False
         if config.cluster_bus_port_protected_mode and not config.tls_cluster:
@@ -171,12 +171,12 @@ class ClusterServer(DataServer):
         if any(map(is_exposed, self._bus)):
             self.log(
                 "warning",
-                f"WARNING: Whoever reaches port {port} can join this cluster and take its slots: "
-                "the bus has no passwords. Set tls-cluster yes, or keep others out by a firewall.",
+                f"WARNING: The cluster bus has no authentication. Any host that reaches port {port} "
+                "can join this cluster and take its slots. Set tls-cluster yes, or use a firewall.",
             )
         return True
 
-    def _keep_bus(self) -> None:
+    def _reject_tls_change(self) -> None:
         """Reject a change of ``tls-cluster``: the bus port would change and drop all links."""
         if any(each.tls != self.config.tls_cluster for each in self._bus):
             raise ConfigError("The cluster bus is open: restart the node to change tls-cluster")

@@ -23,11 +23,11 @@ from pyredis.cluster.model.actions import (
     Deliver,
     DropData,
     DropKeys,
-    Follow,
-    Lead,
     PauseWrites,
+    ReplicateFrom,
     ResumeWrites,
     RoutesChanged,
+    StopReplicating,
     Switched,
 )
 from pyredis.cluster.model.events import ClusterDecision
@@ -99,8 +99,8 @@ class Service(StateMachineComponent):
         self.notices = Notices(self.engine, self.cluster)
         self.observers.append(self._log_decision)
         self.handlers |= {
-            Follow: self._follow,
-            Lead: self._lead,
+            ReplicateFrom: self._replicate_from,
+            StopReplicating: self._stop_replicating,
             PauseWrites: self._pause,
             ResumeWrites: self._resume,
             DeferWrites: self._defer_writes,
@@ -138,7 +138,7 @@ class Service(StateMachineComponent):
         if not self.cluster.myself.is_replica:
             self.trimmer.resume(self._wanted_slots())
         else:
-            self._leave_trimming()
+            self._trim_as_replica()
         configuration.check_data(self.cluster)
         self.migration.resume()
         self._perform_step([*actions, *self.machine.finish()])
@@ -216,11 +216,11 @@ class Service(StateMachineComponent):
         self.engine.log(
             "warning",
             f"The cluster configuration file cannot be written: {self.save_error}. "
-            "This node gives no votes, and a restart would forget what has changed.",
+            "This node grants no votes, and a restart would lose the latest changes.",
         )
         self.machine.not_saved(action)
 
-    def _follow(self, action: Follow) -> None:
+    def _replicate_from(self, action: ReplicateFrom) -> None:
         replication = self.node.replication
         address = action.host, action.port
         if replication.address == address and not replication.replica.is_suspended:
@@ -232,7 +232,7 @@ class Service(StateMachineComponent):
             self._is_complete = False  # these are not our primary's data, or no longer
             self._followed_ms = self.engine.monotonic_ms
         self._shard_id, self._primary = shard_id, primary
-        self._leave_trimming()
+        self._trim_as_replica()
         if action.host or replication.address is None:
             replication.follow(*address)
         else:
@@ -241,7 +241,7 @@ class Service(StateMachineComponent):
     def _data_replaced(self) -> None:
         """Cancel migrations and reset the slots to trim: a full sync or DEBUG replaced the data."""
         self.migration.cancel(None)
-        self._leave_trimming()
+        self._trim_as_replica()
         if not self.cluster.myself.is_replica:
             self.trimmer.resume(self._wanted_slots())
 
@@ -252,10 +252,10 @@ class Service(StateMachineComponent):
         """
         return self.cluster.myself.slots | of(self.cluster.importing)
 
-    def _leave_trimming(self) -> None:
+    def _trim_as_replica(self) -> None:
         self.trimmer.follow(self.cluster.myself.shard.slots)
 
-    def _lead(self, action: Lead) -> None:
+    def _stop_replicating(self, action: StopReplicating) -> None:
         self.node.replication.unfollow()
         self.trimmer.resume(self._wanted_slots())
 

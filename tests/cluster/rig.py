@@ -89,14 +89,14 @@ class Rig:
         )
         dispatch.receive(self.cluster, node.link, message)
 
-    def told(self, kind: int) -> str:
+    def sent_to(self, kind: int) -> str:
         """Return the letters of the nodes that were sent a message of that type, sorted."""
         links = self.cluster.bus.links
-        sends = [each for each in self.did(Send) if decode(each.data).type == kind]
+        sends = [each for each in self.actions_of(Send) if decode(each.data).type == kind]
         peers = [links[each.link].peer for each in sends]
         return "".join(sorted(peer.id[0] for peer in peers if peer))
 
-    def did(self, kind: type) -> list[Any]:
+    def actions_of(self, kind: type) -> list[Any]:
         """Return the actions of that type."""
         return [action for action in self.cluster.actions if type(action) is kind]
 

@@ -8,7 +8,7 @@ from pyredis.lab.world.network import SimNetwork
 from tests.cluster.test_lab import run
 
 
-def test_a_replica_does_not_copy_the_new_holder_of_the_address_of_its_primary(
+def test_a_replica_does_not_sync_from_another_node_at_its_primarys_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """After ten seconds the bus reconnects less often than replication, which reaches b1 first."""

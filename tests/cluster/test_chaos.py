@@ -39,7 +39,7 @@ def chaos(seed: int, faults: int = 15) -> World:
         elif fault == "part":
             every = rng.sample(world.members, len(world.members))
             border = rng.randrange(1, len(every))
-            world.part(every[:border], every[border:])
+            world.partition(every[:border], every[border:])
         elif fault == "heal":
             world.heal()
         elif fault == "drop":
@@ -61,7 +61,7 @@ def chaos(seed: int, faults: int = 15) -> World:
 
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(20))
-def test_all_agree_in_the_end(seed: int) -> None:
+def test_views_converge_after_random_faults(seed: int) -> None:
     world = chaos(seed)
     assert world.run(120_000, world.is_settled), f"seed {seed}"
     world.check_settled()

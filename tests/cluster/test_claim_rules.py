@@ -7,7 +7,13 @@ import struct
 import pytest
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.actions import DropKeys, Follow, Lead, RoutesChanged, Switched
+from pyredis.cluster.model.actions import (
+    DropKeys,
+    ReplicateFrom,
+    RoutesChanged,
+    StopReplicating,
+    Switched,
+)
 from pyredis.cluster.model.events import RoleChanged, RoleReason
 from pyredis.cluster.model.messages import (
     PING,
@@ -32,11 +38,11 @@ from tests.cluster.rig import A, B, Rig
 def test_a_claim_wins_only_with_a_larger_config_epoch(epoch: int, wins: bool) -> None:
     rig = Rig("a")
     rig.receive(rig.e, PONG, config_epoch=epoch, slots=B)
-    assert (rig.e.slots, rig.told(UPDATE)) == (B * wins, "e" * (epoch < 2))
-    assert (rig.e.config_epoch, rig.is_saved, rig.did(Switched)) == (epoch, True, [])
+    assert (rig.e.slots, rig.sent_to(UPDATE)) == (B * wins, "e" * (epoch < 2))
+    assert (rig.e.config_epoch, rig.is_saved, rig.actions_of(Switched)) == (epoch, True, [])
 
 
-def test_an_overtaken_header_changes_nothing() -> None:
+def test_an_outdated_header_changes_nothing() -> None:
     rig = Rig("a")
     rig.receive(rig.b, PONG, config_epoch=1, slots=0)
     assert (rig.b.config_epoch, rig.b.released) == (2, 0)
@@ -60,11 +66,15 @@ def test_a_replaced_primary_follows_its_successor(by_update: bool) -> None:
         rig.receive(rig.b, UPDATE, Update(rig.r.id, 4, A))
     else:
         rig.receive(rig.r, PONG, primary_id="", config_epoch=4)
-    assert (rig.a.primary, rig.r.is_replica, rig.did(DropKeys)) == (rig.r, False, [])
-    assert (len(rig.did(Switched)), len(rig.did(Follow)), rig.cluster.importing) == (1, 1, {})
+    assert (rig.a.primary, rig.r.is_replica, rig.actions_of(DropKeys)) == (rig.r, False, [])
+    assert (
+        len(rig.actions_of(Switched)),
+        len(rig.actions_of(ReplicateFrom)),
+        rig.cluster.importing,
+    ) == (1, 1, {})
 
 
-def test_an_update_about_us_a_stranger_or_an_old_epoch_is_ignored() -> None:
+def test_an_update_about_this_node_an_unknown_node_or_an_old_epoch_is_ignored() -> None:
     rig = Rig("a")
     for letter, epoch in (("a", 9), ("x", 9), ("c", 3)):
         rig.receive(rig.b, UPDATE, Update(letter * 40, epoch, B))
@@ -77,15 +87,15 @@ def test_an_update_about_us_a_stranger_or_an_old_epoch_is_ignored() -> None:
 def test_only_a_current_header_of_the_claimant_confirms_a_loss() -> None:
     rig = Rig("a")
     rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
-    assert rig.told(PING) == "b"
+    assert rig.sent_to(PING) == "b"
     rig.receive(rig.b, PONG, config_epoch=2, slots=B)
-    assert (rig.cluster.unconfirmed_slots, rig.did(DropKeys)) == (1, [])
+    assert (rig.cluster.unconfirmed_slots, rig.actions_of(DropKeys)) == (1, [])
     rig.receive(rig.b, PONG)
-    assert (rig.cluster.unconfirmed_slots, rig.did(DropKeys)) == (0, [DropKeys(1)])
+    assert (rig.cluster.unconfirmed_slots, rig.actions_of(DropKeys)) == (0, [DropKeys(1)])
 
 
 @pytest.mark.parametrize(("me", "epoch", "returns"), [("a", 1, 1), ("a", 3, 0), ("r", 0, 0)])
-def test_a_denied_loss_returns_only_to_an_unchanged_primary(
+def test_only_a_primary_with_an_unchanged_epoch_reclaims_slots_after_a_false_update(
     me: str, epoch: int, returns: int
 ) -> None:
     rig = Rig(me)
@@ -100,7 +110,7 @@ def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary() -> None:
     rig = Rig("r")
     rig.receive(rig.b, PONG, slots=B | 1)
     rig.receive(rig.c, PONG)
-    assert (rig.cluster.lost_slots, rig.did(DropKeys)) == (1, [])
+    assert (rig.cluster.lost_slots, rig.actions_of(DropKeys)) == (1, [])
     rig.receive(rig.a, PONG)
     assert rig.cluster.lost_slots == 0
 
@@ -111,7 +121,7 @@ def test_keys_are_kept_only_for_the_migration_target_that_has_claimed_their_slot
     rig.server.keys = 0b1011
     rig.receive(rig.b, PONG, slots=B | 0b0111)
     assert (rig.cluster.importing, rig.cluster.migrating) == ({0: rig.b}, {3: rig.b})
-    assert rig.did(DropKeys) == [DropKeys(0b0110)]
+    assert rig.actions_of(DropKeys) == [DropKeys(0b0110)]
 
 
 @pytest.mark.parametrize(
@@ -133,7 +143,7 @@ def test_a_primary_that_loses_its_last_slot_follows_the_claimant(
     [("e", B), ("e", 1 << 100), ("c", B)],
     ids=["failover", "one slot", "merge"],
 )
-def test_an_open_slot_changes_its_other_end_only_in_a_failover(letter: str, slots: int) -> None:
+def test_an_open_slot_changes_its_peer_only_in_a_failover(letter: str, slots: int) -> None:
     rig = Rig("a")
     rig.cluster.migrating = {0: rig.b, 1: rig.c}
     node = rig.cluster.nodes[letter * 40]
@@ -184,7 +194,7 @@ def test_added_slots_are_withheld_while_a_connected_primary_claims_them() -> Non
     assert rig.cluster.header().slots == A | 1 << 100
 
 
-def test_no_replica_is_made_of_a_primary_with_unconfirmed_losses() -> None:
+def test_a_primary_with_unconfirmed_losses_does_not_become_a_replica() -> None:
     rig = Rig("a")
     rig.receive(rig.b, UPDATE, Update(rig.c.id, 4, rig.c.slots | 1))
     rig.receive(rig.b, PONG, slots=B | A & ~1)
@@ -201,24 +211,24 @@ def test_a_successor_inherits_only_valid_open_slots() -> None:
     rig.clear()
     open_slots.inherit(rig.cluster, rig.a)
     assert (rig.cluster.migrating, rig.cluster.importing) == ({1: rig.b}, {})
-    assert rig.did(RoutesChanged)
+    assert rig.actions_of(RoutesChanged)
 
 
 # Roles
 
 
-def test_an_owner_of_slots_is_believed_to_be_a_replica_only_if_it_insists() -> None:
+def test_a_slot_owner_is_demoted_only_after_half_a_node_timeout() -> None:
     rig = Rig("t")
     for duration_ms in (0, 999, 1):
         assert (rig.b.slots, rig.b.is_replica) == (B, False)
         rig.wait(duration_ms)
         rig.receive(rig.b, PONG, primary_id=rig.c.id)
-    assert (rig.b.slots, rig.b.primary, rig.told(PING)) == (0, rig.c, "bb")
+    assert (rig.b.slots, rig.b.primary, rig.sent_to(PING)) == (0, rig.c, "bb")
     assert rig.t.primary is rig.c, "there are no replicas of replicas"
 
 
 @pytest.mark.parametrize("letter", "xs")
-def test_a_replica_of_a_stranger_or_of_itself_has_no_primary(letter: str) -> None:
+def test_a_replica_of_an_unknown_node_or_of_itself_has_no_primary(letter: str) -> None:
     rig = Rig("a")
     for node in (rig.e, rig.s):
         rig.clear()
@@ -229,11 +239,15 @@ def test_a_replica_of_a_stranger_or_of_itself_has_no_primary(letter: str) -> Non
 def test_a_change_of_our_role_is_saved_at_once_and_reroutes_clients() -> None:
     rig = Rig("r")
     roles.become_replica(rig.cluster, rig.b)
-    assert (rig.cluster.save_at_ms, len(rig.did(RoutesChanged))) == (rig.now, 1)
+    assert (rig.cluster.save_at_ms, len(rig.actions_of(RoutesChanged))) == (rig.now, 1)
     rig.clear()
     roles.become_primary(rig.cluster, 0, 4)
     assert rig.cluster.must_sync
-    assert rig.cluster.actions == [RoutesChanged(), Lead(), RoleChanged(None, RoleReason.COMMAND)]
+    assert rig.cluster.actions == [
+        RoutesChanged(),
+        StopReplicating(),
+        RoleChanged(None, RoleReason.COMMAND),
+    ]
 
 
 def test_a_primary_that_becomes_a_replica_gives_up_its_slots() -> None:
@@ -310,7 +324,7 @@ def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
     rig = Rig("a")
     cluster, rig.server.keys = rig.cluster, 1
     admin.setslot(cluster, b"1", b"MIGRATING", rig.b.raw_id)
-    assert (cluster.save_at_ms, cluster.must_sync, rig.told(PONG)) == (rig.now, False, "rs")
+    assert (cluster.save_at_ms, cluster.must_sync, rig.sent_to(PONG)) == (rig.now, False, "rs")
     admin.setslot(cluster, b"0", b"MIGRATING", rig.b.raw_id)
     assert cluster.must_sync, "keys may leave now"
     for slot in (b"0", b"1"):
@@ -341,7 +355,7 @@ def test_a_primary_that_gives_away_its_last_slot_follows_the_new_owner(obstacle:
 def test_debug_closes_the_links_of_one_direction(direction: bytes, closed: int) -> None:
     rig = Rig("a")
     admin.kill_links(rig.cluster, direction, rig.b.raw_id)
-    assert (len(rig.did(Close)), rig.is_due(rig.b)) == (closed, closed)
+    assert (len(rig.actions_of(Close)), rig.is_due(rig.b)) == (closed, closed)
 
 
 def test_a_config_epoch_is_set_only_once() -> None:
@@ -378,7 +392,7 @@ def test_replicate_moves_a_replica_with_keys_and_can_be_repeated() -> None:
     assert (rig.r.primary, rig.r.shard_id) == (rig.b, rig.b.shard_id)
     rig.clear()
     admin.replicate(rig.cluster, rig.b.raw_id)
-    assert rig.cluster.actions == [Follow(rig.b.host, rig.b.port)]
+    assert rig.cluster.actions == [ReplicateFrom(rig.b.host, rig.b.port)]
     members.remove(rig.cluster, rig.b)
     with pytest.raises(Error, match="unknown to me"):
         admin.failover(rig.cluster)
@@ -397,4 +411,4 @@ def test_a_switch_names_its_shard_or_else_the_old_primary(shard_id: str) -> None
     rig = Rig("b")
     rig.a.shard_id = shard_id
     roles.notify_switch(rig.cluster, rig.a, rig.r)
-    assert rig.did(Switched)[0][0] == (shard_id or rig.a.id)
+    assert rig.actions_of(Switched)[0][0] == (shard_id or rig.a.id)

@@ -12,7 +12,7 @@ from pyredis.cluster.model.slots import span
 from pyredis.cluster.rules import claims, election, withholding
 from pyredis.cluster.rules.redirects import stable_slots
 from tests.cluster.test_commands import run
-from tests.cluster.world import Member, World
+from tests.cluster.world import StubNode, World
 
 SLOT = 1  # as a set: slot 0, of the first member
 
@@ -23,11 +23,11 @@ def formed() -> World:
     return world
 
 
-def seen_by(member: Member, other: Member) -> KnownNode:
+def seen_by(member: StubNode, other: StubNode) -> KnownNode:
     return member.cluster.nodes[other.id]
 
 
-def move(world: World, slot: int, source: Member, target: Member) -> None:
+def move(world: World, slot: int, source: StubNode, target: StubNode) -> None:
     """Move a slot as ``redis-cli --cluster reshard`` does."""
     run(target, "SETSLOT", slot, "IMPORTING", source.id)
     run(source, "SETSLOT", slot, "MIGRATING", target.id)
@@ -36,7 +36,7 @@ def move(world: World, slot: int, source: Member, target: Member) -> None:
     world.run(50)
 
 
-def report(member: Member, claimant: Member, slots: int) -> None:
+def report(member: StubNode, claimant: StubNode, slots: int) -> None:
     """The member gets an UPDATE in which a new epoch of the claimant comes with these slots."""
     run(claimant, "BUMPEPOCH")
     myself = claimant.cluster.myself
@@ -60,7 +60,7 @@ def test_a_true_update_deletes_the_keys_when_the_claimant_confirms_it() -> None:
     world = formed()
     owner, other = world.members[:2]
     owner.server.keys = SLOT
-    world.part([owner], [other])
+    world.partition([owner], [other])
     run(other, "SETSLOT", 0, "IMPORTING", owner.id)
     run(other, "SETSLOT", 0, "NODE", other.id)
     assert world.run(4000, lambda: not owner.cluster.myself.slots & SLOT)
@@ -103,7 +103,7 @@ def test_the_header_of_a_replica_is_no_claim() -> None:
 def release_behind_the_replica(world: World) -> None:
     """Slot 0 moves away; the source's replica sees it released, and then a newer epoch."""
     source, target, _, replica = world.members[:4]
-    world.part([replica], [m for m in world.members if m not in (source, replica)])
+    world.partition([replica], [m for m in world.members if m not in (source, replica)])
     target.server.keys = SLOT
     run(target, "SETSLOT", 0, "IMPORTING", source.id)
     run(source, "SETSLOT", 0, "NODE", target.id)
@@ -142,35 +142,35 @@ def test_an_update_names_no_released_slot(monkeypatch: pytest.MonkeyPatch) -> No
 
 def test_a_primary_that_starts_from_an_old_file_resumes_its_claim() -> None:
     world = formed()
-    old, heir = world.members[0], world.members[3]
-    heir.disk_fails = True
-    run(heir, "FAILOVER")
+    old, successor = world.members[0], world.members[3]
+    successor.disk_fails = True
+    run(successor, "FAILOVER")
     assert world.run(1000, lambda: not old.is_primary)
-    world.kill(heir)
-    heir.disk_fails = False
-    heir.start()
-    assert not heir.is_primary
+    world.kill(successor)
+    successor.disk_fails = False
+    successor.start()
+    assert not successor.is_primary
     assert world.run(10_000, world.is_settled)
-    assert heir.is_primary
+    assert successor.is_primary
     world.check_settled()
 
 
 def test_a_resumed_claim_leaves_out_the_slots_that_only_the_old_file_lists() -> None:
     world = formed()
-    forgetful, target, other, replica = world.members[:4]
-    forgetful.disk_fails = True
-    move(world, 0, forgetful, target)
-    move(world, 12_000, other, forgetful)
-    target.server.keys, forgetful.server.keys = SLOT, 1 << 12_000
-    world.kill(forgetful)
-    world.part([forgetful], [m for m in world.members if m is not replica])
-    forgetful.start()
-    forgetful.command(lambda: configuration.check_data(forgetful.cluster))
+    outdated, target, other, replica = world.members[:4]
+    outdated.disk_fails = True
+    move(world, 0, outdated, target)
+    move(world, 12_000, other, outdated)
+    target.server.keys, outdated.server.keys = SLOT, 1 << 12_000
+    world.kill(outdated)
+    world.partition([outdated], [m for m in world.members if m is not replica])
+    outdated.start()
+    outdated.command(lambda: configuration.check_data(outdated.cluster))
     world.run(100)
     world.heal()
     assert world.run(10_000, world.is_settled)
     assert target.server.keys == target.cluster.myself.slots & SLOT == SLOT
-    assert stable_slots(forgetful.cluster) >> 12_000 & 1
+    assert stable_slots(outdated.cluster) >> 12_000 & 1
 
 
 def test_a_slot_that_is_taken_back_at_once_starts_no_race_for_epochs() -> None:
@@ -200,7 +200,7 @@ def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
 # Moves that are cut off or given up
 
 
-def half_moved(world: World) -> tuple[Member, Member]:
+def half_moved(world: World) -> tuple[StubNode, StubNode]:
     source, target = world.members[:2]
     source.server.keys = target.server.keys = SLOT
     run(target, "SETSLOT", 0, "IMPORTING", source.id)
@@ -223,14 +223,14 @@ def test_keys_that_have_not_moved_survive_an_early_claim(is_last_slot: bool) -> 
 def test_the_successor_of_a_dead_source_keeps_the_keys_that_have_not_moved() -> None:
     world = formed()
     source, target = half_moved(world)
-    heir = world.members[3]
+    successor = world.members[3]
     world.write()
     world.run(10)
     world.kill(source)
     run(target, "SETSLOT", 0, "NODE", target.id)
-    assert world.run(6000, lambda: heir.is_primary)
-    assert heir.server.keys == SLOT
-    assert heir.cluster.importing == {0: seen_by(heir, target)}
+    assert world.run(6000, lambda: successor.is_primary)
+    assert successor.server.keys == SLOT
+    assert successor.cluster.importing == {0: seen_by(successor, target)}
 
 
 @pytest.mark.parametrize("is_released", [False, True])
@@ -262,7 +262,7 @@ def test_addslots_with_keys_is_not_announced_between_two_commands_of_fix() -> No
 
 
 @pytest.mark.parametrize("source_has_keys", [False, True])
-def test_a_move_that_is_given_up_leaves_all_keys_reachable(source_has_keys: bool) -> None:
+def test_an_aborted_migration_leaves_all_keys_reachable(source_has_keys: bool) -> None:
     world = formed()
     source, target = half_moved(world)
     source.server.keys = SLOT if source_has_keys else 0
@@ -295,27 +295,27 @@ def test_a_move_is_not_redirected_to_the_node_that_takes_the_last_slot_of_its_ta
 def test_unmoved_keys_survive_the_claim_of_the_successor_of_a_target_without_slots() -> None:
     world = formed()
     source, target = half_moved(world)
-    heir = world.members[4]
+    successor = world.members[4]
     run(target, "DELSLOTSRANGE", 5461, 10_921)
     world.run(10)
-    world.part([target], [m for m in world.members if m is not heir])
+    world.partition([target], [m for m in world.members if m is not successor])
     run(target, "SETSLOT", 0, "NODE", target.id)
     world.run(10)
     world.kill(target)
-    run(heir, "FAILOVER", "TAKEOVER")
+    run(successor, "FAILOVER", "TAKEOVER")
     world.run(100)
     assert source.server.keys == SLOT
-    assert source.cluster.importing == {0: seen_by(source, heir)}
+    assert source.cluster.importing == {0: seen_by(source, successor)}
 
 
 @pytest.mark.parametrize("source_fails", [False, True])
-def test_moved_keys_survive_when_the_claim_of_their_target_was_never_heard(
+def test_moved_keys_survive_when_the_claim_of_their_target_was_never_received(
     source_fails: bool,
 ) -> None:
     world = formed()
     source, target = half_moved(world)
     world.run(10)
-    world.part([target], world.members)
+    world.partition([target], world.members)
     run(target, "SETSLOT", 0, "NODE", target.id)
     world.kill(target)
     if source_fails:

@@ -14,7 +14,7 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server import admin, status
 from pyredis.protocol.resp import Error, encode
-from tests.cluster.world import Member, World
+from tests.cluster.world import StubNode, World
 from tests.support import RealRedis, free_port, parse_reply
 
 COMMANDS: dict[str, Callable[..., Any]] = {
@@ -38,7 +38,7 @@ COMMANDS: dict[str, Callable[..., Any]] = {
 }
 
 
-def run(member: Member, *words: Any, resp3: bool = False) -> Any:
+def run(member: StubNode, *words: Any, resp3: bool = False) -> Any:
     """The reply as a client would see it."""
     name, *arguments = words
     handler = COMMANDS[name]
@@ -123,7 +123,7 @@ def world() -> World:
     return world
 
 
-def test_where_everything_is(world: World) -> None:
+def test_slots_and_shards_list_all_nodes(world: World) -> None:
     member = world.members[0]
     rows = run(member, "SLOTS")
     assert [row[:2] for row in rows] == [[0, 5460], [5461, 10921], [10922, 16383]]
@@ -155,7 +155,7 @@ def test_nodes_and_links(world: World) -> None:
     assert run(member, "REPLICAS", member.id) == b"ERR The specified node is not a master"
 
 
-def test_failures_are_counted(world: World) -> None:
+def test_info_counts_failed_slots_and_failure_reports(world: World) -> None:
     first, victim = world.members[1], world.members[0]
     world.kill(victim)
     assert world.run(5000, lambda: first.cluster.nodes[victim.id].health is Health.FAIL)
@@ -205,7 +205,7 @@ def test_a_primary_that_loses_its_last_slot_follows(world: World) -> None:
     assert source.cluster.myself.primary is source.cluster.nodes[target.id]
 
 
-def test_members_are_forgotten(world: World) -> None:
+def test_forget_spreads_to_all_nodes(world: World) -> None:
     gone = world.members[5]
     world.kill(gone)
     for member in world.members[:1]:  # the others hear of it
@@ -220,9 +220,9 @@ def test_takeover_without_a_majority(world: World) -> None:
     for victim in world.members[:2]:
         world.kill(victim)
     world.run(5000)
-    for heir in world.members[3:5]:
-        assert run(heir, "FAILOVER").startswith(b"ERR Master is down or failed")
-        assert run(heir, "FAILOVER", "TAKEOVER") == b"OK"
+    for successor in world.members[3:5]:
+        assert run(successor, "FAILOVER").startswith(b"ERR Master is down or failed")
+        assert run(successor, "FAILOVER", "TAKEOVER") == b"OK"
     assert world.run(8000, world.is_served)
     for victim in world.members[:2]:
         victim.start()

@@ -63,7 +63,7 @@ def test_a_file_of_redis_8_6() -> None:
 
 
 @pytest.mark.parametrize("text", [REDIS_7_0, REDIS_8_6])
-def test_what_is_written_is_read_again(text: str) -> None:
+def test_nodes_conf_round_trips(text: str) -> None:
     first = load(text)
     written = write(first)
     second = load(written)
@@ -73,7 +73,7 @@ def test_what_is_written_is_read_again(text: str) -> None:
     }
 
 
-def test_damage_is_told() -> None:
+def test_a_corrupt_file_raises_configuration_error() -> None:
     rng, refused = Random(1), 0
     for _ in range(500):
         text = bytearray(rng.choice((REDIS_7_0, REDIS_8_6)).encode())
@@ -90,12 +90,12 @@ def test_damage_is_told() -> None:
 @pytest.mark.parametrize(
     "text", ["", "vars currentEpoch 1 lastVoteEpoch 0", REDIS_7_0.replace("myself,", "")]
 )
-def test_a_file_without_ourselves(text: str) -> None:
+def test_a_file_without_myself_is_rejected(text: str) -> None:
     with pytest.raises(ConfigurationError, match="myself"):
         load(text)
 
 
-def test_keys_decide_on_slots_at_the_start() -> None:
+def test_loaded_keys_claim_unassigned_slots_and_open_foreign_ones() -> None:
     world = World(primaries=1, replicas=0)
     member = world.members[0]
     member.command(lambda: set_config_epoch(member.cluster, b"4"))
@@ -111,7 +111,7 @@ def test_keys_decide_on_slots_at_the_start() -> None:
 
 @pytest.mark.parametrize("address", ["1@26203,,tls-port=2", "2@26203,,tcp-port=1"])
 @pytest.mark.parametrize("is_tls", [False, True])
-def test_the_name_of_a_port_tells_its_kind(address: str, is_tls: bool) -> None:
+def test_the_tls_port_and_tcp_port_fields_identify_the_ports(address: str, is_tls: bool) -> None:
     cluster = World(primaries=1, replicas=0, tls_cluster=is_tls).members[0].cluster
     read(cluster, REDIS_8_6.replace("15203@26203,,tls-port=0", address))
     node = cluster.nodes[B]

@@ -46,7 +46,9 @@ def run(commands: list[bytes], engine: Engine) -> None:
 
 @pytest.mark.sample(5)
 @pytest.mark.parametrize("seed", range(30))
-def test_both_sides_are_equal(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_source_and_target_are_equal_after_concurrent_writes(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("pyredis.cluster.server.migration.copying.SLICE_BYTES", 100)
     monkeypatch.setattr(
         "pyredis.cluster.server.migration.copying.LARGE_ELEMENTS", 1 + seed % 2 * 1000

@@ -61,7 +61,7 @@ def election_delay_ms(rig: Rig) -> int:
 # PFAIL and FAIL
 
 
-def test_only_a_node_that_we_suspect_is_declared_failed() -> None:
+def test_fail_requires_our_own_pfail() -> None:
     rig = Rig("a")
     for voter in (rig.b, rig.c):
         health.add_report(rig.cluster, rig.t, voter)
@@ -70,7 +70,7 @@ def test_only_a_node_that_we_suspect_is_declared_failed() -> None:
     assert health.check(rig.cluster, rig.t) == rig.now + 1
     rig.wait(1)
     health.check(rig.cluster, rig.t)
-    assert (rig.cluster.fail_nodes, rig.told(FAIL), rig.is_saved) == ([rig.t], "bcerst", True)
+    assert (rig.cluster.fail_nodes, rig.sent_to(FAIL), rig.is_saved) == ([rig.t], "bcerst", True)
 
 
 @pytest.mark.parametrize(("me", "count"), [("a", 2), ("r", 1), ("e", 1)])
@@ -86,7 +86,7 @@ def test_only_voters_count_towards_a_failure(me: str, count: int) -> None:
     assert not rig.cluster.myself.failure_reports
 
 
-def test_no_failure_is_declared_for_a_node_timeout_after_a_stop() -> None:
+def test_fail_is_not_set_for_a_node_timeout_after_a_stall() -> None:
     rig = Rig("a")
     fail(rig, rig.c, how=Health.PFAIL)
     rig.cluster.stale_until_ms = rig.now + 2000
@@ -98,7 +98,7 @@ def test_no_failure_is_declared_for_a_node_timeout_after_a_stop() -> None:
     assert rig.cluster.fail_nodes == [rig.c]
 
 
-def test_only_a_failed_owner_of_slots_recovers_late() -> None:
+def test_fail_is_cleared_late_only_for_a_slot_owner() -> None:
     rig = Rig("a")
     fail(rig, rig.b, rig.t)
     fail(rig, rig.c, how=Health.PFAIL)
@@ -125,16 +125,16 @@ def test_a_fail_message_applies_to_other_known_nodes() -> None:
 @pytest.mark.parametrize(
     ("me", "delay_ms"), [("b", 0), ("r", 0), ("t", inquiry.BYSTANDER_DELAY_MS)]
 )
-def test_healthy_voters_are_asked_about_a_suspected_voter(me: str, delay_ms: int) -> None:
+def test_healthy_voters_are_pinged_when_a_voter_is_flagged_pfail(me: str, delay_ms: int) -> None:
     rig = Rig(me)
     fail(rig, rig.e, how=Health.PFAIL)
     assert inquiry.collect_failure_reports(rig.cluster) == NEVER
     fail(rig, rig.a, how=Health.PFAIL)
     inquiry.collect_failure_reports(rig.cluster)
-    assert bool(rig.told(PING)) == (delay_ms == 0)
+    assert bool(rig.sent_to(PING)) == (delay_ms == 0)
     rig.wait(delay_ms)
     inquiry.collect_failure_reports(rig.cluster)
-    assert rig.told(PING) == "bc".replace(me, "")
+    assert rig.sent_to(PING) == "bc".replace(me, "")
     assert rig.cluster.myself.ping_pending_since_ms is None
 
 
@@ -145,7 +145,7 @@ def test_only_votes_of_primaries_with_slots_in_our_epoch_count() -> None:
     rig = candidate()
     rig.cluster.lost_slots = 1 << 100
     election.run(rig.cluster)
-    assert (rig.told(AUTH_REQUEST), rig.cluster.must_sync) == ("abcest", True)
+    assert (rig.sent_to(AUTH_REQUEST), rig.cluster.must_sync) == ("abcest", True)
     assert (rig.cluster.last_vote_epoch, rig.cluster.voted_for) == (4, rig.r.id)
     for voter, epoch in ((rig.e, 4), (rig.t, 4), (rig.c, 3), (rig.b, 4), (rig.b, 4)):
         rig.receive(voter, AUTH_ACK, epoch=epoch)
@@ -153,12 +153,12 @@ def test_only_votes_of_primaries_with_slots_in_our_epoch_count() -> None:
     rig.wait(10)
     election.run(rig.cluster)
     assert (rig.r.is_replica, len(rig.cluster.vote_history)) == (True, 1)
-    assert rig.told(AUTH_REQUEST) == "ac", "those that have not voted are asked again"
+    assert rig.sent_to(AUTH_REQUEST) == "ac", "those that have not voted are asked again"
     rig.receive(rig.c, AUTH_ACK)
     assert rig.cluster.is_awake
     election.run(rig.cluster)
     assert (rig.r.slots, rig.r.config_epoch, rig.cluster.must_sync) == (A, 4, True)
-    assert (rig.did(DropKeys), len(rig.did(Switched))) == ([DropKeys(1 << 100)], 1)
+    assert (rig.actions_of(DropKeys), len(rig.actions_of(Switched))) == ([DropKeys(1 << 100)], 1)
 
 
 def test_an_election_without_a_majority_is_repeated_in_a_new_epoch() -> None:
@@ -178,21 +178,23 @@ def test_an_election_without_a_majority_is_repeated_in_a_new_epoch() -> None:
 OBSTACLES = {
     Ineligibility.PRIMARY_UNKNOWN: lambda rig: setattr(rig.r, "primary", None),
     Ineligibility.NO_MAJORITY: lambda rig: fail(rig, rig.b, how=Health.PFAIL),
-    Ineligibility.LOADING: lambda rig: setattr(rig.server, "loads", True),
+    Ineligibility.LOADING: lambda rig: setattr(rig.server, "loading", True),
     Ineligibility.STALE_VIEW: lambda rig: setattr(rig.cluster, "stale_until_ms", NEVER),
     Ineligibility.PRIMARY_NOT_FAILED: lambda rig: health.set_health(rig.cluster, rig.a, Health.OK),
     Ineligibility.PRIMARY_WITHOUT_SLOTS: lambda rig: setattr(rig.a, "released", A),
     Ineligibility.NO_FAILOVER: lambda rig: setattr(
         rig.cluster.settings, "cluster_replica_no_failover", True
     ),
-    Ineligibility.DATA_TOO_OLD: lambda rig: setattr(rig.server, "heard_ms", rig.now - 32_001),
+    Ineligibility.DATA_TOO_OLD: lambda rig: setattr(
+        rig.server, "last_contact_ms", rig.now - 32_001
+    ),
 }
 
 
 @pytest.mark.parametrize("reason", OBSTACLES)
-def test_what_keeps_a_replica_from_asking_for_votes(reason: Ineligibility) -> None:
+def test_each_reason_for_ineligibility_prevents_an_election(reason: Ineligibility) -> None:
     rig = candidate()
-    rig.server.heard_ms = rig.now - 32_000
+    rig.server.last_contact_ms = rig.now - 32_000
     assert election.why_ineligible(rig.cluster) is None
     OBSTACLES[reason](rig)
     assert election.why_ineligible(rig.cluster) is reason
@@ -201,7 +203,7 @@ def test_what_keeps_a_replica_from_asking_for_votes(reason: Ineligibility) -> No
 
 def test_validity_factor_zero_allows_data_of_any_age() -> None:
     rig = candidate(cluster_replica_validity_factor=0)
-    rig.server.heard_ms = 0
+    rig.server.last_contact_ms = 0
     assert election.why_ineligible(rig.cluster) is None
 
 
@@ -209,7 +211,7 @@ def test_only_siblings_that_can_win_delay_a_candidate() -> None:
     rig = candidate()
     rig.s.offset = 11
     assert election.run(rig.cluster) >= rig.now + 3 * election.base_ms(rig.cluster)
-    assert (rig.told(PING), rig.told(AUTH_REQUEST)) == ("s", "")
+    assert (rig.sent_to(PING), rig.sent_to(AUTH_REQUEST)) == ("s", "")
     rig.s.no_failover = True
     assert election_delay_ms(rig) == 0
     rig.s.no_failover = False
@@ -245,14 +247,14 @@ def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> Non
 # The voter
 
 
-def test_a_vote_leaves_only_after_it_is_on_disk() -> None:
+def test_a_vote_is_sent_only_after_it_is_on_disk() -> None:
     rig = Rig("b")
     fail(rig, rig.a)
     rig.cluster.current_epoch = rig.r.current_epoch = 4
     for _ in range(2):
         rig.cluster.after_save.clear()
         rig.receive(rig.r, AUTH_REQUEST)
-        assert (rig.told(AUTH_ACK), len(rig.cluster.after_save)) == ("", 1)
+        assert (rig.sent_to(AUTH_ACK), len(rig.cluster.after_save)) == ("", 1)
     write = rig.machine.take_persist()
     assert write is not None
     assert (write.is_synced, len(write.then), rig.cluster.after_save) == (True, 1, {})
@@ -260,7 +262,7 @@ def test_a_vote_leaves_only_after_it_is_on_disk() -> None:
     assert (rig.cluster.must_sync, len(rig.cluster.after_save)) == (True, 1)
     rig.clear()
     rig.receive(rig.r, AUTH_REQUEST)
-    assert (rig.told(AUTH_ACK), rig.cluster.must_sync) == ("r", False)
+    assert (rig.sent_to(AUTH_ACK), rig.cluster.must_sync) == ("r", False)
 
 
 @pytest.mark.parametrize("me", ["b", "t"])
@@ -268,9 +270,9 @@ def test_a_candidate_with_an_old_claim_gets_an_update_and_no_vote(me: str) -> No
     rig = Rig(me)
     fail(rig, rig.a)
     rig.receive(rig.r, AUTH_REQUEST, epoch=4, config_epoch=0)
-    assert "r" in rig.told(UPDATE)
+    assert "r" in rig.sent_to(UPDATE)
     rig.receive(rig.r, AUTH_REQUEST, config_epoch=0)
-    assert (rig.cluster.last_vote_epoch, len(rig.did(Log))) == (0, me == "b")
+    assert (rig.cluster.last_vote_epoch, len(rig.actions_of(Log))) == (0, me == "b")
 
 
 def test_a_request_itself_shows_that_its_sender_is_a_replica() -> None:
@@ -327,16 +329,23 @@ def test_a_primary_pauses_only_for_its_own_replica_and_not_during_a_handoff() ->
     assert not rig.cluster.actions
     rig.cluster.paused_slots = 0
     manual_failover.resume(rig.cluster)
-    assert (len(rig.did(PauseWrites)), rig.told(PING), rig.cluster.is_awake) == (1, "r", True)
+    assert (len(rig.actions_of(PauseWrites)), rig.sent_to(PING), rig.cluster.is_awake) == (
+        1,
+        "r",
+        True,
+    )
     for duration_ms in (9, 1):
         rig.wait(duration_ms)
         manual_failover.advance(rig.cluster)
-    assert rig.told(PING) == "rr", "the offset is sent again"
+    assert rig.sent_to(PING) == "rr", "the offset is sent again"
     rig.receive(rig.s, MFSTART)
-    assert (rig.cluster.manual_failover.peer, len(rig.did(ResumeWrites))) == (rig.s, 1)
+    assert (rig.cluster.manual_failover.peer, len(rig.actions_of(ResumeWrites))) == (rig.s, 1)
     rig.wait(manual_failover.LIMIT_MS)
     manual_failover.advance(rig.cluster)
-    assert (rig.cluster.manual_failover.state, len(rig.did(ResumeWrites))) == (ManualState.IDLE, 2)
+    assert (rig.cluster.manual_failover.state, len(rig.actions_of(ResumeWrites))) == (
+        ManualState.IDLE,
+        2,
+    )
 
 
 def test_a_replica_does_not_pause_for_a_replica_of_its_own() -> None:
@@ -365,10 +374,10 @@ def test_a_replica_asks_for_votes_at_exactly_the_final_offset_of_its_primary() -
     assert rig.cluster.is_awake
     rig.wait(100)
     assert state_at(6) is state_at(8) is ManualState.CATCHING_UP
-    assert not rig.told(PING)
-    rig.server.heard_ms = 0
+    assert not rig.sent_to(PING)
+    rig.server.last_contact_ms = 0
     assert state_at(7) is ManualState.CATCHING_UP, "it is not connected to its primary"
-    rig.server.heard_ms = rig.now
+    rig.server.last_contact_ms = rig.now
     assert state_at(7) is ManualState.ELECTION
     assert manual_failover.advance(rig.cluster) == rig.now - 100 + manual_failover.LIMIT_MS
     roles.become_replica(rig.cluster, rig.b)
@@ -376,11 +385,11 @@ def test_a_replica_asks_for_votes_at_exactly_the_final_offset_of_its_primary() -
 
 
 @pytest.mark.parametrize("no_failover", [False, True])
-def test_only_our_primary_can_invite_us_to_take_over(no_failover: bool) -> None:
+def test_only_our_primary_can_request_a_failover_on_shutdown(no_failover: bool) -> None:
     rig = Rig("r", cluster_replica_no_failover=no_failover)
     for sender in (rig.b, rig.a, rig.a):
         rig.receive(sender, MFSTART)
-    assert rig.told(MFSTART) == ("" if no_failover else "a")
+    assert rig.sent_to(MFSTART) == ("" if no_failover else "a")
 
 
 # Availability
@@ -431,7 +440,7 @@ def test_a_starting_primary_serves_only_after_a_majority_has_answered() -> None:
     ("me", "news", "serves"),
     [("a", "", True), ("a", "epoch", False), ("a", "FAIL", False), ("c", "epoch", True)],
 )
-def test_after_a_stop_writes_wait_for_a_majority(me: str, news: str, serves: bool) -> None:
+def test_after_a_stall_writes_wait_for_a_majority(me: str, news: str, serves: bool) -> None:
     rig = Rig(me)
     rig.wait(5000)
     rig.t.health, rig.t.ping_pending_since_ms = Health.FAIL, 1
@@ -439,14 +448,14 @@ def test_after_a_stop_writes_wait_for_a_majority(me: str, news: str, serves: boo
     assert (rig.cluster.bus.links, rig.cluster.is_awake, rig.is_due(rig.b)) == ({}, True, True)
     assert (rig.t.ping_pending_since_ms, rig.cluster.myself.ping_pending_since_ms) == (1, None)
     availability.end_stall(rig.cluster)
-    assert rig.did(DeferWrites) == [DeferWrites(True)]
+    assert rig.actions_of(DeferWrites) == [DeferWrites(True)]
     rig.cluster.current_epoch += news == "epoch"
     if news == "FAIL":
         health.on_fail(rig.cluster, rig.b, Failure(me * 40))
     heartbeats.on_stall(rig.cluster, rig.now)  # a second stop keeps what the first has shown
     rig.b.pong_ms = rig.now
     availability.end_stall(rig.cluster)
-    assert (rig.did(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)
+    assert (rig.actions_of(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)
 
 
 @pytest.mark.parametrize("loss", ["majority", "slots"])
@@ -458,16 +467,16 @@ def test_deferred_writes_do_not_wait_for_answers_that_no_longer_matter(loss: str
     else:
         fail(rig, rig.b, rig.c)
     availability.end_stall(rig.cluster)
-    assert (rig.did(DeferWrites), rig.cluster.is_ok) == ([DeferWrites(False)], True)
+    assert (rig.actions_of(DeferWrites), rig.cluster.is_ok) == ([DeferWrites(False)], True)
 
 
-def test_a_stop_is_told_from_a_sleep_and_defers_no_writes_of_a_replica() -> None:
+def test_a_stall_is_distinguished_from_idling_and_defers_no_writes_on_a_replica() -> None:
     rig = Rig("r")
     rig.machine.finish()
     rig.machine.at(rig.now + 1999)
     assert rig.cluster.bus.links
     rig.machine.at(rig.now + 3999)
-    assert (rig.cluster.bus.links, rig.did(DeferWrites)) == ({}, [])
+    assert (rig.cluster.bus.links, rig.actions_of(DeferWrites)) == ({}, [])
 
 
 # Replica migration

@@ -12,7 +12,7 @@ from pyredis.cluster.rules import claims, election, epochs, health
 from pyredis.cluster.server import admin
 from pyredis.ports.machine import Decision
 from tests.cluster.rig import B, Rig
-from tests.cluster.test_service import make
+from tests.cluster.test_service import make_node
 from tests.cluster.world import World
 
 
@@ -73,7 +73,7 @@ def test_a_manual_failover_is_explained_by_its_events(world: World) -> None:
 
 def test_a_manual_failover_that_times_out_is_reported(world: World) -> None:
     primary, replica = world.members[0], world.members[3]
-    world.part([primary], [replica])
+    world.partition([primary], [replica])
     replica.command(lambda: admin.failover(replica.cluster))
     world.run(5001)
     assert replica.decided(events.ManualFailoverTimedOut) == [events.ManualFailoverTimedOut(5000)]
@@ -97,7 +97,7 @@ def test_one_claim_can_win_and_lose_for_different_reasons() -> None:
     rig.b.released = 1 << 100
     wanted = 1 << 0 | 1 << 100 | 1 << 101 | 1 << 200
     assert claims.winning_slots(rig.cluster, rig.e, 2, wanted) == wanted & ~(1 << 101)
-    assert rig.did(events.ClaimWon) + rig.did(events.ClaimLost) == [
+    assert rig.actions_of(events.ClaimWon) + rig.actions_of(events.ClaimLost) == [
         events.ClaimWon(rig.e.id, 2, "200", ClaimReason.UNASSIGNED),
         events.ClaimWon(rig.e.id, 2, "0", ClaimReason.LARGER_EPOCH, rig.a.id, 1),
         events.ClaimWon(rig.e.id, 2, "100", ClaimReason.RELEASED, rig.b.id, 2),
@@ -111,7 +111,7 @@ def test_a_late_claim_to_an_imported_slot_loses_during_a_handoff() -> None:
     rig.cluster.paused_slots = 2
     rig.receive(rig.b, PONG, epoch=5, config_epoch=5, slots=B | 1)
     lost = events.ClaimLost(rig.b.id, 5, "0", ClaimReason.JUST_IMPORTED, rig.a.id, 4)
-    assert rig.did(events.ClaimLost) == [lost]
+    assert rig.actions_of(events.ClaimLost) == [lost]
 
 
 def test_a_refusal_carries_the_time_until_it_ends() -> None:
@@ -120,7 +120,7 @@ def test_a_refusal_carries_the_time_until_it_ends() -> None:
     rig.receive(rig.r, AUTH_REQUEST, epoch=4)
     rig.wait(1000)
     rig.receive(rig.s, AUTH_REQUEST, epoch=5)
-    [refusal] = rig.did(events.VoteRefused)
+    [refusal] = rig.actions_of(events.VoteRefused)
     assert refusal == events.VoteRefused(rig.s.id, 5, Refusal.VOTED_FOR_SIBLING, 5, wait_ms=3000)
     assert refusal.describe().endswith("can't vote about this master before 3000 milliseconds")
 
@@ -131,13 +131,15 @@ def test_an_election_times_out_and_is_canceled_when_the_primary_recovers() -> No
     for duration_ms in (0, 400):
         rig.wait(duration_ms)
         election.run(rig.cluster)
-    assert rig.did(events.ElectionTimedOut) == [events.ElectionTimedOut(4, votes=0, needed=2)]
-    assert [each.attempt for each in rig.did(events.ElectionStarted)] == [1, 2]
+    assert rig.actions_of(events.ElectionTimedOut) == [
+        events.ElectionTimedOut(4, votes=0, needed=2)
+    ]
+    assert [each.attempt for each in rig.actions_of(events.ElectionStarted)] == [1, 2]
     health.set_health(rig.cluster, rig.b, Health.OK)
     for _ in range(2):
         election.run(rig.cluster)
     reason = events.Ineligibility.PRIMARY_NOT_FAILED
-    assert rig.did(events.ElectionCanceled) == [events.ElectionCanceled(reason)]
+    assert rig.actions_of(events.ElectionCanceled) == [events.ElectionCanceled(reason)]
 
 
 def test_a_cleared_pfail_and_an_epoch_collision_are_reported() -> None:
@@ -156,7 +158,7 @@ def test_a_cleared_pfail_and_an_epoch_collision_are_reported() -> None:
 def test_the_service_passes_all_events_to_observers_and_logs_those_with_a_level(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    node, _ = make()
+    node, _ = make_node()
     node.service.start()
     seen: list[Decision] = []
     logged: list[tuple[str, str]] = []

@@ -47,7 +47,7 @@ def test_a_node_without_slots_redirects_as_redis_does(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in ENTRIES if name.startswith("CLUSTER ")])
-def test_no_arguments_make_a_subcommand_fail_inside(name: str) -> None:
+def test_random_arguments_cause_no_internal_error(name: str) -> None:
     client, rng = start(), Random(1)
     words = ("1", "2", "-1", "", "x", "é", "127.0.0.1", "b" * 40, "NODE", "IMPORT", "ORDERBY")
     for count in list(range(7)) * 20:
@@ -57,7 +57,7 @@ def test_no_arguments_make_a_subcommand_fail_inside(name: str) -> None:
 
 
 @pytest.mark.parametrize("option", ["BY", "GET"])
-def test_sort_takes_the_patterns_that_stay_in_its_slot(option: str) -> None:
+def test_sort_accepts_only_patterns_in_its_own_slot(option: str) -> None:
     """The answers are those of Redis 7.4.7."""
     client = start()
     for pattern in ("{b}*", "x{b}*->field", "b", "#"):
@@ -74,20 +74,20 @@ def test_there_is_one_database() -> None:
 
 
 @pytest.mark.parametrize("name", ["ip", "hostname", "human-nodename"])
-def test_what_would_break_the_bus_or_nodes_conf_is_not_announced(name: str) -> None:
+def test_announced_names_with_unsafe_characters_are_rejected(name: str) -> None:
     client = start()
     for value in ("my node", "a,b", "a\nb", "节点"):
         assert "failed" in str(client("CONFIG", "SET", f"cluster-announce-{name}", value))
 
 
-def test_an_announced_address_counts_at_once() -> None:
+def test_an_announced_address_takes_effect_at_once() -> None:
     client = start()
     client("CONFIG", "SET", "cluster-announce-ip", "10.0.0.8")
     assert client("CLUSTER", "SLOTS")[0][2][0] == b"10.0.0.8"
     assert "failed" in str(client("CONFIG", "SET", "cluster-announce-ip", "x" * 46))
 
 
-def test_a_client_that_waits_for_a_key_follows_it() -> None:
+def test_a_blocked_client_is_redirected_when_its_key_migrates() -> None:
     client = start()
     client("XGROUP", "CREATE", "a", "g", "$", "MKSTREAM")
     reader = client.another()
@@ -97,7 +97,7 @@ def test_a_client_that_waits_for_a_key_follows_it() -> None:
     assert f"ASK {ONE} 10.0.0.2:7001" in str(reader.take())
 
 
-def test_nobody_waits_in_a_cluster_that_is_down() -> None:
+def test_blocked_clients_get_clusterdown() -> None:
     client = start()
     client("CONFIG", "SET", "cluster-allow-reads-when-down", "yes")
     reader = client.another()
@@ -117,7 +117,7 @@ def test_the_channels_of_a_transaction_count_as_keys_that_are_never_missing() ->
 
 
 @pytest.mark.parametrize("between", [b"NOPE", b"GET", b"PING", b"RESET", b"MULTI\r\nEXEC x"])
-def test_any_command_uses_asking_up(between: bytes) -> None:
+def test_any_command_consumes_asking(between: bytes) -> None:
     client = start()
     client("CLUSTER", "SETSLOT", ONE, "NODE", OTHER)
     client("CLUSTER", "SETSLOT", ONE, "IMPORTING", OTHER)
@@ -125,7 +125,7 @@ def test_any_command_uses_asking_up(between: bytes) -> None:
     assert b"-MOVED" in client.raw(b"ASKING\r\n%b\r\nGET a\r\n" % between)
 
 
-def test_a_reader_of_a_replica() -> None:
+def test_readonly_allows_only_reads_and_ends_with_reset() -> None:
     client = start(is_replica=True)
     client("READONLY")
     assert b" flags=r " in client("CLIENT", "INFO")
@@ -134,7 +134,7 @@ def test_a_reader_of_a_replica() -> None:
     assert "MOVED" in str(client("GET", "a"))
 
 
-def test_saveconfig_tells_when_it_fails() -> None:
+def test_saveconfig_reports_a_failed_write() -> None:
     client = start()
     client.node.service.shell.is_full = True
     assert "node config: No space left on device" in str(client("CLUSTER", "SAVECONFIG"))

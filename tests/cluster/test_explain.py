@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from pyredis.cluster.server import explain
-from tests.cluster.world import Member, World
+from tests.cluster.world import StubNode, World
 
 
-def tell(member: Member) -> dict[str, str]:
+def why(member: StubNode) -> dict[str, str]:
     """The answers as texts; lists are joined."""
     return {
         topic.decode(): (b"\n".join(answer) if isinstance(answer, list) else answer).decode()
@@ -20,14 +20,14 @@ def formed(**options: int) -> World:
     return world
 
 
-def test_all_is_well() -> None:
+def test_why_on_a_healthy_cluster() -> None:
     world = formed()
     primary, replica = world.members[0], world.members[3]
-    assert tell(primary)["state"] == "ok: this node serves clients"
-    assert tell(primary)["failover"] == "this node is not a candidate: it is a primary"
-    assert tell(replica)["failover"].endswith(": its primary is not flagged FAIL")
-    assert tell(replica)["expected-time"].startswith("about 2.0 s after a crash")
-    assert tell(replica)["losses"] == "the cluster survives the loss of any single node or host"
+    assert why(primary)["state"] == "ok: this node serves clients"
+    assert why(primary)["failover"] == "this node is not a candidate: it is a primary"
+    assert why(replica)["failover"].endswith(": its primary is not flagged FAIL")
+    assert why(replica)["expected-time"].startswith("about 2.0 s after a crash")
+    assert why(replica)["losses"] == "the cluster survives the loss of any single node or host"
 
 
 def test_the_missing_majority_is_named() -> None:
@@ -36,42 +36,42 @@ def test_the_missing_majority_is_named() -> None:
         world.kill(victim)
     world.run(4000)
     replica = world.members[3]
-    assert "1 of 3 voters are reachable, 2 are needed" in tell(replica)["failover"]
-    assert "fail: 1 of 3 voters are reachable" in tell(replica)["state"]
-    assert "1 of 3 voters flag it PFAIL, 2 are needed" in tell(world.members[2])["suspects"]
+    assert "1 of 3 voters are reachable, 2 are needed" in why(replica)["failover"]
+    assert "fail: 1 of 3 voters are reachable" in why(replica)["state"]
+    assert "1 of 3 voters flag it PFAIL, 2 are needed" in why(world.members[2])["suspects"]
 
 
-def test_why_this_replica() -> None:
+def test_why_ranks_the_replicas_by_offset() -> None:
     world = formed(replicas=2)
     first, second = world.members[3], world.members[6]
     first.server.written, second.server.written = 5, 9
     world.run(3000)
     for member in (first, second):
-        lines = tell(member)["replicas"].splitlines()
+        lines = why(member)["replicas"].splitlines()
         assert "offset 9" in lines[0]
         assert "offset 5" in lines[1]
 
 
-def test_who_voted() -> None:
+def test_why_lists_the_votes() -> None:
     world = formed()
     world.kill(world.members[0])
     assert world.run(3000, world.is_served)
-    heir = world.members[3]
-    assert tell(heir)["votes"].count("voted for this node in epoch") == 2
-    assert f"Failover auth granted to {heir.id}" in tell(world.members[1])["votes"]
+    successor = world.members[3]
+    assert why(successor)["votes"].count("voted for this node in epoch") == 2
+    assert f"Failover auth granted to {successor.id}" in why(world.members[1])["votes"]
 
 
-def test_what_would_not_survive() -> None:
+def test_why_lists_the_losses_that_cause_an_outage() -> None:
     world = formed()
     world.kill(world.members[3])
     world.run(5000)
-    told = tell(world.members[1])["losses"]
-    assert told == (
+    losses = why(world.members[1])["losses"]
+    assert losses == (
         "without 10.0.0.1:7000: all slots are down: slots 0-5460 have no replica to fail over to"
     )
     cluster = world.members[1].cluster
     cluster.settings.cluster_require_full_coverage = False
-    assert "7000: slots 0-5460 are down" in tell(world.members[1])["losses"]
+    assert "7000: slots 0-5460 are down" in why(world.members[1])["losses"]
     for number, node in enumerate(cluster.nodes.values()):
         node.host = f"10.0.0.{number % 2}"
-    assert "without host 10.0.0." in tell(world.members[1])["losses"]
+    assert "without host 10.0.0." in why(world.members[1])["losses"]

@@ -29,7 +29,7 @@ from pyredis.cluster.rules import (
     votes,
 )
 from pyredis.cluster.server import admin, status
-from tests.cluster.world import TICK, Member, World
+from tests.cluster.world import TICK, StubNode, World
 
 
 def formed(**options: int) -> World:
@@ -38,11 +38,11 @@ def formed(**options: int) -> World:
     return world
 
 
-def shard(world: World, primary: Member) -> list[Member]:
+def shard(world: World, primary: StubNode) -> list[StubNode]:
     """The living replicas of a primary."""
     return [
         member
-        for member in world.living
+        for member in world.running
         if member.cluster.myself.shard.id == primary.id and member is not primary
     ]
 
@@ -51,19 +51,21 @@ def shard(world: World, primary: Member) -> list[Member]:
 def test_a_killed_primary_is_replaced(node_timeout_ms: int) -> None:
     world = formed(node_timeout_ms=node_timeout_ms)
     victim = world.members[0]
-    (heir,) = shard(world, victim)
+    (successor,) = shard(world, victim)
     killed_ms = world.now_ms
     world.kill(victim)
-    assert world.run(node_timeout_ms + 500, lambda: heir.is_primary and world.is_served())
+    assert world.run(node_timeout_ms + 500, lambda: successor.is_primary and world.is_served())
     assert world.now_ms >= killed_ms + node_timeout_ms
-    assert heir.cluster.myself.config_epoch > victim.cluster.myself.config_epoch
+    assert successor.cluster.myself.config_epoch > victim.cluster.myself.config_epoch
     victim.start()
     assert world.run(10_000, world.is_settled)
-    assert victim.cluster.myself.shard.id == heir.id
+    assert victim.cluster.myself.shard.id == successor.id
     world.check_settled()
 
 
-def test_all_ask_about_a_suspect_where_the_voters_do_not(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_nodes_collect_failure_reports_if_the_voters_do_not(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     rule = inquiry.witnesses
     world = formed(node_timeout_ms=15_000)
     victim = world.members[0]
@@ -78,31 +80,31 @@ def test_all_ask_about_a_suspect_where_the_voters_do_not(monkeypatch: pytest.Mon
     assert world.run(15_000 + 200, world.is_served)
 
 
-def test_who_was_cut_off_serves_as_soon_as_it_is_elected() -> None:
+def test_a_replica_elected_after_a_partition_serves_at_once() -> None:
     world = formed()
     victim = world.members[0]
-    (heir,) = shard(world, victim)
-    world.part([heir], [member for member in world.members if member is not heir])
+    (successor,) = shard(world, victim)
+    world.partition([successor], [member for member in world.members if member is not successor])
     world.kill(victim)
     assert not world.run(4000, world.is_served)
     world.heal()
-    assert world.run(2500, lambda: heir.is_primary)
+    assert world.run(2500, lambda: successor.is_primary)
     assert world.run(10, world.is_served)
 
 
-def test_a_request_for_votes_tells_that_a_node_is_a_replica_now() -> None:
+def test_a_vote_request_updates_the_role_of_its_sender() -> None:
     world = formed(node_timeout_ms=20_000)
     primary = world.members[0]
-    (heir,) = shard(world, primary)
+    (successor,) = shard(world, primary)
     for voter in world.members[1:3]:  # they have not heard of it yet
-        roles.set_primary_of(voter.cluster, voter.cluster.nodes[heir.id], None)
-    heir.command(lambda: admin.failover(heir.cluster))
-    assert world.run(100, lambda: heir.is_primary)
+        roles.set_primary_of(voter.cluster, voter.cluster.nodes[successor.id], None)
+    successor.command(lambda: admin.failover(successor.cluster))
+    assert world.run(100, lambda: successor.is_primary)
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(10))
-def test_four_of_nine_at_once(seed: int) -> None:
+def test_four_of_nine_primaries_fail_at_once(seed: int) -> None:
     world = formed(seed=seed, primaries=9)
     for victim in world.rng.sample(world.members[:9], 4):
         world.kill(victim)
@@ -111,7 +113,7 @@ def test_four_of_nine_at_once(seed: int) -> None:
     world.check_settled()
 
 
-def test_the_best_data_win() -> None:
+def test_the_replica_with_the_largest_offset_wins() -> None:
     world = formed(replicas=3)
     victim = world.members[0]
     stale, best, worse = shard(world, victim)
@@ -122,17 +124,17 @@ def test_the_best_data_win() -> None:
     assert best.is_primary
 
 
-def test_a_shard_lives_until_its_last_replica() -> None:
+def test_a_shard_survives_until_its_last_replica() -> None:
     world = formed(replicas=4, cluster_allow_replica_migration=False)
     for _ in range(4):
-        first = next(member for member in world.living if 0 in dict(owned(member)))
+        first = next(member for member in world.running if 0 in dict(owned(member)))
         world.kill(first)
         assert world.run(3000, world.is_served)
         assert world.run(5000, world.is_settled)
     world.check_settled()
 
 
-def owned(member: Member) -> list[tuple[int, bool]]:
+def owned(member: StubNode) -> list[tuple[int, bool]]:
     """(0, True) if the member owns slot 0."""
     return [(0, True)] if member.is_primary and member.cluster.myself.slots & 1 else []
 
@@ -143,7 +145,7 @@ def test_no_majority_no_failover() -> None:
         world.kill(victim)
     assert not world.run(10_000, world.is_served)
     assert len(world.winners) == 0
-    assert all(not member.cluster.is_ok for member in world.living)
+    assert all(not member.cluster.is_ok for member in world.running)
     world.members[0].start()
     assert world.run(10_000, world.is_served)
 
@@ -151,18 +153,18 @@ def test_no_majority_no_failover() -> None:
 def test_a_minority_stops_serving() -> None:
     world = formed(primaries=5)
     lonely = world.members[0]
-    (heir,) = shard(world, lonely)
+    (successor,) = shard(world, lonely)
     others = [member for member in world.members if member is not lonely]
-    world.part([lonely], others)
+    world.partition([lonely], others)
     assert world.run(4000, lambda: not lonely.cluster.is_ok)
-    assert world.run(4000, lambda: heir.is_primary)
+    assert world.run(4000, lambda: successor.is_primary)
     world.heal()
     assert world.run(10_000, world.is_settled)
     assert not lonely.is_primary
     world.check_settled()
 
 
-def test_a_frozen_primary_does_not_come_back_as_one() -> None:
+def test_a_stalled_primary_returns_as_a_replica() -> None:
     world = formed()
     victim = world.members[0]
     world.freeze(victim)
@@ -175,7 +177,7 @@ def test_a_frozen_primary_does_not_come_back_as_one() -> None:
     assert not victim.is_primary
 
 
-def test_a_primary_hands_over() -> None:
+def test_a_manual_failover_loses_no_write() -> None:
     world = formed()
     primary = world.members[0]
     (replica,) = shard(world, primary)
@@ -198,7 +200,7 @@ def test_a_primary_hands_over() -> None:
     world.check_settled()
 
 
-def test_a_handover_ends_when_the_primary_does_not_answer() -> None:
+def test_a_manual_failover_times_out_when_the_primary_does_not_answer() -> None:
     world = formed(node_timeout_ms=15000)
     primary = world.members[0]
     (replica,) = shard(world, primary)
@@ -216,7 +218,7 @@ def test_a_handover_ends_when_the_primary_does_not_answer() -> None:
     assert world.run(100, lambda: replica.is_primary)
 
 
-def test_a_spare_replica_helps_an_orphan() -> None:
+def test_one_spare_replica_migrates_to_an_orphaned_primary() -> None:
     world = World(primaries=3, replicas=2)
     world.form()
     orphan = world.members[0]
@@ -228,12 +230,12 @@ def test_a_spare_replica_helps_an_orphan() -> None:
 
 
 @pytest.mark.parametrize("is_forbidden", [False, True])
-def test_the_next_spare_helps_if_the_first_does_not(is_forbidden: bool) -> None:
+def test_the_next_spare_replica_migrates_if_the_first_does_not(is_forbidden: bool) -> None:
     world = formed(replicas=2)
     orphan = world.members[0]
     for replica in shard(world, orphan):
         world.kill(replica)
-    first, second, *_ = sorted((m for m in world.living if not m.is_primary), key=lambda m: m.id)
+    first, second, *_ = sorted((m for m in world.running if not m.is_primary), key=lambda m: m.id)
     if is_forbidden:
         first.config.cluster_allow_replica_migration = False
     else:  # it has joined too late to hear from the replicas that died
@@ -251,34 +253,34 @@ def test_no_replica_moves_if_that_is_forbidden() -> None:
     assert shard(world, orphan) == []
 
 
-def test_a_replica_that_must_not_lead() -> None:
+def test_a_no_failover_replica_is_not_elected() -> None:
     world = formed(cluster_replica_no_failover=True)
     world.kill(world.members[0])
     assert not world.run(20_000, world.is_served)
     assert world.members[1].cluster.nodes[world.members[3].id].no_failover
 
 
-def test_data_that_are_being_loaded() -> None:
+def test_a_loading_replica_is_not_elected() -> None:
     world = formed()
     primary = world.members[0]
     (replica,) = shard(world, primary)
-    replica.server.loads = True
+    replica.server.loading = True
     world.kill(primary)
     assert not world.run(20_000, world.is_served)
-    replica.server.loads = False
+    replica.server.loading = False
     assert world.run(20_000, world.is_served)
 
 
-def test_data_that_are_too_old() -> None:
+def test_a_replica_with_stale_data_is_not_elected() -> None:
     world = formed(cluster_replica_validity_factor=1)
     primary = world.members[0]
     (replica,) = shard(world, primary)
-    replica.server.heard_ms = world.now_ms - 60_000
+    replica.server.last_contact_ms = world.now_ms - 60_000
     world.kill(primary)
     assert not world.run(20_000, world.is_served)
 
 
-def test_a_vote_that_cannot_be_written_is_not_given() -> None:
+def test_a_vote_that_cannot_be_saved_is_not_sent() -> None:
     world = formed()
     for member in world.members[1:3]:
         member.disk_fails = True
@@ -294,7 +296,7 @@ def rivals(seed: int) -> World:
     world = formed(seed=seed, replicas=2)
     victim = world.members[0]
     one, other = shard(world, victim)
-    world.part([one], [other])
+    world.partition([one], [other])
     world.run(3000)
     world.kill(victim)
     assert world.run(10_000, world.is_served)
@@ -302,43 +304,43 @@ def rivals(seed: int) -> World:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_rivals(seed: int) -> None:
+def test_one_of_two_competing_replicas_wins(seed: int) -> None:
     world = rivals(seed)
     world.heal()
     assert world.run(20_000, world.is_settled)
     world.check_settled()
 
 
-def test_the_world_notices_if_one_vote_is_enough(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_invariant_check_detects_two_winners(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(election, "majority", lambda voters: 1)
     with pytest.raises(AssertionError, match="two winners"):
         list(map(rivals, range(20)))
 
 
-def test_the_world_notices_voters_that_vote_twice(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_invariant_check_detects_a_double_vote(monkeypatch: pytest.MonkeyPatch) -> None:
     rule = votes.why_refused
 
-    def forgetful(*arguments: object) -> VoteRefused | None:
+    def without_vote_limit(*arguments: object) -> VoteRefused | None:
         limits = Refusal.ALREADY_VOTED, Refusal.VOTED_FOR_SIBLING
         refusal = rule(*arguments)  # type: ignore[arg-type]
         return None if refusal and refusal.reason in limits else refusal
 
-    monkeypatch.setattr(votes, "why_refused", forgetful)
+    monkeypatch.setattr(votes, "why_refused", without_vote_limit)
     with pytest.raises(AssertionError, match="two votes"):
         list(map(rivals, range(20)))
 
 
-def test_the_suspicion_of_a_voter_ends_with_its_vote() -> None:
+def test_the_failure_report_of_a_replaced_voter_is_dropped() -> None:
     world = formed()
     cluster = world.members[0].cluster
-    suspect, voter, heir = (cluster.nodes[world.members[at].id] for at in (1, 2, 5))
+    suspect, voter, successor = (cluster.nodes[world.members[at].id] for at in (1, 2, 5))
     health.add_report(cluster, suspect, voter)
-    cluster.assign(voter.slots, heir)
-    health.add_report(cluster, suspect, heir)
+    cluster.assign(voter.slots, successor)
+    health.add_report(cluster, suspect, successor)
     assert health.count_failure_votes(cluster, suspect) == 1
 
 
-def test_a_newcomer_that_crashes_at_once_is_still_a_member() -> None:
+def test_a_node_that_crashes_right_after_joining_is_still_a_member() -> None:
     world = World(primaries=2, replicas=0)
     one, other = world.members
     one.command(lambda: admin.set_config_epoch(one.cluster, b"1"))
@@ -350,19 +352,19 @@ def test_a_newcomer_that_crashes_at_once_is_still_a_member() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_old_packets_that_come_again_undo_no_failover(seed: int) -> None:
+def test_duplicated_old_packets_undo_no_failover(seed: int) -> None:
     world = formed(seed=seed)
     world.repeat = 0.5
-    for heir in (world.members[3], world.members[0], world.members[3]):
-        heir.command(lambda heir=heir: admin.failover(heir.cluster, b"FORCE"))
+    for successor in (world.members[3], world.members[0], world.members[3]):
+        successor.command(lambda successor=successor: admin.failover(successor.cluster, b"FORCE"))
         world.run(5000)
-        assert heir.is_primary
+        assert successor.is_primary
         assert world.is_settled()
     world.check_settled()
 
 
 @pytest.mark.parametrize("flags", ["master,fail", "master,fail,noaddr", "master,noaddr"])
-def test_a_dead_owner_in_nodes_conf_is_not_taken_for_alive(flags: str) -> None:
+def test_a_dead_owner_in_nodes_conf_stays_failed_after_a_restart(flags: str) -> None:
     world = World(replicas=0)
     world.form()
     member, _, dead = world.members
@@ -389,7 +391,7 @@ def test_a_replaced_primary_is_listed_in_its_shard() -> None:
 
 
 @pytest.mark.parametrize(("replicas", "stopped"), [(0, 1), (0, 3), (1, 6)])
-def test_writes_go_on_one_round_trip_after_a_stop(replicas: int, stopped: int) -> None:
+def test_writes_resume_one_round_trip_after_a_stall(replicas: int, stopped: int) -> None:
     """A long script on a primary that cannot be replaced, or a laptop that sleeps."""
     world = World(replicas=replicas)
     world.form()
@@ -406,19 +408,19 @@ def test_writes_go_on_one_round_trip_after_a_stop(replicas: int, stopped: int) -
 
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
-def test_a_stopped_primary_that_was_replaced_takes_no_write(is_cut_off: bool) -> None:
+def test_a_stalled_primary_that_was_replaced_accepts_no_write(is_cut_off: bool) -> None:
     """It hears nothing of the failover, except answers to its new pings or old, buffered ones."""
     world = formed()
-    victim, heir = world.members[0], world.members[3]
+    victim, successor = world.members[0], world.members[3]
     for node in victim.cluster.voters():
         victim.command(lambda n=node: heartbeats.ping(victim.cluster, n))
     world.freeze(victim)
     world.run(10)
-    world.part([victim], world.members)
-    assert world.run(6000, lambda: heir.is_primary)
+    world.partition([victim], world.members)
+    assert world.run(6000, lambda: successor.is_primary)
     if not is_cut_off:
         world.cuts.clear()
-        world.part([victim], [heir])
+        world.partition([victim], [successor])
     world.thaw(victim)
 
     def takes_writes() -> bool:
@@ -429,7 +431,7 @@ def test_a_stopped_primary_that_was_replaced_takes_no_write(is_cut_off: bool) ->
 
 
 @pytest.mark.parametrize("phase_ms", range(0, 1000, 125))
-def test_a_stop_of_just_one_node_timeout_is_noticed(phase_ms: int) -> None:
+def test_a_stall_of_exactly_one_node_timeout_is_detected(phase_ms: int) -> None:
     """The stop begins some time before the next deadline, and that time counts."""
     world = formed(node_timeout_ms=2000)
     victim = world.members[0]
@@ -441,7 +443,7 @@ def test_a_stop_of_just_one_node_timeout_is_noticed(phase_ms: int) -> None:
     assert victim.server.is_deferring
 
 
-def test_an_idle_node_does_not_take_its_sleep_for_a_stop() -> None:
+def test_an_idle_node_detects_no_stall() -> None:
     world = formed(primaries=1, replicas=0, node_timeout_ms=200)
     world.run(5000)
     assert world.members[0].cluster.stale_until_ms is None
@@ -450,11 +452,11 @@ def test_an_idle_node_does_not_take_its_sleep_for_a_stop() -> None:
 def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
     """MFSTART waits in a socket of a hung primary, while the operator goes on with FORCE."""
     world = formed()
-    old, heir = world.members[0], world.members[3]
-    request = heir.cluster.message(messages.MFSTART)
-    heir.command(lambda: admin.failover(heir.cluster, b"FORCE"))
+    old, successor = world.members[0], world.members[3]
+    request = successor.cluster.message(messages.MFSTART)
+    successor.command(lambda: admin.failover(successor.cluster, b"FORCE"))
     assert world.run(1000, lambda: not old.is_primary)
-    link = old.cluster.nodes[heir.id].inbound
+    link = old.cluster.nodes[successor.id].inbound
     assert link is not None
     old.command(lambda: dispatch.receive(old.cluster, link, request))
     assert not world.run(1000, lambda: old.is_primary)
@@ -463,7 +465,7 @@ def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
 def test_the_report_of_a_dead_voter_expires_in_the_count() -> None:
     world = formed()
     observer, reporter, suspect = world.members[:3]
-    world.part([reporter], [suspect])
+    world.partition([reporter], [suspect])
     count = partial(status.count_failure_reports, observer.cluster, suspect.id.encode())
     assert world.run(5000, lambda: count() == 1)
     world.kill(reporter)
@@ -474,14 +476,14 @@ def test_the_report_of_a_dead_voter_expires_in_the_count() -> None:
 def test_an_old_fail_flag_of_a_replica_replaces_no_healthy_primary() -> None:
     world = formed()
     primary, replica = world.members[0], world.members[3]
-    world.part([primary], [replica])
+    world.partition([primary], [replica])
     flagged = replica.cluster.nodes[primary.id]
     replica.command(lambda: health.set_health(replica.cluster, flagged, Health.FAIL))
     assert not world.run(10_000, lambda: replica.is_primary)
     assert replica.cluster.election.attempts > 1
 
 
-def test_links_that_break_again_and_again_replace_nobody() -> None:
+def test_flapping_links_cause_no_failover() -> None:
     world = formed()
     primary = world.members[0]
     for _ in range(20):
@@ -494,11 +496,11 @@ def test_links_that_break_again_and_again_replace_nobody() -> None:
 
 def test_more_open_slots_than_a_heartbeat_holds() -> None:
     world = formed()
-    source, target, _, heir = world.members[:4]
+    source, target, _, successor = world.members[:4]
     for slot in range(150):
         words = b"%d" % slot, b"MIGRATING", target.id.encode()
         source.command(lambda w=words: admin.setslot(source.cluster, *w))
     world.run(10)
     world.kill(source)
     assert world.run(5000, world.is_settled)
-    assert sorted(heir.cluster.migrating) == list(range(100))
+    assert sorted(successor.cluster.migrating) == list(range(100))

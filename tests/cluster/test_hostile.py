@@ -17,7 +17,7 @@ PLACES = (range(10, 40), range(40, 80), range(2128, HEADER_BYTES), range(HEADER_
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_no_packet_ends_a_node(seed: int) -> None:
+def test_no_corrupt_packet_crashes_a_node(seed: int) -> None:
     world, rng = World(seed), Random(seed)
     seen: list[bytes] = []
     send = world.send
@@ -50,7 +50,7 @@ def test_no_packet_ends_a_node(seed: int) -> None:
     read(World(seed).members[0].cluster, write(member.cluster))  # it can be started again
 
 
-def test_what_others_tell_of_themselves_cannot_spoil_nodes_conf() -> None:
+def test_names_from_the_bus_cannot_corrupt_nodes_conf() -> None:
     world = World(1)
     world.form()
     member, other = world.members[0].cluster, world.members[1].cluster

@@ -9,7 +9,7 @@ from pyredis.cluster.server import keys
 from pyredis.keyspace.keyspace import Keyspace
 
 
-def test_the_index_keeps_step() -> None:
+def test_the_slot_index_matches_the_keyspace() -> None:
     rng = Random(5)
     db = Keyspace(1, rng).dbs[0]
     names = [b"{%d}%d" % (n % 7, n) for n in range(300)]

@@ -58,7 +58,7 @@ def test_a_scenario_can_be_printed_and_read_again() -> None:
     assert (again.shards, again.nodes) == (scenario.shards, scenario.nodes)
 
 
-def test_what_conditions_find() -> None:
+def test_failed_conditions_report_what_they_found() -> None:
     conditions = {
         "agree": "a2 is not connected to a1",
         "served": "5461 slots are not served, starting with 0",
@@ -92,7 +92,7 @@ end 12s
     assert nodes == {"wa": ["a1", "a2"], "wb": ["b1", "c1"], "wc": ["c1"]}
 
 
-def test_a_write_counts_where_its_key_has_gone() -> None:
+def test_a_migrated_write_is_not_reported_as_lost() -> None:
     simulation = run("load w to slot 7 rate 50 from 2s until 4s\nat 3s reshard 7 to b1\nend 5s\n")
     client = simulation.clients["w"]
     assert client.acknowledged[0].node == "a1"

@@ -9,7 +9,7 @@ from pyredis.cluster.model.bus import DROP_ALL, DROP_NONE
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import members
 from pyredis.cluster.server import admin
-from tests.cluster.world import Member, World
+from tests.cluster.world import StubNode, World
 
 
 @pytest.mark.parametrize("timeout_ms", [0, 1, 10])
@@ -53,7 +53,7 @@ def test_a_new_node_learns_a_host_name_together_with_the_slots() -> None:
     world = World(replicas=0, cluster_announce_hostname="name.example")
     world.form()
     introducer, owner, _ = world.members
-    new = world.by_port[7100] = Member(world, 7100, {})
+    new = world.by_port[7100] = StubNode(world, 7100, {})
     # Only the owner's PINGs get through, so it has never received a message from the new node.
     owner.cluster.bus.dropped_type = messages.PING
     introducer.command(

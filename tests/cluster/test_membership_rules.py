@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.actions import Deliver, DropData, Follow, RoutesChanged
+from pyredis.cluster.model.actions import Deliver, DropData, ReplicateFrom, RoutesChanged
 from pyredis.cluster.model.failover import Stall
 from pyredis.cluster.model.messages import (
     FAIL,
@@ -34,7 +34,7 @@ def entry(node: KnownNode, flags: int = 0, **changes: Any) -> Gossip:
     return found._replace(**changes)
 
 
-def test_only_a_voter_reports_a_suspect_and_can_withdraw_its_report() -> None:
+def test_only_a_voter_can_make_and_withdraw_a_failure_report() -> None:
     rig = Rig("a")
     for sender in (None, rig.t, rig.b):
         gossip.on_gossip(rig.cluster, sender, (entry(rig.c, messages.PFAIL),))
@@ -69,26 +69,26 @@ def test_gossip_introduces_and_moves_nodes_only_with_a_usable_address(flaw: Any)
     assert found == ([] if flaw else ["c", "e", "f"])
 
 
-def test_gossip_names_all_suspects_and_no_useless_node() -> None:
+def test_gossip_includes_all_pfail_nodes_and_no_unusable_node() -> None:
     rig = Rig("a")
     health.set_health(rig.cluster, rig.t, Health.PFAIL)
     health.set_health(rig.cluster, rig.s, Health.FAIL)
     rig.c.link = rig.e.link = None
     rig.r.host = rig.s.host = ""
     rig.s.no_failover = rig.c.supports_extensions = True
-    said = set()
+    seen = set()
     for _ in range(12):
         about = gossip.collect(rig.cluster, rig.b.id)
         assert [each.raw_id for each in about].count(rig.t.raw_id) == 1
-        said |= {(each.raw_id.decode()[0], each.flags) for each in about}
-    assert said == {
+        seen |= {(each.raw_id.decode()[0], each.flags) for each in about}
+    assert seen == {
         ("c", messages.PRIMARY | messages.EXTENSIONS),
         ("s", messages.REPLICA | messages.FAILED | messages.NOFAILOVER | messages.NOADDR),
         ("t", messages.REPLICA | messages.PFAIL),
     }
 
 
-def test_gossip_tells_no_pong_time_of_a_node_with_an_unanswered_ping() -> None:
+def test_gossip_omits_the_pong_time_of_a_node_with_an_unanswered_ping() -> None:
     rig = Rig("a")
     seconds = rig.server.wall_ms() // 1000
     for pinged_ms, times in ((None, (0, seconds)), (rig.now, (seconds, 0))):
@@ -100,16 +100,20 @@ def test_gossip_tells_no_pong_time_of_a_node_with_an_unanswered_ping() -> None:
 # Links
 
 
-def test_a_silent_link_is_replaced_before_its_node_is_suspected() -> None:
+def test_a_silent_link_is_replaced_before_its_node_is_flagged_pfail() -> None:
     rig = Rig("a")
     rig.wait(3000)
     for duration_ms in (0, 999):
         rig.wait(duration_ms)
         heartbeats.run_rules(rig.cluster, rig.b)
-    assert (rig.told(PING), rig.did(Close)) == ("b", [])
+    assert (rig.sent_to(PING), rig.actions_of(Close)) == ("b", [])
     rig.wait(1)
     heartbeats.run_rules(rig.cluster, rig.b)
-    assert (len(rig.did(Close)), len(rig.did(Connect)), rig.b.health) == (1, 1, Health.OK)
+    assert (len(rig.actions_of(Close)), len(rig.actions_of(Connect)), rig.b.health) == (
+        1,
+        1,
+        Health.OK,
+    )
     assert rig.b.link_lost_ms == rig.now, "a link that has lasted starts a new backoff"
 
 
@@ -130,10 +134,14 @@ def test_only_a_pong_answers_a_ping() -> None:
         heartbeats.ping(rig.cluster, rig.b)
         rig.wait(1)
     rig.receive(rig.b, PING)
-    assert (rig.b.ping_pending_since_ms, rig.told(PONG)) == (rig.now - 2, "b")
+    assert (rig.b.ping_pending_since_ms, rig.sent_to(PONG)) == (rig.now - 2, "b")
     rig.cluster.is_awake = False
     rig.receive(rig.b, PONG)
-    assert (rig.b.ping_pending_since_ms, rig.told(PONG), rig.cluster.is_awake) == (None, "b", False)
+    assert (rig.b.ping_pending_since_ms, rig.sent_to(PONG), rig.cluster.is_awake) == (
+        None,
+        "b",
+        False,
+    )
 
 
 @pytest.mark.parametrize("hostname", ["", "name"])
@@ -144,13 +152,16 @@ def test_another_node_at_a_known_address_is_not_followed(hostname: str) -> None:
         rig.receive(node, PONG, node_id="f" * 40)
         assert (node.link, node.ping_pending_since_ms) == (None, rig.now)
     assert (bool(rig.a.host), rig.a.uses_hostname) == (bool(hostname), bool(hostname))
-    assert (rig.did(Follow), rig.is_saved) == ([] if hostname else [Follow("", 0)], True)
+    assert (rig.actions_of(ReplicateFrom), rig.is_saved) == (
+        [] if hostname else [ReplicateFrom("", 0)],
+        True,
+    )
     heartbeats.run_rules(rig.cluster, rig.b)
-    assert not rig.did(Connect)
+    assert not rig.actions_of(Connect)
 
 
 @pytest.mark.parametrize("letter", "fa")
-def test_messages_of_strangers_and_our_own_are_ignored(letter: str) -> None:
+def test_messages_from_unknown_nodes_and_from_this_node_are_ignored(letter: str) -> None:
     rig = Rig("a")
     rig.receive(rig.b, FAIL, Failure(rig.c.id), node_id=letter * 40, epoch=9)
     rig.cluster.bus.accept(rig.now, -1, "10.0.0.8", "10.0.0.1")
@@ -163,7 +174,7 @@ def test_messages_of_strangers_and_our_own_are_ignored(letter: str) -> None:
     assert (len(rig.cluster.handshakes), len(rig.cluster.nodes)) == (1, 8)
 
 
-def test_a_new_inbound_link_replaces_the_old_one_and_hastens_our_own() -> None:
+def test_a_new_inbound_link_replaces_the_old_one_and_resets_our_backoff() -> None:
     rig = Rig("a")
     sender = KnownNode(rig.b.id)
     rig.b.link = None
@@ -172,7 +183,11 @@ def test_a_new_inbound_link_replaces_the_old_one_and_hastens_our_own() -> None:
     for number in (-1, -2, -2):
         sender.link = rig.cluster.bus.links[number]
         rig.receive(sender, messages.AUTH_ACK)
-    assert (rig.did(Close), rig.b.inbound, rig.is_due(rig.b)) == ([Close(-1)], sender.link, True)
+    assert (rig.actions_of(Close), rig.b.inbound, rig.is_due(rig.b)) == (
+        [Close(-1)],
+        sender.link,
+        True,
+    )
 
 
 # Membership
@@ -194,7 +209,7 @@ def test_a_forgotten_node_leaves_no_trace_and_is_banned_for_a_minute() -> None:
     assert not any((cluster.new_members, cluster.fail_nodes, rig.c.failure_reports, rig.b.link))
     assert rig.b not in cluster.gossip_queue
     assert (rig.t.primary, rig.r.primary, rig.is_due(rig.b)) == (None, rig.a, False)
-    assert (rig.told(PONG), len(rig.did(RoutesChanged))) == ("cerst", 1)
+    assert (rig.sent_to(PONG), len(rig.actions_of(RoutesChanged))) == ("cerst", 1)
     for duration_ms in (members.BAN_MS - 1, 1):
         assert rig.b.id not in cluster.nodes
         rig.wait(duration_ms)
@@ -202,12 +217,12 @@ def test_a_forgotten_node_leaves_no_trace_and_is_banned_for_a_minute() -> None:
     assert (rig.b.id in cluster.nodes, cluster.forgotten) == (True, {})
 
 
-def test_a_ban_spares_us_and_our_primary_and_is_not_prolonged() -> None:
+def test_a_ban_excludes_this_node_and_its_primary_and_is_not_extended() -> None:
     rig = Rig("r")
     for letter, ban_ms in zip("raee", (1, 1, 1000, 9000), strict=True):
         members.on_ban(rig.cluster, letter * 40, ban_ms)
     assert (rig.cluster.forgotten, len(rig.cluster.nodes)) == ({rig.e.id: rig.now + 1000}, 6)
-    assert (rig.is_saved, rig.did(RoutesChanged)) == (True, [])
+    assert (rig.is_saved, rig.actions_of(RoutesChanged)) == (True, [])
 
 
 def test_a_new_address_closes_the_link_and_redirects_replication() -> None:
@@ -217,11 +232,15 @@ def test_a_new_address_closes_the_link_and_redirects_replication() -> None:
     members.update_address(rig.cluster, rig.b, rig.b.host, 1, 0, rig.b.bus_port)
     assert (rig.cluster.actions, rig.is_saved) == ([], True)
     members.update_address(rig.cluster, rig.a, "10.0.0.8", 1, 0, 2)
-    assert (rig.a.link, rig.is_due(rig.a), rig.did(Follow)) == (None, True, [Follow("10.0.0.8", 1)])
+    assert (rig.a.link, rig.is_due(rig.a), rig.actions_of(ReplicateFrom)) == (
+        None,
+        True,
+        [ReplicateFrom("10.0.0.8", 1)],
+    )
 
 
 @pytest.mark.parametrize("letter", "fabc")
-def test_a_handshake_adds_a_stranger_or_finds_a_disconnected_member(letter: str) -> None:
+def test_a_handshake_adds_a_new_node_or_finds_a_disconnected_member(letter: str) -> None:
     rig = Rig("a")
     rig.c.link, rig.cluster.forgotten["f" * 40] = None, NEVER
     for _ in range(2):
@@ -234,7 +253,7 @@ def test_a_handshake_adds_a_stranger_or_finds_a_disconnected_member(letter: str)
     assert (rig.cluster.nodes[letter * 40].port == 1) == (letter in "fc")
     is_new = letter == "f"
     assert (rig.cluster.must_sync, rig.cluster.current_epoch == 9) == (is_new, is_new)
-    assert (not rig.cluster.forgotten, not rig.did(Close)) == (is_new, is_new)
+    assert (not rig.cluster.forgotten, not rig.actions_of(Close)) == (is_new, is_new)
     assert not rig.cluster.handshakes
 
 
@@ -248,8 +267,10 @@ def test_a_reset_leaves_a_lone_empty_primary(me: str, word: bytes) -> None:
     admin.reset(cluster, word)
     assert not any((cluster.handshakes, cluster.forgotten, cluster.table.owned))
     assert (list(cluster.nodes.values()), cluster.must_sync) == ([cluster.myself], True)
-    assert (cluster.current_epoch, len(rig.did(DropData))) == ((3, 0) if me == "a" else (0, 1))
-    assert rig.did(RoutesChanged)
+    assert (cluster.current_epoch, len(rig.actions_of(DropData))) == (
+        (3, 0) if me == "a" else (0, 1)
+    )
+    assert rig.actions_of(RoutesChanged)
 
 
 # Handshakes, addresses and extensions
@@ -262,15 +283,15 @@ def test_a_handshake_repeats_its_meet_until_it_expires() -> None:
     heartbeats.run_rules(rig.cluster, handshake)
     heartbeats.ping(rig.cluster, handshake)
     heartbeats.announce(rig.cluster, [handshake])  # type: ignore[list-item]
-    assert not rig.did(Send), "its link is not open yet"
+    assert not rig.actions_of(Send), "its link is not open yet"
     assert handshake.link is not None
     rig.machine.step(rig.now, Connected(handshake.link.number, Address("", "")))
     for duration_ms, count in ((249, 0), (1, 1), (1750, 0)):
         rig.clear()
         rig.wait(duration_ms)
         heartbeats.run_rules(rig.cluster, handshake)
-        assert len(rig.did(Send)) == count
-    assert (rig.cluster.handshakes, len(rig.did(Close))) == ({}, 1)
+        assert len(rig.actions_of(Send)) == count
+    assert (rig.cluster.handshakes, len(rig.actions_of(Close))) == ({}, 1)
 
 
 @pytest.mark.parametrize(
@@ -307,7 +328,7 @@ def test_names_and_current_bans_reach_other_nodes() -> None:
     sender.cluster.forgotten = {sender.e.id: sender.now + 1000, sender.t.id: sender.now}
     sender.b.supports_extensions = True
     heartbeats.ping(sender.cluster, sender.b)
-    body = decode(sender.did(Send)[0].data).body
+    body = decode(sender.actions_of(Send)[0].data).body
     rig = Rig("b")
     rig.receive(rig.a, PONG, Heartbeat((), (messages.extension(messages.FORGOTTEN, b"x"),)))
     assert not rig.cluster.forgotten
@@ -341,7 +362,7 @@ def test_extensions_are_sent_only_to_nodes_that_can_use_them() -> None:
         rig.receive(node, messages.AUTH_ACK, message_flags=message_flags | messages.PYREDIS)
         rig.clear()
         heartbeats.ping(rig.cluster, node)
-        body: Any = decode(rig.did(Send)[0].data).body
+        body: Any = decode(rig.actions_of(Send)[0].data).body
         kinds = {each.type for each in body.extensions}
         assert (bool(kinds), messages.OPEN_SLOTS in kinds) == (bool(message_flags), node is rig.r)
         assert not kinds & {messages.HOSTNAME, messages.HUMAN_NAME}
@@ -372,7 +393,7 @@ def test_a_pong_wakes_the_rules_that_wait_for_it(waits_for: str) -> None:
     assert rig.is_due(rig.b) if waits_for == "suspect" else rig.cluster.is_awake
 
 
-def test_an_unreachable_node_is_sought_by_address_and_name_in_turn() -> None:
+def test_reconnects_alternate_between_address_and_host_name() -> None:
     rig = Rig("a")
     rig.b.hostname = "name"
     for _ in range(6):
@@ -380,7 +401,7 @@ def test_an_unreachable_node_is_sought_by_address_and_name_in_turn() -> None:
         rig.cluster.bus.close(rig.b.link)
         heartbeats.run_rules(rig.cluster, rig.b)
         rig.wait(1000)
-    assert [each.host == "name" for each in rig.did(Connect)] == [0, 0, 0, 1, 0, 1]
+    assert [each.host == "name" for each in rig.actions_of(Connect)] == [0, 0, 0, 1, 0, 1]
 
 
 def test_a_ping_from_a_new_address_moves_its_sender() -> None:
@@ -403,8 +424,8 @@ def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> 
         rig.wait(1000)
         for node in (rig.e, rig.r, rig.s, rig.t):
             node.ping_pending_since_ms = None
-    assert 15 <= len(rig.told(PING)) <= 20
-    assert "b" not in rig.told(PING)
+    assert 15 <= len(rig.sent_to(PING)) <= 20
+    assert "b" not in rig.sent_to(PING)
 
 
 def test_a_pong_schedules_the_next_ping() -> None:

@@ -19,8 +19,8 @@ from pyredis.local import HOST
 from pyredis.ports.machine import Connected, Lost, Received
 from pyredis.protocol.resp import encode_command
 from tests.cluster.groups import nodes, settle
-from tests.cluster.test_service import know
-from tests.cluster.test_trimming import serving, turn
+from tests.cluster.test_service import add_known_node
+from tests.cluster.test_trimming import run_batch, serving
 from tests.sentinel.groups import OURS, Process, until
 from tests.support import EngineClient
 
@@ -47,11 +47,11 @@ ERRORS = {
 }
 
 
-def test_answers() -> None:
+def test_replies_and_errors_of_cluster_migration() -> None:
     node, clock = serving()
     cluster, client = node.service.cluster, EngineClient(node, clock)
-    cluster.assign(span(10, 49), know(node, "a"))
-    cluster.assign(span(50, 99), know(node, "b"))
+    cluster.assign(span(10, 49), add_known_node(node, "a"))
+    cluster.assign(span(50, 99), add_known_node(node, "b"))
     cluster.assign(span(100, 199), None)
     task_id = client("CLUSTER", "MIGRATION", "IMPORT", 20, 24, 25, 30)
     assert len(task_id) == 40
@@ -73,22 +73,26 @@ def test_answers() -> None:
 def importing() -> tuple[ClusterNode, EngineClient, KnownNode]:
     """A node in the midst of getting slot 15495, with one key."""
     node, clock = serving()
-    other, client, part = know(node, "a"), EngineClient(node, clock), node.service.migration
+    other, client, migration = (
+        add_known_node(node, "a"),
+        EngineClient(node, clock),
+        node.service.migration,
+    )
     node.service.cluster.assign(1 << slot_of(b"a"), other)
     node.service.finish()
     client("SET", "b", 1)
     client("CLUSTER", "MIGRATION", "IMPORT", slot_of(b"a"), slot_of(b"a"))
-    turn(node)
+    run_batch(node)
     command = chunk(encode_command((b"SET", b"a", b"1", b"PX", b"1")))
     for event in (Connected(1), Received(1, b"+OK\r\n" + command)):
         node.engine.begin_batch()
-        part.deliver(event)
+        migration.deliver(event)
         node.engine.end_batch()
     clock.advance(50)
     return node, client, other
 
 
-def test_keys_on_their_way_are_hidden_and_do_not_expire() -> None:
+def test_keys_in_transit_are_hidden_and_do_not_expire() -> None:
     node, client, _ = importing()
     db = node.engine.ks.dbs[0]
     node.engine.cron()
@@ -99,22 +103,22 @@ def test_keys_on_their_way_are_hidden_and_do_not_expire() -> None:
     assert client("RANDOMKEY") == b"b"
     assert client("GET", "a").startswith(b"MOVED")
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 1)
-    until(lambda: [node.engine.cron(), turn(node)] != [] and b"b" not in db.data, 20)
+    until(lambda: [node.engine.cron(), run_batch(node)] != [] and b"b" not in db.data, 20)
     assert b"a" in db.data
 
 
 @pytest.mark.parametrize(
     "how", ["FLUSHALL", "CLIENT PAUSE 9 WRITE", "CONFIG SET maxmemory 1", "lost"]
 )
-def test_what_ends_an_import_leaves_no_key(how: str) -> None:
+def test_an_aborted_import_leaves_no_key(how: str) -> None:
     node, client, _ = importing()
-    part = node.service.migration
-    (task,) = part.tasks
+    migration = node.service.migration
+    (task,) = migration.tasks
     if how == "lost":
-        part.deliver(Lost(1))
+        migration.deliver(Lost(1))
     else:
         client(*how.split())
-        part.deliver(Received(1, chunk(encode_command((b"SET", b"a", b"2")))))
+        migration.deliver(Received(1, chunk(encode_command((b"SET", b"a", b"2")))))
     for _ in range(3):
         client.tick(10)
     assert task.state is (State.FAILED if how == "lost" else State.CANCELED)
@@ -123,7 +127,7 @@ def test_what_ends_an_import_leaves_no_key(how: str) -> None:
     assert client("DBSIZE") == (0 if how == "FLUSHALL" else 1)
 
 
-def test_fields_on_their_way_do_not_expire() -> None:
+def test_hash_fields_in_transit_do_not_expire() -> None:
     node, client, _ = importing()
     commands = (b"HSET {a}h f 1 g 2", b"HPEXPIREAT {a}h 1 FIELDS 1 f")
     stream = b"".join(encode_command(each.split()) for each in commands)
@@ -142,7 +146,7 @@ def test_a_flush_ends_an_import_though_the_mark_is_written_again() -> None:
     assert task.state is State.CANCELED
 
 
-def test_a_primary_that_reloads_its_file_hides_no_slot_for_good() -> None:
+def test_a_reload_cancels_the_import_and_leaves_no_slot_hidden() -> None:
     node, client, _ = importing()
     (task,) = node.service.migration.tasks
     node.engine.data_replaced()  # DEBUG RELOAD NOSAVE
@@ -169,7 +173,7 @@ def status(node: Process) -> dict[bytes, Any]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("victim", [0, 1], ids=["source", "target"])
-def test_an_end_that_dies_takes_no_key_along(tmp_path: Path, victim: int) -> None:
+def test_no_key_is_lost_when_the_source_or_target_is_killed(tmp_path: Path, victim: int) -> None:
     with nodes(tmp_path, [OURS, OURS], "appendonly yes") as pair:
         source, target = pair
         source("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
@@ -197,10 +201,10 @@ def test_an_end_that_dies_takes_no_key_along(tmp_path: Path, victim: int) -> Non
         client.close()
 
 
-def test_a_handover_waits_until_slots_have_changed_hands() -> None:
+def test_a_manual_failover_waits_for_a_slot_handoff() -> None:
     node, _ = serving()
     service, cluster = node.service, node.service.cluster
-    replica = know(node, "b")
+    replica = add_known_node(node, "b")
     roles.set_primary_of(cluster, replica, cluster.myself)
     service.pause_slots(1)
     manual_failover.on_replica_request(cluster, replica)
@@ -212,7 +216,7 @@ def test_a_handover_waits_until_slots_have_changed_hands() -> None:
 def test_the_config_epoch_is_frozen_during_a_handoff() -> None:
     node, clock = serving()
     service, cluster, client = node.service, node.service.cluster, EngineClient(node, clock)
-    other = know(node, "f")
+    other = add_known_node(node, "f")
     cluster.assign(1 << 9, other)
     assert client("CLUSTER", "SETSLOT", 9, "IMPORTING", other.id) == b"OK"
     service.pause_slots(1)

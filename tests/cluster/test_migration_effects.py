@@ -16,7 +16,7 @@ from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from tests.cluster.test_lab import CLUSTER
-from tests.cluster.test_service import know
+from tests.cluster.test_service import add_known_node
 from tests.cluster.test_trimming import serving
 from tests.support import EngineClient
 
@@ -74,7 +74,7 @@ def test_nodes_log_in_without_masterauth(rules: str) -> None:
 @pytest.mark.parametrize("words", [f"COPY {'1' * 40} {'a' * 40} 0-5", "ACK 1 1 1", "GIVEUP"])
 def test_syncslots_is_closed_to_clients(words: str) -> None:
     node, clock = serving()
-    know(node, "a")
+    add_known_node(node, "a")
     client, secret = EngineClient(node, clock), node.service.cluster.secret
     assert client("AUTH", internal.USER, secret[:-1]) == b"WRONGPASS invalid internal password"
     assert client("AUTH", internal.USER, secret) == b"OK"
@@ -110,7 +110,7 @@ def test_the_secret_permits_no_other_command() -> None:
 )
 def test_arguments_of_other_nodes_are_bounded(words: str) -> None:
     node, clock = serving()
-    know(node, "a")
+    add_known_node(node, "a")
     client = EngineClient(node, clock)
     client("AUTH", internal.USER, node.service.cluster.secret)
     assert client("CLUSTER", "SYNCSLOTS", *words.split()) == b"ERR syntax error"
@@ -124,7 +124,7 @@ def test_frames_are_bounded(frame: bytes) -> None:
 
 def test_the_secret_goes_to_pyredis_nodes_only() -> None:
     node, clock = serving()
-    cluster, other = node.service.cluster, know(node, "a")
+    cluster, other = node.service.cluster, add_known_node(node, "a")
     other.is_pyredis = False
     assert internal.extensions_for(cluster, other) == ()
     cluster.assign(1, other)
@@ -141,7 +141,7 @@ def test_an_import_that_cannot_succeed_is_canceled() -> None:
         ask("a1", "CLUSTER", "SETSLOT", SLOT, "STABLE")
         found = task(simulation)
         assert (found.state.value, found.retries) == ("canceled", FAILURES_MAX - 1)
-        assert "in the state migrating" in found.last_error
+        assert "in the migrating or importing state" in found.last_error
 
     play(script, end_s=15)
 
@@ -240,7 +240,7 @@ def test_clients_see_each_key_in_one_shard_and_no_events(monkeypatch: pytest.Mon
 def following() -> tuple[Any, EngineClient, EngineClient]:
     """A node without slots 0-9999, a client, and a session that counts as its primary's."""
     node, clock = serving()
-    node.service.cluster.assign((1 << 10000) - 1, know(node, "a"))
+    node.service.cluster.assign((1 << 10000) - 1, add_known_node(node, "a"))
     client, primary = EngineClient(node, clock), EngineClient(node, clock)
     session = primary.session
     session.from_primary = session.trusted = True

@@ -30,7 +30,7 @@ class Source:
         self.world = world
         self.count = 0
         self.epoch = self.claimed = 5
-        self.owns, self.holds = True, False
+        self.owns, self.is_paused = True, False
         self.sent_bytes = 0
         self.asked_ms: int | None = None
         self.machine = exporting.Exporter(Config(), lambda: self.epoch, self.may_reclaim)
@@ -43,7 +43,7 @@ class Source:
         return True
 
     def write(self) -> bool:
-        if not self.owns or self.holds:
+        if not self.owns or self.is_paused:
             return False
         self.count += 1
         if self.machine.task is not None:
@@ -63,34 +63,36 @@ class Source:
                 return
             self.sent_bytes = 0
             self.world.migrates = Task("t", SLOTS, "s", "d", MIGRATE, 0)
-            self.do(self.machine.begin(now_ms, 0, self.world.migrates))
+            self.perform(self.machine.begin(now_ms, 0, self.world.migrates))
         elif word == b"ACK":
             self.machine.acknowledge(now_ms, *map(int, argv[3:]))
         else:
             assert word == b"GIVEUP"
-            self.do(self.machine.on_giveup(now_ms))
+            self.perform(self.machine.on_giveup(now_ms))
 
-    def do(self, outcomes: Sequence[exporting.Action]) -> None:
+    def perform(self, outcomes: Sequence[exporting.Action]) -> None:
         for each in outcomes:
             if isinstance(each, exporting.SendToTarget):
                 self.world.down.append(each.data)
             elif isinstance(each, exporting.PauseSlots):
-                self.holds = True
+                self.is_paused = True
                 self.send()
                 self.epoch = max(self.epoch, each.epoch)
             elif isinstance(each, exporting.ResumeWrites):
-                self.holds = False
+                self.is_paused = False
             elif isinstance(each, exporting.Reclaim):
                 self.epoch = self.claimed = self.epoch + 1
                 self.world.claims.append(self)
             elif isinstance(each, exporting.End):
                 self.asked_ms = None
 
-    def turn(self) -> None:
+    def step(self) -> None:
         if self.machine.task is not None and self.sent_bytes == 0:
             self.send()
-        progress = exporting.Progress(self.sent_bytes > 0, self.holds, self.sent_bytes, self.epoch)
-        self.do(self.machine.advance(self.world.now_ms, progress))
+        progress = exporting.Progress(
+            self.sent_bytes > 0, self.is_paused, self.sent_bytes, self.epoch
+        )
+        self.perform(self.machine.advance(self.world.now_ms, progress))
 
 
 class Target:
@@ -129,7 +131,7 @@ class Target:
         self.count += self.owns
         return self.owns
 
-    def do(self, outcomes: Sequence[importing.Action]) -> None:
+    def perform(self, outcomes: Sequence[importing.Action]) -> None:
         world = self.world
         for each in outcomes:
             if isinstance(each, Connect):
@@ -148,14 +150,14 @@ class Target:
             else:
                 assert isinstance(each, importing.Expect | SlotMigrationDecision)
 
-    def turn(self) -> None:
+    def step(self) -> None:
         task = self.world.imports
         if self.machine.task is None and not task.is_finished:
             if task.state is State.FAILED:
                 task.transition(State.NONE, 0)
-            self.do(self.machine.begin(self.world.now_ms, task, "s", 1, False))
-        self.do(self.machine.step(self.world.now_ms, Tick()))
-        self.do(self.machine.advance(self.world.now_ms))
+            self.perform(self.machine.begin(self.world.now_ms, task, "s", 1, False))
+        self.perform(self.machine.step(self.world.now_ms, Tick()))
+        self.perform(self.machine.advance(self.world.now_ms))
 
 
 class World:
@@ -167,7 +169,7 @@ class World:
         self.migrates = Task("t", SLOTS, "s", "d", MIGRATE, 0)
         self.up: deque[bytes] = deque()  # from the target to the source
         self.down: deque[bytes] = deque()
-        self.is_open = self.is_blocked = self.stands = False
+        self.is_open = self.is_blocked = self.is_stalled = False
         self.link = 0
         self.written = 0
         self.claims: deque[Source | Target] = deque()
@@ -177,7 +179,7 @@ class World:
         self.cut()
         self.link += 1
         self.is_open = True
-        self.target.do(self.target.machine.step(self.now_ms, Connected(self.link)))
+        self.target.perform(self.target.machine.step(self.now_ms, Connected(self.link)))
 
     def close_after_sending(self) -> None:
         while self.up and not self.is_blocked:
@@ -188,10 +190,10 @@ class World:
         """The link is gone, with all that was on its way."""
         if self.is_open:
             self.is_open = False
-            self.source.do(self.source.machine.on_link_lost(self.now_ms))
+            self.source.perform(self.source.machine.on_link_lost(self.now_ms))
             self.up.clear()
             self.down.clear()
-            self.target.do(self.target.machine.step(self.now_ms, Lost(self.link)))
+            self.target.perform(self.target.machine.step(self.now_ms, Lost(self.link)))
 
     def read_up(self) -> None:
         reader = RequestReader()
@@ -199,33 +201,33 @@ class World:
         while (argv := reader.next()) is not None:
             self.source.request(argv)
 
-    def hear_claims(self) -> None:
+    def deliver_claims(self) -> None:
         """The bus: it reaches everybody who does not stand still."""
-        while self.claims and not self.stands:
+        while self.claims and not self.is_stalled:
             source, target = self.source, self.target
             if self.claims.popleft() is target and target.claimed > source.claimed:
                 source.owns = False
-                source.do(source.machine.on_new_owner(self.now_ms, "d"))
+                source.perform(source.machine.on_new_owner(self.now_ms, "d"))
             elif source.claimed > target.claimed:
                 target.owns = False
 
-    def turn(self) -> None:
+    def step(self) -> None:
         """Time passes; in each direction one message arrives."""
         self.now_ms += STEP_MS
-        self.hear_claims()
+        self.deliver_claims()
         if not self.is_blocked:
             if self.up:
                 self.read_up()
-            if self.down and not self.stands:
+            if self.down and not self.is_stalled:
                 event = Received(self.link, self.down.popleft())
-                self.target.do(self.target.machine.step(self.now_ms, event))
-        self.source.turn()
-        if not self.stands:
-            self.target.turn()
+                self.target.perform(self.target.machine.step(self.now_ms, event))
+        self.source.step()
+        if not self.is_stalled:
+            self.target.step()
 
     def write(self) -> None:
         """A client writes where that is possible; nobody may lose what was acknowledged."""
-        nodes = [self.source] if self.stands else [self.source, self.target]
+        nodes = [self.source] if self.is_stalled else [self.source, self.target]
         taken = [node for node in nodes if node.write()]
         assert len(taken) <= 1, "two nodes take writes"
         self.written += len(taken)
@@ -244,7 +246,7 @@ def test_one_owner_remains_with_every_write(events: list[str]) -> None:
     world = World()
     for event in events:
         if event == "turn":
-            world.turn()
+            world.step()
         elif event == "write":
             world.write()
         elif event == "cut":
@@ -252,27 +254,27 @@ def test_one_owner_remains_with_every_write(events: list[str]) -> None:
         elif event == "block":
             world.is_blocked = not world.is_blocked
         elif event == "stand":
-            world.stands = not world.stands
+            world.is_stalled = not world.is_stalled
         elif event == "wait":
             for _ in range(40):
-                world.turn()
+                world.step()
         elif event == "copy":
             world.target.has_copy = not world.target.has_copy
         elif not world.imports.is_finished:
-            world.target.do(world.target.machine.cancel("Canceled by user"))
-    world.is_blocked = world.stands = False
+            world.target.perform(world.target.machine.cancel("Canceled by user"))
+    world.is_blocked = world.is_stalled = False
     world.target.has_copy = True
     for _ in range(600):
-        world.turn()
+        world.step()
     world.write()
     owners = [node for node in (world.source, world.target) if node.owns]
     assert len(owners) == 1
     assert owners[0].count == world.written
     assert world.imports.state in (State.COMPLETED, State.CANCELED)
     assert (owners[0] is world.target) == (world.imports.state is State.COMPLETED)
-    assert not world.source.holds
+    assert not world.source.is_paused
 
 
-def test_what_can_follow_a_state() -> None:
+def test_every_state_is_reachable_and_has_transitions() -> None:
     reached = {State.NONE}.union(*TRANSITIONS.values())
     assert reached == set(State) == set(TRANSITIONS)

@@ -72,7 +72,7 @@ def export(
     [{"is_snapshot_sent": False}, {"may_hand_off": False}, {"sent_bytes": 1 << 30}, {}],
     ids=str,
 )
-def test_writes_are_held_only_when_the_target_is_ready(obstacle: Any) -> None:
+def test_writes_are_paused_only_when_the_target_is_ready(obstacle: Any) -> None:
     source, _ = export()
     assert source.advance(0, READY._replace(may_hand_off=False)) == [SendToTarget(wire.SNAPSHOT)]
     source.acknowledge(0, 100, 7, 1 if obstacle else 0)  # 0: no replica of the target is online
@@ -113,7 +113,7 @@ def test_nothing_is_promised_in_the_second_half_of_the_pause() -> None:
 
 
 @pytest.mark.parametrize(("end_ms", "error"), [(3000, "drain timeout"), (60_000, "Connection")])
-def test_a_slow_or_silent_target_is_pinged_and_then_given_up(end_ms: int, error: str) -> None:
+def test_a_slow_or_silent_target_is_pinged_and_then_times_out(end_ms: int, error: str) -> None:
     source, _ = export(sync_buffer_drain_timeout=3000 if "drain" in error else 1 << 30)
     behind = READY._replace(sent_bytes=1 << 30)
     source.advance(0, behind)
@@ -189,14 +189,14 @@ def test_slots_are_claimed_once_a_replica_has_their_keys() -> None:
 
 
 @pytest.mark.parametrize(("now_ms", "used_epoch"), [(2000, 5), (0, 8)], ids=["late", "used"])
-def test_an_expired_promise_is_given_up(now_ms: int, used_epoch: int) -> None:
+def test_the_target_aborts_when_its_lease_has_expired(now_ms: int, used_epoch: int) -> None:
     target, _, _ = importer(3, used_epoch=used_epoch)
     assert target.advance(now_ms)[:3] == [Send(1, wire.request("GIVEUP")), Abandon(SLOTS), Close(1)]
 
 
 @pytest.mark.parametrize("replies", [0, 1, 2])
 @pytest.mark.parametrize("end", ["lost", "silent", "fail", "cancel", "-ERR", "+WHAT", "+", "$x"])
-def test_a_broken_import_abandons_the_keys_that_have_come(replies: int, end: str) -> None:
+def test_a_failed_import_discards_the_received_keys(replies: int, end: str) -> None:
     target, task, _ = importer(replies)
     assert target.step(2999, Tick()) == target.step(0, Lost(0)) == []
     if end in ("fail", "cancel"):

@@ -37,24 +37,24 @@ def stream(request: pytest.FixtureRequest) -> bytes:
     return CAPTURES[request.param]
 
 
-def cut(stream: bytes) -> list[bytes]:
+def split(stream: bytes) -> list[bytes]:
     return list(PacketReader().feed(stream))
 
 
-def test_each_packet_of_redis_comes_back_byte_by_byte(stream: bytes) -> None:
-    found = cut(stream)
+def test_each_packet_of_redis_round_trips(stream: bytes) -> None:
+    found = split(stream)
     assert b"".join(found) == stream
     for data in found:
         assert encode(decode(data)) == data
 
 
-def test_all_types_are_there() -> None:
-    types = {decode(data).type for stream in CAPTURES.values() for data in cut(stream)}
+def test_the_captures_cover_all_message_types() -> None:
+    types = {decode(data).type for stream in CAPTURES.values() for data in split(stream)}
     assert types == set(range(11)) - {messages.MODULE}
 
 
-def test_what_they_say() -> None:
-    found = [decode(data) for data in cut(CAPTURES["redis-7.0"])]
+def test_decoded_fields_of_captured_packets() -> None:
+    found = [decode(data) for data in split(CAPTURES["redis-7.0"])]
     by_type = {packet.type: packet for packet in reversed(found)}
     assert by_type[messages.PUBLISH].body == Publication(b"chan", b"hello")
     assert by_type[messages.PUBLISHSHARD].body == Publication(b"chan", b"shello")
@@ -84,8 +84,8 @@ def test_what_they_say() -> None:
     assert pong.body.gossip[0].host == "127.0.0.1"
 
 
-def test_any_cut_gives_the_same_packets(stream: bytes) -> None:
-    whole, rng = cut(stream), Random(1)
+def test_any_split_of_the_stream_gives_the_same_packets(stream: bytes) -> None:
+    whole, rng = split(stream), Random(1)
     for size in (1, 7, 2255, 2256, 2257, 100_000):
         reader, found, start = PacketReader(), [], 0
         part = stream[: 20_000 if size < 100 else None]
@@ -97,13 +97,13 @@ def test_any_cut_gives_the_same_packets(stream: bytes) -> None:
         assert sum(map(len, found)) > len(part) - 5000
 
 
-def test_equal_descriptions_are_the_same_object(stream: bytes) -> None:
-    headers = [decode(data).header for data in cut(stream)]
+def test_equal_headers_are_the_same_object(stream: bytes) -> None:
+    headers = [decode(data).header for data in split(stream)]
     assert len(set(map(id, headers))) == len(set(headers)) < len(headers)
 
 
-def test_damage_is_told_by_packet_errors_alone(stream: bytes) -> None:
-    whole, rng, seen = cut(stream), Random(2), Counter[bool]()
+def test_corrupt_packets_raise_only_packet_error(stream: bytes) -> None:
+    whole, rng, seen = split(stream), Random(2), Counter[bool]()
     for _ in range(3000):
         data = bytearray(rng.choice(whole))
         for _ in range(rng.randint(1, 4)):
@@ -122,8 +122,8 @@ def test_damage_is_told_by_packet_errors_alone(stream: bytes) -> None:
     assert min(seen.values()) > 100
 
 
-def test_streams_that_are_no_packets() -> None:
-    ping = cut(CAPTURES["redis-7.0"])[0]
+def test_invalid_streams_raise_stream_error() -> None:
+    ping = split(CAPTURES["redis-7.0"])[0]
     for data in (
         b"GET / HTTP/1.1\r\n\r\n",
         b"RCmb" + (2255).to_bytes(4, "big") + ping[8:],  # too short for a header
@@ -135,7 +135,7 @@ def test_streams_that_are_no_packets() -> None:
 
 
 def test_a_short_header_is_skipped() -> None:
-    ping = cut(CAPTURES["redis-7.0"])[0]
+    ping = split(CAPTURES["redis-7.0"])[0]
     light = b"RCmb" + (24).to_bytes(4, "big") + bytes((0, 1, 0, 0, 0x80, 4, 0, 0)) + bytes(8)
     first, second = PacketReader().feed(light + ping)
     assert second == ping
@@ -144,7 +144,7 @@ def test_a_short_header_is_skipped() -> None:
 
 
 def test_unknown_extensions_keep_their_length() -> None:
-    packet = decode(cut(CAPTURES["redis-8.6"])[0])
+    packet = decode(split(CAPTURES["redis-8.6"])[0])
     extensions = (Extension(999, bytes(16)), messages.text_extension(messages.HOSTNAME, "a" * 8))
     data = encode(packet._replace(body=Heartbeat((), extensions)))
     body = decode(data).body
@@ -153,14 +153,14 @@ def test_unknown_extensions_keep_their_length() -> None:
     assert body.extensions[1].text == "a" * 8
 
 
-def test_unknown_types_are_packets_of_their_sender() -> None:
-    packet = decode(cut(CAPTURES["redis-7.0"])[0])
+def test_a_packet_of_unknown_type_keeps_its_header() -> None:
+    packet = decode(split(CAPTURES["redis-7.0"])[0])
     data = bytearray(encode(packet._replace(type=77, body=None)))
     assert decode(bytes(data)) == packet._replace(type=77, body=None)
 
 
 def test_a_large_message() -> None:
-    packet = decode(cut(CAPTURES["redis-7.0"])[0])
+    packet = decode(split(CAPTURES["redis-7.0"])[0])
     body = Publication(b"c" * 300, bytes(1 << 20))
     data = encode(packet._replace(type=messages.PUBLISH, body=body))
     reader, found = PacketReader(), []
@@ -169,14 +169,14 @@ def test_a_large_message() -> None:
     assert [decode(each).body for each in found] == [body]
 
 
-def test_a_profile_with_all_slots() -> None:
-    packet = decode(cut(CAPTURES["redis-7.0"])[0])
+def test_a_header_with_all_slots_round_trips() -> None:
+    packet = decode(split(CAPTURES["redis-7.0"])[0])
     header = packet.header._replace(slots=ALL, primary_id="a" * 40, host="::1", is_ok=True)
     assert decode(encode(packet._replace(header=header))).header == header
 
 
-def test_epochs_leave_room_for_more() -> None:
-    packet = decode(cut(CAPTURES["redis-7.0"])[0])
+def test_epochs_that_could_overflow_are_rejected() -> None:
+    packet = decode(split(CAPTURES["redis-7.0"])[0])
     header = packet.header._replace(config_epoch=(1 << 64) - 1)
     for message in (packet._replace(current_epoch=1 << 63), packet._replace(header=header)):
         with pytest.raises(PacketError):

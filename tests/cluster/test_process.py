@@ -52,7 +52,7 @@ SCRIPTS = [
 
 
 @needs_redis
-def test_a_node_alone_answers_as_redis_does(tmp_path: Path) -> None:
+def test_a_single_node_replies_as_redis_does(tmp_path: Path) -> None:
     with nodes(tmp_path, [OURS, REDIS]) as both:
         for each in both:
             each("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
@@ -66,7 +66,7 @@ def test_a_node_alone_answers_as_redis_does(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("redis-server")
-def test_a_slot_on_its_way_is_served_as_by_redis(tmp_path: Path) -> None:
+def test_a_migrating_slot_is_served_as_by_redis(tmp_path: Path) -> None:
     ours = move_a_slot(tmp_path / "ours", OURS)
     assert ours == move_a_slot(tmp_path / "redis", REDIS)
 
@@ -103,7 +103,7 @@ MOVING = (
 )
 
 
-class Job:
+class Writer:
     """A client that counts up many keys, whatever happens to the nodes."""
 
     def __init__(self, node: Process) -> None:
@@ -115,7 +115,7 @@ class Job:
         self._ends = threading.Event()
         self._thread = threading.Thread(target=self._run)
 
-    def __enter__(self) -> Job:
+    def __enter__(self) -> Writer:
         self._thread.start()
         return self
 
@@ -136,7 +136,7 @@ class Job:
                 self.errors += 1
                 self._ends.wait(0.02)
 
-    def go_on(self, count: int = 600) -> None:
+    def wait_for_writes(self, count: int = 600) -> None:
         """Return when so many more writes have been answered."""
         goal = self.count - self.errors + count
         until(lambda: self.count - self.errors >= goal, 30, "writes go on")
@@ -146,7 +146,7 @@ class Job:
 @pytest.mark.parametrize(
     "kinds", [[OURS] * 6, [OURS, REDIS, OURS, REDIS, OURS, REDIS]], ids=["ours", "mixed"]
 )
-def test_a_cluster_lives_through_a_reshard_a_crash_and_a_switch(
+def test_a_cluster_survives_a_reshard_a_crash_and_a_manual_failover(
     tmp_path: Path, kinds: list[str]
 ) -> None:
     with nodes(tmp_path, kinds) as group:
@@ -154,27 +154,29 @@ def test_a_cluster_lives_through_a_reshard_a_crash_and_a_switch(
         create(group, replicas=1)
         first, second = group[0], group[1]
         first_id, second_id = my_id(first), my_id(second)
-        with Job(second) as job:
-            job.go_on()
+        with Writer(second) as writer:
+            writer.wait_for_writes()
             cli("reshard", places[0], "--cluster-from", first_id, "--cluster-to", second_id,
                 "--cluster-slots", "100", "--cluster-yes")  # fmt: skip
-            job.go_on()
-            assert job.errors == 0
+            writer.wait_for_writes()
+            assert writer.errors == 0
             settle(group)
-            heir = next(each for each in group[3:] if first_id.encode() in each("CLUSTER", "NODES")
+            successor = next(each for each in group[3:] if first_id.encode() in each("CLUSTER", "NODES")
                         .split(b"myself")[1].split(b"\n")[0])  # fmt: skip
             synced = first.info("replication")["master_repl_offset"]
-            until(lambda: int(heir.info("replication")["slave_repl_offset"]) >= int(synced), 20)
+            until(
+                lambda: int(successor.info("replication")["slave_repl_offset"]) >= int(synced), 20
+            )
             first.kill()
-            until(lambda: heir("ROLE")[0] == b"master", 20, "its replica takes over")
+            until(lambda: successor("ROLE")[0] == b"master", 20, "its replica takes over")
             until(lambda: is_served(second), 20)
-            job.go_on()
+            writer.wait_for_writes()
             first.start()
             settle(group)
             assert first("CLUSTER", "FAILOVER") == b"OK"
             until(lambda: first("ROLE")[0] == b"master", 20, "it gets its part back")
-            job.go_on()
-        assert len(job.written) > 400
+            writer.wait_for_writes()
+        assert len(writer.written) > 400
         until(lambda: is_agreed(second), 20, "all nodes agree")
 
 
@@ -238,7 +240,7 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
             assert link.recv(1) == b"", "without a certificate the link ends"
 
 
-def test_a_bus_without_tls_is_warned_of_or_refused(tmp_path: Path) -> None:
+def test_a_bus_without_tls_causes_a_warning_or_is_refused(tmp_path: Path) -> None:
     with socket.socket() as sock:  # so far its address is that of all interfaces
         assert is_exposed(Listener(sock))
         assert not is_exposed(Listener(sock, tls=True))
@@ -252,7 +254,7 @@ def test_a_bus_without_tls_is_warned_of_or_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_all_nodes_go_on_after_a_restart(tmp_path: Path) -> None:
+def test_all_nodes_resume_after_a_restart(tmp_path: Path) -> None:
     with nodes(tmp_path, [OURS, OURS], "save 900 1") as (one, other):
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         one("CLUSTER", "MEET", HOST, other.port)
@@ -271,7 +273,7 @@ def test_all_nodes_go_on_after_a_restart(tmp_path: Path) -> None:
         assert one.info("stats")["sync_full"] == "0"  # the replica goes on where it was
 
 
-def test_one_process_has_a_nodes_conf(tmp_path: Path) -> None:
+def test_nodes_conf_is_locked_by_one_process(tmp_path: Path) -> None:
     path = tmp_path / "nodes.conf"
     one, other = NodesFile(str(path)), NodesFile(str(path))
     assert one.open() == ""
@@ -331,7 +333,7 @@ def test_nodes_conf_changes_its_size_only_with_a_sync(
     os.close(file.fd)
 
 
-def test_what_a_crash_left_of_nodes_conf_does_not_stay(
+def test_a_temporary_file_left_by_a_crash_is_reused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = NodesFile(str(tmp_path / "nodes.conf"))
@@ -356,7 +358,7 @@ def test_what_a_crash_left_of_nodes_conf_does_not_stay(
     os.close(file.fd)
 
 
-def test_a_node_that_cannot_write_says_so_and_goes_on(tmp_path: Path) -> None:
+def test_a_node_that_cannot_write_nodes_conf_logs_it_and_continues(tmp_path: Path) -> None:
     with nodes(tmp_path, [OURS]) as (node,):
         path = node.folder / "nodes.conf"
         path.unlink()
@@ -375,6 +377,6 @@ def test_our_cli_follows_moved_and_ask(tmp_path: Path, capfd: pytest.CaptureFixt
         other("CLUSTER", "SETSLOT", SLOT, "IMPORTING", my_id(one))
         one("CLUSTER", "SETSLOT", SLOT, "MIGRATING", my_id(other))
         main(["cli", "-c", "--no-raw", "-p", str(other.port), "SET", "a", "1"], "pyredis")
-        told = f"-> Redirected to slot [{SLOT}] located at {HOST}"
-        assert capfd.readouterr().out == f"{told}:{one.port}\n{told}:{other.port}\nOK\n"
+        redirect = f"-> Redirected to slot [{SLOT}] located at {HOST}"
+        assert capfd.readouterr().out == f"{redirect}:{one.port}\n{redirect}:{other.port}\nOK\n"
         assert other("DBSIZE") == 1

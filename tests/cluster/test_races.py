@@ -50,7 +50,7 @@ def test_a_power_cut_does_not_hide_that_keys_have_left() -> None:
         run(WRITERS + text, seed)
 
 
-def test_a_slot_on_its_way_is_not_sent_to_a_third_node() -> None:
+def test_a_migrating_slot_is_not_sent_to_a_third_node() -> None:
     text = """
         at 3s reshard 0 to b1 steps 4
         at 3500ms reshard 0 to c1
@@ -62,7 +62,7 @@ def test_a_slot_on_its_way_is_not_sent_to_a_third_node() -> None:
     run(WRITERS + text)
 
 
-def test_an_old_primary_joins_its_own_shard_whoever_takes_its_last_slot() -> None:
+def test_an_old_primary_rejoins_its_own_shard_when_another_takes_its_last_slot() -> None:
     text = """
         at 3s kill a1
         at 5s reshard 0 to b1
@@ -75,7 +75,7 @@ def test_an_old_primary_joins_its_own_shard_whoever_takes_its_last_slot() -> Non
     run(text)
 
 
-def test_a_process_that_stands_still_owes_no_sync() -> None:
+def test_a_stalled_process_is_not_expected_to_fsync() -> None:
     text = """
         config *: appendonly yes
         at 3900ms pause a1
@@ -86,7 +86,7 @@ def test_a_process_that_stands_still_owes_no_sync() -> None:
     run(WRITERS + text)
 
 
-def test_a_primary_that_starts_while_it_is_cut_off_serves_nobody() -> None:
+def test_a_primary_that_starts_in_a_minority_serves_no_client() -> None:
     text = """
         config a1: cluster-node-timeout 15000
         at 3s kill a1
@@ -123,7 +123,7 @@ def test_a_repair_keeps_the_copy_that_clients_have_used() -> None:
     run(WRITERS + text)
 
 
-def test_no_handover_to_a_replica_that_has_not_noticed_a_restart() -> None:
+def test_no_manual_failover_to_a_replica_that_has_not_noticed_a_restart() -> None:
     text = """
         config a1: repl-diskless-sync-delay 4
         load x to slot 0 rate 20 from 2s until 12s mix none
@@ -138,7 +138,7 @@ def test_no_handover_to_a_replica_that_has_not_noticed_a_restart() -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_who_was_stopped_gives_nobody_up_by_old_reports(seed: int) -> None:
+def test_a_stalled_node_sets_no_fail_from_old_reports(seed: int) -> None:
     text = """
         config *: cluster-replica-no-failover yes
         at 3s partition b1 from c1
@@ -151,7 +151,7 @@ def test_who_was_stopped_gives_nobody_up_by_old_reports(seed: int) -> None:
     run(text, seed)
 
 
-def test_a_write_moves_with_its_key_while_its_reply_is_on_the_way() -> None:
+def test_a_write_migrates_with_its_key_while_its_reply_is_in_flight() -> None:
     """The target loses it in a crash. That is no defect of the source, which has the slot."""
     text = """
         load x to slot 0 rate 20 from 2s until 4100ms mix none
@@ -180,7 +180,7 @@ def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) ->
     run(text, seed)
 
 
-def test_writes_move_with_a_whole_slot() -> None:
+def test_writes_move_with_an_atomic_migration() -> None:
     """The slot comes back without them. That is no defect of its first owner."""
     text = """
         load x to slot 0 rate 20 from 2s until 3s mix none
@@ -210,7 +210,7 @@ def test_a_takeover_gives_each_side_of_a_partition_a_majority() -> None:
     run(text)
 
 
-def test_an_election_that_ends_in_its_first_batch_is_not_taken_for_one_with_old_data() -> None:
+def test_an_election_won_in_its_first_batch_is_not_reported_as_stale() -> None:
     text = """
         at 3s kill b1
         at 3s fill-disk a1
@@ -222,7 +222,7 @@ def test_an_election_that_ends_in_its_first_batch_is_not_taken_for_one_with_old_
     run(text, 10)
 
 
-def test_a_request_for_votes_is_judged_by_the_primary_that_it_is_about() -> None:
+def test_a_vote_request_is_checked_against_the_candidates_current_primary() -> None:
     text = """
         cluster {a1} {b1,b2,b3} {c1}
         config {a1,b2,c1}: cluster-node-timeout 1000
@@ -235,7 +235,7 @@ def test_a_request_for_votes_is_judged_by_the_primary_that_it_is_about() -> None
     run(text, 3, cluster="")
 
 
-def test_a_replica_that_ends_on_a_full_disk_has_promised_nothing_about_its_last_batch() -> None:
+def test_a_replica_that_exits_on_a_full_disk_may_lose_its_last_batch() -> None:
     text = """
         config a2: appendonly yes
         config a2: appendfsync always
@@ -248,7 +248,7 @@ def test_a_replica_that_ends_on_a_full_disk_has_promised_nothing_about_its_last_
     run(text)
 
 
-def test_a_replica_that_was_stopped_asks_for_no_votes_on_an_old_fail_flag() -> None:
+def test_a_stalled_replica_requests_no_votes_on_an_old_fail_flag() -> None:
     text = """
         config a2: cluster-replica-no-failover yes
         config *: cluster-replica-validity-factor 0

@@ -27,10 +27,22 @@ def test_states() -> None:
     assert "\n".join(lines) in README
 
 
-def test_every_file_is_in_the_reading_order() -> None:
+def test_the_reading_order_lists_exactly_the_existing_files() -> None:
     folder = Path(cluster.__file__).parent
-    names = {path.name for path in folder.glob("*.py")} - {"__init__.py"}
+    paths = [*folder.glob("*.py"), *folder.glob("*/*.py")]
+    names = {str(path.relative_to(folder)) for path in paths if path.name != "__init__.py"}
     assert not {name for name in names if f"`{name}`" not in README}
+    assert set(re.findall(r"`((?:model|rules|server)/\w+\.py)`", README)) <= names
+
+
+def test_the_functions_and_links_in_the_readme_exist() -> None:
+    folder = Path(cluster.__file__).parent
+    functions = re.findall(r"\]\(([\w/]+\.py)\): `(\w+)`", README)
+    assert functions
+    for path, name in functions:
+        assert f"\ndef {name}(" in (folder / path).read_text(), name
+    for path in re.findall(r"\]\((\w[^)#]*)", README):
+        assert (folder / path).exists(), path
 
 
 def test_every_difference_from_redis_names_attacks_that_exist() -> None:

@@ -51,7 +51,7 @@ def test_owners(cluster: Cluster) -> None:
     assert answer(cluster, b"foo", b"b") == "CLUSTERDOWN Hash slot not served"
 
 
-def test_a_slot_that_is_leaving(cluster: Cluster) -> None:
+def test_a_migrating_slot(cluster: Cluster) -> None:
     cluster.migrating[SLOT] = cluster.nodes["b" * 40]
     assert answer(cluster, b"{b}1") == ""
     assert answer(cluster, b"{b}1", b"{b}2") == ""
@@ -62,7 +62,7 @@ def test_a_slot_that_is_leaving(cluster: Cluster) -> None:
     assert answer(cluster, b"{b}3", is_sharded=True) == ""
 
 
-def test_a_slot_that_is_coming(cluster: Cluster) -> None:
+def test_an_importing_slot(cluster: Cluster) -> None:
     other = cluster.nodes["b" * 40]
     cluster.table.assign(1 << SLOT, other)
     cluster.importing[SLOT] = other

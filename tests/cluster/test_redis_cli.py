@@ -17,7 +17,7 @@ HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 KEYS = [f"key:{number}" for number in range(60)]
 
 
-class Walk:
+class CliSession:
     """One cluster and what redis-cli makes of it, with letters in the place of ids and ports."""
 
     def __init__(self, group: list[Process]) -> None:
@@ -52,74 +52,74 @@ class Walk:
         for line in node("CLUSTER", "NODES").decode().splitlines():
             name, _, flags, primary, _, _, _, _, *slots = line.split()
             owned = " ".join(each for each in slots if not each.startswith("["))
-            part = flags.replace("myself,", "")
+            role = flags.replace("myself,", "")
             letter, leader = (self.letters.get(each, "?") for each in (name, primary))
-            lines.append(f"{letter} {part} {leader} {owned}")
+            lines.append(f"{letter} {role} {leader} {owned}")
         return tuple(sorted(lines))
 
 
-def story(folder: Path, kind: str) -> list[Any]:
+def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
     """From eight lone nodes to a cluster, through every subcommand, and back to six."""
     with nodes(folder, [kind] * 8, hosts=HOSTS) as group:
-        walk = Walk(group)
+        session = CliSession(group)
         first, spare, last = group[0], group[6], group[7]
         create(group[:6], replicas=1)
         for node in group[3:6]:  # anti-affinity: never beside its primary
             assert node("ROLE")[1].decode() != node.host
         until(lambda: is_agreed(first), 30)
-        walk("check", place(first))
-        walk("add-node", place(spare), place(first))
+        session("check", place(first))
+        session("add-node", place(spare), place(first))
         until(lambda: is_agreed(first), 30)
-        walk("add-node", place(last), place(first), "--cluster-slave",
+        session("add-node", place(last), place(first), "--cluster-slave",
              "--cluster-master-id", my_id(spare))  # fmt: skip
         for key in KEYS:
             owner(group, key)("SET", key, key)
-        walk("reshard", place(first), "--cluster-from", "all", "--cluster-to", my_id(spare),
+        session("reshard", place(first), "--cluster-from", "all", "--cluster-to", my_id(spare),
              "--cluster-slots", "40", "--cluster-yes")  # fmt: skip
-        walk("rebalance", place(first), "--cluster-weight", f"{my_id(spare)}=0.01",
+        session("rebalance", place(first), "--cluster-weight", f"{my_id(spare)}=0.01",
              "--cluster-threshold", "1", "--cluster-simulate")  # fmt: skip
-        walk("rebalance", place(first), "--cluster-weight", f"{my_id(spare)}=0.01")
-        break_a_slot(walk)
-        walk.found.append(sorted(re.findall(r"-> (\d+) keys", walk("info", place(first)))))
-        walk.found.append(cli("call", place(first), "DBSIZE").count(": "))
-        walk("set-timeout", place(first), "2000")
+        session("rebalance", place(first), "--cluster-weight", f"{my_id(spare)}=0.01")
+        break_a_slot(session)
+        session.found.append(sorted(re.findall(r"-> (\d+) keys", session("info", place(first)))))
+        session.found.append(cli("call", place(first), "DBSIZE").count(": "))
+        session("set-timeout", place(first), "2000")
         assert [each("CONFIG", "GET", "cluster-node-timeout")[1] for each in group] == [b"2000"] * 8
-        save_and_import(walk, folder)
-        walk("reshard", place(first), "--cluster-from", my_id(spare), "--cluster-to", my_id(first),
+        save_and_import(session, folder)
+        session("reshard", place(first), "--cluster-from", my_id(spare), "--cluster-to", my_id(first),
              "--cluster-slots", str(count_slots(spare)), "--cluster-yes")  # fmt: skip
-        walk("del-node", place(first), my_id(last))
-        walk("del-node", place(first), my_id(spare))
+        session("del-node", place(first), my_id(last))
+        session("del-node", place(first), my_id(spare))
         assert is_served(first)
         assert sorted(
             key for key in KEYS if owner(group, key)("GET", key) == key.encode()
         ) == sorted(KEYS)
-        return walk.found
+        return session.found
 
 
-def break_a_slot(walk: Walk) -> None:
+def break_a_slot(session: CliSession) -> None:
     """Half a move: redis-cli finds it, and ends it."""
-    one, other = owner(walk.group, KEYS[0]), walk.group[6]
+    one, other = owner(session.group, KEYS[0]), session.group[6]
     slot = slot_of(KEYS[0].encode())
     assert one is not other
     other("CLUSTER", "SETSLOT", slot, "IMPORTING", my_id(one))
     one("CLUSTER", "SETSLOT", slot, "MIGRATING", my_id(other))
     one("MIGRATE", other.host, other.port, KEYS[0], 0, 5000)
-    walk("check", place(one), may_fail=True)
-    walk("fix", place(one))
-    walk("check", place(one))
+    session("check", place(one), may_fail=True)
+    session("fix", place(one))
+    session("check", place(one))
 
 
-def save_and_import(walk: Walk, folder: Path) -> None:
+def save_and_import(session: CliSession, folder: Path) -> None:
     """Copy all data into files; take over those of a lone server."""
-    first = walk.group[0]
+    first = session.group[0]
     (folder / "copies").mkdir()
-    walk("backup", place(first), str(folder / "copies"))
+    session("backup", place(first), str(folder / "copies"))
     kinds = sorted(path.suffix for path in (folder / "copies").iterdir())
     assert kinds == [".json", ".rdb", ".rdb", ".rdb", ".rdb"]
     with nodes(folder / "lone", [first.kind], "cluster-enabled no") as (lone,):
         lone("SET", "imported", "yes")
-        walk("import", place(first), "--cluster-from", place(lone))
-        assert owner(walk.group, "imported")("GET", "imported") == b"yes"
+        session("import", place(first), "--cluster-from", place(lone))
+        assert owner(session.group, "imported")("GET", "imported") == b"yes"
         assert lone("DBSIZE") == 0
 
 
@@ -139,8 +139,10 @@ def owner(group: list[Process], key: str) -> Process:
 
 
 @pytest.mark.needs("redis-server", "redis-cli")
-def test_redis_cli_does_to_ours_what_it_does_to_redis(tmp_path: Path) -> None:
-    assert story(tmp_path / "ours", OURS) == story(tmp_path / "redis", REDIS)
+def test_redis_cli_has_the_same_effects_as_on_redis(tmp_path: Path) -> None:
+    assert run_all_subcommands(tmp_path / "ours", OURS) == run_all_subcommands(
+        tmp_path / "redis", REDIS
+    )
 
 
 @pytest.mark.needs("redis-server", "redis-cli")

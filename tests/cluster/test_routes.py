@@ -130,7 +130,7 @@ inputs = st.lists(
 @pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(is_replica=st.booleans(), is_watched=st.booleans(), batches=inputs)
-def test_both_ways_say_and_keep_the_same(
+def test_the_fast_path_and_the_full_check_give_the_same_replies_and_data(
     is_replica: bool, is_watched: bool, batches: list[list[tuple[Any, ...]]]
 ) -> None:
     fast, slow = start(is_replica), start(is_replica)
@@ -159,23 +159,25 @@ def test_both_ways_say_and_keep_the_same(
 
 @pytest.mark.parametrize("is_replica", [False, True])
 @pytest.mark.pure
-def test_served_requests_are_not_judged(is_replica: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_served_requests_skip_the_full_check(
+    is_replica: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     client = start(is_replica)
     if is_replica:
         client("READONLY")
     for request in (("GET", "a"), ("MGET", "a"), ("PING",)):
         client(*request)  # the hot path knows only commands that have run
-    judged: list[list[bytes]] = []
-    monkeypatch.setattr(client.engine, "execute", lambda _, argv: judged.append(argv))
+    checked: list[list[bytes]] = []
+    monkeypatch.setattr(client.engine, "execute", lambda _, argv: checked.append(argv))
     alike = encode_command((b"GET", b"foo")) * 20
     mixed = encode_command((b"GET", b"a")) + encode_command((b"MGET", b"{a}1", b"{a}2"))
     assert client.raw(alike + mixed + encode_command((b"PING",))).count(b"$-1") == 23
-    assert not judged
+    assert not checked
     client.raw(encode_command((b"MGET", b"a", b"b")))
-    assert len(judged) == 1
+    assert len(checked) == 1
 
 
-def test_a_change_amid_a_pipeline_counts_at_once() -> None:
+def test_a_change_within_a_pipeline_takes_effect_at_once() -> None:
     client = start()
     cluster = client.node.service.cluster
     cluster.migrating[ONE] = cluster.nodes[OTHER]
@@ -185,7 +187,7 @@ def test_a_change_amid_a_pipeline_counts_at_once() -> None:
     assert replies == b"$-1\r\n:0\r\n-ASK %d 10.0.0.2:7001\r\n$-1\r\n" % ONE
 
 
-def test_writes_to_held_slots_wait_and_so_does_what_may_write_anywhere() -> None:
+def test_writes_to_paused_slots_and_keyless_writes_wait() -> None:
     client = start()
     client("SET", "a", 1)
     client("SET", "foo", 1)
@@ -210,7 +212,7 @@ def test_writes_to_held_slots_wait_and_so_does_what_may_write_anywhere() -> None
     assert client("DBSIZE") == 0
 
 
-def test_places_of_keys() -> None:
+def test_key_positions_match_the_key_specs() -> None:
     table = command_table()
     for name, place in key_positions(table).items():
         entry = table.find((name,))
@@ -227,7 +229,7 @@ def test_places_of_keys() -> None:
 
 
 @pytest.mark.parametrize("count", [1, 8])
-def test_a_tag_behind_a_line_break_does_not_stand_for_that_of_another_key(count: int) -> None:
+def test_a_hash_tag_after_a_line_break_is_not_mistaken_for_another_key(count: int) -> None:
     client = start()
     client("MGET", "a")
     replies = client.raw(encode_command((b"MGET", b"{a}\r\n{a}", b"b")) * count)

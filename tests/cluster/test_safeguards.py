@@ -183,9 +183,9 @@ end 6s
 
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("name", CASES)
-def test_without_it_something_goes_wrong(name: str) -> None:
+def test_disabling_a_safeguard_fails_a_check(name: str) -> None:
     assert_needed(CLUSTERS, name, *CASES[name], SEEDS)
 
 
-def test_each_has_a_name_a_purpose_and_a_case() -> None:
+def test_each_safeguard_has_a_name_a_purpose_and_a_case() -> None:
     assert_complete(CLUSTERS, CASES)

@@ -41,7 +41,7 @@ class Shell:
         raise AssertionError(reason)
 
 
-def make() -> tuple[ClusterNode, ManualClock]:
+def make_node() -> tuple[ClusterNode, ManualClock]:
     config, clock = Config(), ManualClock()
     config.cluster_enabled = True
     engine = Engine(config, clock, Random(1), command_table())
@@ -50,7 +50,7 @@ def make() -> tuple[ClusterNode, ManualClock]:
     return node, clock
 
 
-def know(node: ClusterNode, letter: str) -> KnownNode:
+def add_known_node(node: ClusterNode, letter: str) -> KnownNode:
     other = KnownNode(letter * 40, "127.0.0.1", 1 + ord(letter), 1)
     other.shard_id, other.pong_ms = letter * 40, node.engine.monotonic_ms
     node.service.cluster.nodes[other.id] = other
@@ -58,7 +58,7 @@ def know(node: ClusterNode, letter: str) -> KnownNode:
 
 
 def test_no_client_is_served_in_the_first_two_seconds() -> None:
-    node, clock = make()
+    node, clock = make_node()
     service = node.service
     service.cluster.assign(ALL, service.cluster.myself)
     service.finish()  # PUBLISH is served while the data load
@@ -71,11 +71,11 @@ def test_no_client_is_served_in_the_first_two_seconds() -> None:
     assert service.cluster.is_ok
 
 
-def test_data_of_another_shard_count_for_nothing() -> None:
-    node, clock = make()
+def test_data_of_another_shard_gives_no_replication_offset() -> None:
+    node, clock = make_node()
     service, replication = node.service, node.replication
     service.start()
-    first, second = know(node, "a"), know(node, "b")
+    first, second = add_known_node(node, "a"), add_known_node(node, "b")
     roles.become_replica(service.cluster, first)
     service.finish()
     assert (service.offset(), service.silence_ms()) == (0, LONG_MS)
@@ -90,8 +90,8 @@ def test_data_of_another_shard_count_for_nothing() -> None:
 
 
 def test_a_copy_stays_valid_when_the_shard_id_of_its_primary_is_learned_late() -> None:
-    node, clock = make()
-    service, primary = node.service, know(node, "a")
+    node, clock = make_node()
+    service, primary = node.service, add_known_node(node, "a")
     service.start()
     roles.become_replica(service.cluster, primary)
     service.finish()
@@ -105,10 +105,10 @@ def test_a_copy_stays_valid_when_the_shard_id_of_its_primary_is_learned_late() -
 
 
 def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> None:
-    node, clock = make()
+    node, clock = make_node()
     service, replication = node.service, node.replication
     service.start()
-    primary = know(node, "a")
+    primary = add_known_node(node, "a")
     service.cluster.assign(ALL, primary)
     roles.become_replica(service.cluster, primary)
     service.finish()
@@ -122,10 +122,10 @@ def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> N
         assert len(EngineClient(node, clock)("CLUSTER", "SLOTS")[0][2:]) == listed
 
 
-def test_asking_holds_for_what_a_script_calls() -> None:
-    node, clock = make()
+def test_asking_applies_to_the_commands_of_a_script() -> None:
+    node, clock = make_node()
     service, cluster, slot = node.service, node.service.cluster, slot_of(b"a")
-    other = know(node, "a")
+    other = add_known_node(node, "a")
     cluster.assign(ALL, cluster.myself)
     cluster.assign(1 << slot, other)
     cluster.importing[slot] = other
@@ -145,11 +145,11 @@ def test_asking_holds_for_what_a_script_calls() -> None:
     assert client(*script) == moved
 
 
-def test_a_node_that_ends_writes_what_could_have_waited() -> None:
-    node, _ = make()
+def test_a_pending_write_of_nodes_conf_is_done_at_shutdown() -> None:
+    node, _ = make_node()
     service = node.service
     service.start()
-    other = know(node, "a")
+    other = add_known_node(node, "a")
     service.cluster.changed()
     service.finish()
     assert isinstance(service.shell, Shell)
@@ -159,11 +159,11 @@ def test_a_node_that_ends_writes_what_could_have_waited() -> None:
 
 
 def test_a_write_that_failed_is_tried_again() -> None:
-    node, clock = make()
+    node, clock = make_node()
     service, shell = node.service, node.service.shell
     assert isinstance(shell, Shell)
     service.start()
-    other = know(node, "a")
+    other = add_known_node(node, "a")
     shell.is_full = True
     vote = Send(7, b"a vote")
     service.cluster.after_save[vote.link] = vote
@@ -181,11 +181,11 @@ def test_a_write_that_failed_is_tried_again() -> None:
 
 
 def test_moving_slots_does_not_wait_for_the_disk() -> None:
-    node, clock = make()
+    node, clock = make_node()
     service, shell, cluster = node.service, node.service.shell, node.service.cluster
     assert isinstance(shell, Shell)
     service.start()
-    other = know(node, "a")
+    other = add_known_node(node, "a")
     cluster.assign(ALL, other)
     service.finish()
     clock.advance(2000)
@@ -207,12 +207,12 @@ def test_moving_slots_does_not_wait_for_the_disk() -> None:
 
 
 def test_an_unsynced_nodes_conf_is_synced_at_the_exit() -> None:
-    node, clock = make()
+    node, clock = make_node()
     shell, client = node.service.shell, EngineClient(node, clock)
     assert isinstance(shell, Shell)
     node.service.start()
     client("CLUSTER", "SAVECONFIG")
-    client("CLUSTER", "SETSLOT", 0, "IMPORTING", know(node, "a").id)
+    client("CLUSTER", "SETSLOT", 0, "IMPORTING", add_known_node(node, "a").id)
     assert not shell.is_synced
     for ending in node.engine.on_exit:
         ending()
@@ -220,7 +220,7 @@ def test_an_unsynced_nodes_conf_is_synced_at_the_exit() -> None:
 
 
 def test_nodes_conf_is_written_once_for_a_batch() -> None:
-    node, _ = make()
+    node, _ = make_node()
     service, shell = node.service, node.service.shell
     assert isinstance(shell, Shell)
     service.start()
@@ -236,10 +236,10 @@ def test_nodes_conf_is_written_once_for_a_batch() -> None:
 def test_unchanged_slots_are_not_rendered_again(
     subcommand: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    node, clock = make()
+    node, clock = make_node()
     cluster, client = node.service.cluster, EngineClient(node, clock)
     node.service.start()
-    cluster.assign(0b0101, know(node, "a"))
+    cluster.assign(0b0101, add_known_node(node, "a"))
     client("CLUSTER", subcommand)
     rendered: set[int] = set()
     ranges = slots.ranges
@@ -251,10 +251,10 @@ def test_unchanged_slots_are_not_rendered_again(
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_encoded_slots_and_shards_equal_the_plain_ones(protocol: int) -> None:
-    node, clock = make()
+    node, clock = make_node()
     cluster, client = node.service.cluster, EngineClient(node, clock)
     node.service.start()
-    cluster.assign(0b1100101, know(node, "a"))
+    cluster.assign(0b1100101, add_known_node(node, "a"))
     client("HELLO", protocol)
     for slot in (1, 16383):
         client("CLUSTER", "ADDSLOTS", slot)
@@ -265,7 +265,7 @@ def test_encoded_slots_and_shards_equal_the_plain_ones(protocol: int) -> None:
 
 
 def test_debug_reaches_the_bus() -> None:
-    node, clock = make()
+    node, clock = make_node()
     node.engine.config.enable_debug_command = "yes"
     client = EngineClient(node, clock)
     node.service.start()
@@ -277,9 +277,13 @@ def test_debug_reaches_the_bus() -> None:
 
 
 def test_replicate_restarts_a_replica_that_has_stopped() -> None:
-    node, clock = make()
+    node, clock = make_node()
     node.service.start()
-    client, primary, replica = EngineClient(node, clock), know(node, "a"), node.replication.replica
+    client, primary, replica = (
+        EngineClient(node, clock),
+        add_known_node(node, "a"),
+        node.replication.replica,
+    )
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
     replica.suspend(node.engine.monotonic_ms, "a command is not understood")
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"

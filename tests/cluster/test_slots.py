@@ -29,7 +29,7 @@ def test_slot_of_a_key(key: bytes, slot: int) -> None:
 
 
 @pytest.mark.slow
-def test_sets() -> None:
+def test_slot_bitmaps_match_python_sets() -> None:
     rng = Random(1)
     for _ in range(200):
         chosen: set[int] = set()

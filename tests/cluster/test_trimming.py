@@ -13,7 +13,7 @@ from pyredis.cluster.server import keys
 from pyredis.cluster.server.migration.trimming import MARK, Trimmer
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.ports.system import ManualClock
-from tests.cluster.test_service import know, make
+from tests.cluster.test_service import add_known_node, make_node
 from tests.support import EngineClient
 
 
@@ -23,7 +23,7 @@ def fill(node: ClusterNode, count: int) -> None:
         db.store(b"{%d}key" % number, b"%d" % number, "set")
 
 
-def turn(node: ClusterNode) -> None:
+def run_batch(node: ClusterNode) -> None:
     node.engine.begin_batch()
     node.engine.end_batch()
 
@@ -32,26 +32,26 @@ def run(node: ClusterNode) -> int:
     turns = 0
     while node.service.trimmer.dropped:
         turns += 1
-        turn(node)
+        run_batch(node)
     return turns
 
 
 def serving() -> tuple[ClusterNode, ManualClock]:
-    node, clock = make()
+    node, clock = make_node()
     node.service.cluster.assign(ALL, node.service.cluster.myself)
     node.service.start()
     clock.advance(2001)
-    turn(node)
+    run_batch(node)
     return node, clock
 
 
 def lose(node: ClusterNode, slots: int) -> None:
     cluster = node.service.cluster
-    accept(cluster, know(node, "a"), 7, slots)
+    accept(cluster, add_known_node(node, "a"), 7, slots)
     node.service.finish()
 
 
-def test_lost_keys_go_in_slices_and_are_gone_for_everybody() -> None:
+def test_keys_of_lost_slots_are_hidden_at_once_and_deleted_in_slices() -> None:
     node, clock = serving()
     fill(node, 5000)
     db = node.engine.ks.dbs[0]
@@ -67,13 +67,13 @@ def test_lost_keys_go_in_slices_and_are_gone_for_everybody() -> None:
     assert set(db.data) == kept
 
 
-def test_a_pause_of_writes_holds_it_up() -> None:
+def test_a_write_pause_suspends_trimming() -> None:
     node, _ = serving()
     fill(node, 3000)
     lose(node, ALL >> 1)
     node.engine.unblocker.set_pause("test", node.engine.monotonic_ms + 1000, all_commands=False)
     before = len(node.engine.ks.dbs[0].data)
-    turn(node)
+    run_batch(node)
     assert len(node.engine.ks.dbs[0].data) == before
     assert node.service.trimmer._deadline() is None
     node.engine.unblocker.lift_pause("test")
@@ -96,7 +96,7 @@ def test_a_slot_that_comes_back_has_none_of_its_old_keys() -> None:
     assert cluster.importing
 
 
-def test_the_mark_is_there_as_long_as_such_keys_are() -> None:
+def test_the_mark_exists_until_trimming_is_complete() -> None:
     node, _ = serving()
     fill(node, 4000)
     db, trimmer = node.engine.ks.dbs[0], node.service.trimmer
@@ -114,13 +114,13 @@ def test_the_mark_is_there_as_long_as_such_keys_are() -> None:
     later.resume(owned=1 << 16383 | 1 << 1)
     assert later.dropped == lost & ~(1 << 1)
     while later.dropped:
-        turn(node)
+        run_batch(node)
     assert not keys.within(db, lost & ~(1 << 1))
     assert not [key for key in db.data if key.endswith(MARK)]
 
 
 def test_a_key_that_looks_like_the_mark_is_left_alone() -> None:
-    node, _ = make()
+    node, _ = make_node()
     db = node.engine.ks.dbs[0]
     for name, value in ((b"a", b"0-9"), (b"{1}", b"x"), (b"{b}", b""), (b"c", 5)):
         db.store(name + MARK, value, "set")
@@ -128,7 +128,7 @@ def test_a_key_that_looks_like_the_mark_is_left_alone() -> None:
     assert len(db.data) == 4
 
 
-def test_slots_are_read_as_they_are_written() -> None:
+def test_slot_ranges_round_trip() -> None:
     rng = Random(3)
     for _ in range(50):
         slots = of(rng.sample(range(16384), 40)) | rng.getrandbits(300)
@@ -151,9 +151,9 @@ def test_keys_are_marked_before_the_loss_of_their_slots_is_saved(
     assert seen == [True]
 
 
-def test_a_replica_deletes_what_its_primary_has_not_lived_to_delete() -> None:
+def test_a_promoted_replica_finishes_the_trimming_of_its_primary() -> None:
     node, _ = serving()
-    cluster, old = node.service.cluster, know(node, "b")
+    cluster, old = node.service.cluster, add_known_node(node, "b")
     cluster.assign(ALL, old)
     node.service.finish()
     fill(node, 100)
@@ -182,9 +182,9 @@ def test_a_replica_hides_the_marked_keys_of_a_snapshot() -> None:
 
 
 def test_a_forged_mark_deletes_no_imported_key() -> None:
-    node, _ = make()
+    node, _ = make_node()
     cluster, db, slot = node.service.cluster, node.engine.ks.dbs[0], slot_of(b"b")
-    source = know(node, "a")
+    source = add_known_node(node, "a")
     cluster.assign(1, cluster.myself)
     cluster.assign(ALL & ~1, source)
     cluster.importing[slot] = source

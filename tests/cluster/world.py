@@ -23,11 +23,11 @@ from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import (
     DeferWrites,
     DropKeys,
-    Follow,
-    Lead,
     PauseWrites,
+    ReplicateFrom,
     ResumeWrites,
     RoutesChanged,
+    StopReplicating,
 )
 from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.nodes import Health
@@ -51,17 +51,17 @@ from pyredis.ports.machine import (
 TICK = Tick()
 
 
-class Server:
+class StubServer:
     """The data node of a member, as far as the cluster has to know it."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: StubNode) -> None:
         self.member = member
         self.written = 0  # the replication offset
         self.primary: tuple[str, int] | None = None
-        self.heard_ms = 0
+        self.last_contact_ms = 0
         self.keys = 0  # the slots that have some
         self.is_paused = self.is_deferring = False
-        self.loads = False
+        self.loading = False
 
     def wall_ms(self) -> int:
         return self.member.world.now_ms + self.member.wall_ms
@@ -70,10 +70,10 @@ class Server:
         return self.written
 
     def silence_ms(self) -> int:
-        return self.member.world.now_ms - self.heard_ms
+        return self.member.world.now_ms - self.last_contact_ms
 
     def is_loading(self) -> bool:
-        return self.loads
+        return self.loading
 
     def slots_with_keys(self) -> int:
         return self.keys
@@ -91,19 +91,19 @@ class Server:
         return 0, 0
 
 
-class Wire:
+class Endpoint:
     """One end of a connection. What is sent by it arrives in order, or not at all."""
 
     __slots__ = ("arrives_ms", "is_open", "number", "other", "owner")
 
-    def __init__(self, owner: Member, number: int) -> None:
+    def __init__(self, owner: StubNode, number: int) -> None:
         self.owner, self.number = owner, number
-        self.other: Wire = self
+        self.other: Endpoint = self
         self.is_open = True
         self.arrives_ms = 0
 
 
-class Member:
+class StubNode:
     """A node: its machine, its server, its disk."""
 
     def __init__(self, world: World, port: int, options: dict[str, Any]) -> None:
@@ -116,7 +116,7 @@ class Member:
         self.disk_fails = False
         self.is_up = self.is_frozen = False
         self.wall_ms = 1_700_000_000_000
-        self.server = Server(self)
+        self.server = StubServer(self)
         self.log: list[str] = []
         self.decisions: list[ClusterDecision] = []
         self.start()
@@ -125,12 +125,12 @@ class Member:
         """Begin a life, with what the disk has kept."""
         world = self.world
         self.is_up, self.is_frozen = True, False
-        self.wires: dict[int, Wire] = {}
+        self.endpoints: dict[int, Endpoint] = {}
         self.accepted = 0
         self.waiting: list[tuple[Any, ...]] = []
-        self.alarm_ms = -1
+        self.tick_ms = -1
         self.server.primary, self.server.is_deferring = None, False
-        self.server.heard_ms = world.now_ms
+        self.server.last_contact_ms = world.now_ms
         self.machine = Machine(self.config, Random(world.rng.random()), self.server, self.file)
         self.cluster = self.machine.cluster
         self.top_epoch, self.known_as = 0, self.id
@@ -188,9 +188,9 @@ class Member:
             return
         self.file = action.content
         for vote in action.then:
-            if wire := self.wires.get(vote.link):  # it may have had to wait for long
-                self.world.voted(self, wire.other.owner)
-                self.world.send(wire, vote.data)
+            if endpoint := self.endpoints.get(vote.link):  # it may have had to wait for long
+                self.world.voted(self, endpoint.other.owner)
+                self.world.send(endpoint, vote.data)
 
     def perform(self, actions: list[Any]) -> None:
         world = self.world
@@ -198,19 +198,19 @@ class Member:
         for action in actions:
             kind = type(action)
             if kind is Send:
-                world.send(self.wires.get(action.link), action.data)
+                world.send(self.endpoints.get(action.link), action.data)
             elif kind is Connect:
                 world.connect(self, action)
             elif kind is Close:
-                world.close(self.wires.pop(action.link, None))
+                world.close(self.endpoints.pop(action.link, None))
             elif kind is Log:
                 self.log.append(f"{world.now_ms} {action.text}")
             elif isinstance(action, ClusterDecision):
                 self.decisions.append(action)
-            elif kind is Follow:
+            elif kind is ReplicateFrom:
                 self.server.primary = (action.host, action.port)
                 world.sync(self)
-            elif kind is Lead:
+            elif kind is StopReplicating:
                 self.server.primary = None
             elif kind is PauseWrites:
                 self.server.is_paused = True
@@ -222,17 +222,17 @@ class Member:
                 self.routes = self.served()
             elif kind is DropKeys:
                 self.server.keys &= ~action.slots
-        self.set_alarm()
+        self.schedule_tick()
 
-    def set_alarm(self) -> None:
+    def schedule_tick(self) -> None:
         due_ms = self.machine.deadline()
-        if due_ms is not None and (self.alarm_ms < 0 or due_ms < self.alarm_ms):
-            self.alarm_ms = due_ms
-            self.world.at(due_ms, self.ring, self.machine, due_ms)
+        if due_ms is not None and (self.tick_ms < 0 or due_ms < self.tick_ms):
+            self.tick_ms = due_ms
+            self.world.at(due_ms, self.on_timer, self.machine, due_ms)
 
-    def ring(self, machine: Machine, due_ms: int) -> None:
-        if machine is self.machine and due_ms == self.alarm_ms:
-            self.alarm_ms = -1
+    def on_timer(self, machine: Machine, due_ms: int) -> None:
+        if machine is self.machine and due_ms == self.tick_ms:
+            self.tick_ms = -1
             self.event(TICK)
 
 
@@ -261,7 +261,7 @@ class World:
         self.shards = primaries
         options = {"cluster_node_timeout": node_timeout_ms, **options}
         size = primaries * (1 + replicas)
-        self.members = [Member(self, 7000 + number, options) for number in range(size)]
+        self.members = [StubNode(self, 7000 + number, options) for number in range(size)]
         self.by_port = {member.port: member for member in self.members}
 
     # Time and network
@@ -285,80 +285,90 @@ class World:
         self.now_ms = end_ms
         return until is not None and until()
 
-    def is_cut(self, one: Member, other: Member) -> bool:
+    def is_cut(self, one: StubNode, other: StubNode) -> bool:
         return bool(self.cuts) and (one.port, other.port) in self.cuts
 
-    def send(self, wire: Wire | None, data: bytes) -> None:
-        if wire is None or not wire.is_open or self.is_cut(wire.owner, wire.other.owner):
+    def send(self, endpoint: Endpoint | None, data: bytes) -> None:
+        if (
+            endpoint is None
+            or not endpoint.is_open
+            or self.is_cut(endpoint.owner, endpoint.other.owner)
+        ):
             return
         if self.drop and self.rng.random() < self.drop:
             return
         self.packets += 1
         self.bytes += len(data)
-        wire.arrives_ms = max(wire.arrives_ms, self.now_ms + self.rng.choice(self.delays_ms))
-        self.at(wire.arrives_ms, self.arrive, wire.other, data)
+        endpoint.arrives_ms = max(
+            endpoint.arrives_ms, self.now_ms + self.rng.choice(self.delays_ms)
+        )
+        self.at(endpoint.arrives_ms, self.arrive, endpoint.other, data)
         if self.repeat and self.rng.random() < self.repeat:
-            self.at(wire.arrives_ms + self.rng.randrange(2000), self.arrive, wire.other, data)
+            self.at(
+                endpoint.arrives_ms + self.rng.randrange(2000), self.arrive, endpoint.other, data
+            )
 
-    def arrive(self, wire: Wire, data: bytes) -> None:
-        if wire.is_open:
-            wire.owner.event(Received(wire.number, data))
+    def arrive(self, endpoint: Endpoint, data: bytes) -> None:
+        if endpoint.is_open:
+            endpoint.owner.event(Received(endpoint.number, data))
 
-    def connect(self, member: Member, action: Connect) -> None:
-        wire = member.wires[action.link] = Wire(member, action.link)
+    def connect(self, member: StubNode, action: Connect) -> None:
+        endpoint = member.endpoints[action.link] = Endpoint(member, action.link)
         other = self.by_port.get(action.port - 10_000)
         if other is None or self.is_cut(member, other):
             return
-        self.at(self.now_ms + self.rng.choice(self.delays_ms), self.meet, wire, other)
+        self.at(self.now_ms + self.rng.choice(self.delays_ms), self.accept, endpoint, other)
 
-    def meet(self, wire: Wire, other: Member) -> None:
-        if not wire.is_open:
+    def accept(self, endpoint: Endpoint, other: StubNode) -> None:
+        if not endpoint.is_open:
             return
         if not other.is_up:
-            self.at(self.now_ms, self.lose, wire)
+            self.at(self.now_ms, self.lose, endpoint)
             return
         if other.is_frozen:
-            self.at(self.now_ms + 100, self.meet, wire, other)
+            self.at(self.now_ms + 100, self.accept, endpoint, other)
             return
         other.accepted -= 1
-        end = other.wires[other.accepted] = Wire(other, other.accepted)
-        end.other, wire.other = wire, end
-        one, two = f"10.0.0.1:{wire.owner.port + 20_000}", f"10.0.0.1:{other.port + 10_000}"
+        end = other.endpoints[other.accepted] = Endpoint(other, other.accepted)
+        end.other, endpoint.other = endpoint, end
+        one, two = f"10.0.0.1:{endpoint.owner.port + 20_000}", f"10.0.0.1:{other.port + 10_000}"
         other.event(Accepted(end.number, Address(one, two)))
-        if wire.is_open:
-            wire.owner.event(Connected(wire.number, Address(two, one)))
+        if endpoint.is_open:
+            endpoint.owner.event(Connected(endpoint.number, Address(two, one)))
 
-    def lose(self, wire: Wire) -> None:
-        if wire.is_open:
-            wire.is_open = False
-            wire.owner.wires.pop(wire.number, None)
-            wire.owner.event(Lost(wire.number))
+    def lose(self, endpoint: Endpoint) -> None:
+        if endpoint.is_open:
+            endpoint.is_open = False
+            endpoint.owner.endpoints.pop(endpoint.number, None)
+            endpoint.owner.event(Lost(endpoint.number))
 
-    def close(self, wire: Wire | None) -> None:
+    def close(self, endpoint: Endpoint | None) -> None:
         """One end is closed; the other hears of it unless the network is cut."""
-        if wire is not None and wire.is_open:
-            wire.is_open = False
-            if wire.other is not wire and not self.is_cut(wire.owner, wire.other.owner):
-                self.at(self.now_ms + 1, self.lose, wire.other)
+        if endpoint is not None and endpoint.is_open:
+            endpoint.is_open = False
+            if endpoint.other is not endpoint and not self.is_cut(
+                endpoint.owner, endpoint.other.owner
+            ):
+                self.at(self.now_ms + 1, self.lose, endpoint.other)
 
     # Faults
 
-    def kill(self, member: Member) -> None:
+    def kill(self, member: StubNode) -> None:
         member.is_up = member.is_frozen = False
-        for wire in list(member.wires.values()):
-            self.close(wire)
-        member.wires.clear()
+        for endpoint in list(member.endpoints.values()):
+            self.close(endpoint)
+        member.endpoints.clear()
 
-    def freeze(self, member: Member) -> None:
+    def freeze(self, member: StubNode) -> None:
         member.is_frozen = True
 
-    def thaw(self, member: Member) -> None:
+    def thaw(self, member: StubNode) -> None:
         member.is_frozen = False
         waiting, member.waiting = member.waiting, []
         for (event,) in waiting:
             member.event(event)
 
-    def part(self, some: Iterable[Member], others: Iterable[Member]) -> None:
+    def partition(self, some: Iterable[StubNode], others: Iterable[StubNode]) -> None:
         others = list(others)
         for one in some:
             for other in others:
@@ -373,7 +383,7 @@ class World:
 
     # Data
 
-    def sync(self, replica: Member) -> None:
+    def sync(self, replica: StubNode) -> None:
         """Copy the primary's data now and then, as long as it is the primary."""
         server = replica.server
         if server.primary is None or not replica.is_up:
@@ -381,7 +391,7 @@ class World:
         primary = self.by_port[server.primary[1]]
         is_linked = primary.is_up and not primary.is_frozen and not self.is_cut(replica, primary)
         if is_linked and not replica.is_frozen:
-            server.written, server.heard_ms = primary.server.written, self.now_ms
+            server.written, server.last_contact_ms = primary.server.written, self.now_ms
             server.keys = primary.server.keys
 
     def write(self) -> None:
@@ -397,12 +407,12 @@ class World:
 
     # What must always hold
 
-    def voted(self, voter: Member, candidate: Member) -> None:
+    def voted(self, voter: StubNode, candidate: StubNode) -> None:
         """One vote of a voter in an epoch, also over restarts."""
         key = (voter.id, voter.cluster.last_vote_epoch)
         assert self.votes.setdefault(key, candidate.id) == candidate.id, f"two votes: {key}"
 
-    def promoted(self, member: Member) -> None:
+    def promoted(self, member: StubNode) -> None:
         """One winner in an epoch."""
         epoch = member.cluster.myself.config_epoch
         assert self.winners.setdefault(epoch, member.id) == member.id, f"two winners in {epoch}"
@@ -436,7 +446,7 @@ class World:
     # Looking
 
     @property
-    def living(self) -> list[Member]:
+    def running(self) -> list[StubNode]:
         return [member for member in self.members if member.is_up and not member.is_frozen]
 
     def is_served(self) -> bool:
@@ -449,36 +459,36 @@ class World:
 
     def is_settled(self) -> bool:
         """Whether all who live see the same, and it is true."""
-        living = self.living
-        if not self.is_served() or not all(member.cluster.is_ok for member in living):
+        running = self.running
+        if not self.is_served() or not all(member.cluster.is_ok for member in running):
             return False
         views = {
             tuple(
                 (owner.id, owner.slots) for owner in sorted(m.cluster.voters(), key=lambda n: n.id)
             )
-            for m in living
+            for m in running
         }
-        parts = {m.id: None if m.is_primary else m.cluster.myself.shard.id for m in living}
+        primaries = {m.id: None if m.is_primary else m.cluster.myself.shard.id for m in running}
         return len(views) == 1 and all(
-            parts[node.id] == (None if node.primary is None else node.primary.id)
+            primaries[node.id] == (None if node.primary is None else node.primary.id)
             and node.health is Health.OK
-            for member in living
+            for member in running
             for node in member.cluster.nodes.values()
-            if node.id in parts
+            if node.id in primaries
         )
 
     def check_settled(self) -> None:
         """What must hold once all is quiet."""
-        living = self.living
-        owners = [member for member in living if member.is_primary and member.cluster.myself.slots]
+        running = self.running
+        owners = [member for member in running if member.is_primary and member.cluster.myself.slots]
         union = 0
         for member in owners:
             assert not union & member.cluster.myself.slots, "a slot with two owners"
             union |= member.cluster.myself.slots
         assert union == slots.ALL
-        epochs = [m.cluster.myself.config_epoch for m in living if m.is_primary]
+        epochs = [m.cluster.myself.config_epoch for m in running if m.is_primary]
         assert len(set(epochs)) == len(epochs), f"equal config epochs: {epochs}"
-        for member in living:
+        for member in running:
             cluster = member.cluster
             assert cluster.current_epoch >= max(
                 node.config_epoch for node in cluster.nodes.values()

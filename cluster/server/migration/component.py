@@ -1,7 +1,7 @@
 """A node's migration tasks: starts, retries and cancels them, and runs the two drivers.
 
-    arrival.py     imports: this node is the target
-    departure.py   exports: this node is the source
+    target.py   imports: this node is the target
+    source.py   exports: this node is the source
 
 A node takes part in one migration at a time, in either direction, as in Redis 8.8: both ends change
 config epochs, and an import that completed during a handoff would outbid the epoch that this node
@@ -179,7 +179,7 @@ class Migration(StateMachineComponent):
             elif owner.id != task.source_id:
                 task.source_id = owner.id
                 if task is self.import_driver.task:
-                    self.import_driver.fail("Another node serves the slots now")
+                    self.import_driver.fail("The slots have a new owner")
 
     def _owner(self, slots: int) -> KnownNode | None:
         """Return the node that owns all of ``slots``, or None."""
@@ -199,7 +199,7 @@ class Migration(StateMachineComponent):
             self._failures += is_reachable and not self.import_driver.is_postponed
         # Differs from Redis, which repeats an import that cannot succeed until it is canceled.
         if source.is_pyredis is False:
-            self._cancel(task, f"Canceled since {FOREIGN}")
+            self._cancel(task, f"Canceled because {FOREIGN}")
         elif self._failures >= FAILURES_MAX:
             self._cancel(task, f"Canceled after {FAILURES_MAX} failed attempts: {task.last_error}")
         elif self._may_begin():

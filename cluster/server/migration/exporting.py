@@ -188,7 +188,7 @@ class Exporter:
     def on_giveup(self, now_ms: int) -> list[Action]:
         """Fail the attempt and resume writes: the target will not claim the slots."""
         if self.task is not None:
-            self._end(now_ms, State.FAILED, "The other node has given up")
+            self._end(now_ms, State.FAILED, "The target node has aborted the import")
         return self._take_actions()
 
     def not_saved(self, now_ms: int, error: str) -> list[Action]:

@@ -139,7 +139,7 @@ class Importer:
             return []
         if isinstance(event, Lost):
             self._end(
-                State.FAILED, f"Connection lost: {event.reason or 'closed by the other node'}"
+                State.FAILED, f"Connection lost: {event.reason or 'closed by the source node'}"
             )
         elif isinstance(event, Connected):
             self._last_received_ms = now_ms
@@ -165,7 +165,7 @@ class Importer:
                 self._end(State.FAILED, "No replica of this node has confirmed the keys in time")
             elif self._server.used_epoch() >= self._epoch:
                 # The vote may have gone to a replica of the source, which would outbid the claim.
-                self._end(State.FAILED, "This node has used the promised epoch meanwhile")
+                self._end(State.FAILED, "This node has already used the promised epoch")
             elif self._server.is_copied():
                 self._out.append(Claim(task.slots, self._epoch))
                 self._end(State.COMPLETED)
@@ -212,9 +212,9 @@ class Importer:
                 else:
                     text = content[1:].decode("utf-8", "backslashreplace")
                     self.is_postponed = text.startswith(_TEMPORARY)
-                    self._end(State.FAILED, f"The other node says: {text}")
+                    self._end(State.FAILED, f"Error from the source node: {text}")
         except (ValueError, IndexError):
-            self._end(State.FAILED, "The other node is not understood")
+            self._end(State.FAILED, "Protocol error in the data from the source node")
 
     def _on_status_line(self, task: Task, words: list[bytes]) -> None:
         """Handle a status line. Raises ValueError or IndexError if it is invalid in this state."""

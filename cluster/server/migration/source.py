@@ -70,9 +70,9 @@ class ExportDriver:
         if cluster.myself.is_replica or slots & ~cluster.myself.slots or not slots:
             raise Error("ERR This node does not own all of these slots")
         if node_id not in cluster.nodes or not cluster.is_ok:
-            raise Error("NOTREADY The cluster is not ready for that")
+            raise Error("NOTREADY The cluster is down, or the target node is unknown")
         if any(slots >> slot & 1 for slot in (*cluster.migrating, *cluster.importing)):
-            raise Error("ERR Some of these slots are in the state migrating or importing")
+            raise Error("ERR Some of these slots are in the migrating or importing state")
 
     def begin(self, session: Session, task: Task) -> None:
         """Start sending the slots of ``task`` to the target, which is connected on ``session``."""
@@ -187,9 +187,8 @@ class ExportDriver:
                 self._end_copy()
             elif isinstance(each, exporting.Reclaim):
                 cluster.now_ms = self._engine.monotonic_ms
-                self._service.pause_slots(
-                    0
-                )  # the promise has expired; no client runs before the bump
+                # The promise has expired. No client runs between the resume and the bump.
+                self._service.pause_slots(0)
                 epochs.bump(cluster)
                 self._service.finish()
             elif isinstance(each, exporting.ResumeWrites):

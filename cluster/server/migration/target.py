@@ -95,7 +95,7 @@ class ImportDriver:
     def _on_disconnect(self, session: Session) -> None:
         if session is self._runner:
             self._runner = None
-            self.fail("The session that runs the commands was ended")
+            self.fail("The internal client that applies the commands was closed")
 
     def _why_cancel(self) -> str | None:
         """Return why the import must be canceled; None if it can continue."""
@@ -103,7 +103,7 @@ class ImportDriver:
             return "Canceled due to client pause"
         evictor = self._service.node.evictor
         if evictor.full or not evictor.has_room_for_exempt():
-            return "Canceled since there is no room: see maxmemory"
+            return "Canceled because the keys do not fit within maxmemory"
         return None if self._trimmer.is_marked else "Canceled due to flush"
 
     def _exempt_bytes(self) -> int:
@@ -164,7 +164,7 @@ class ImportDriver:
         if engine.stats.total_errors != errors or session.closing:
             refused = [line for line in session.out if line.startswith(b"-")]
             text = b"".join(refused[:1]).strip().decode("utf-8", "backslashreplace")
-            self.fail(f"A command of the other node fails here: {text}")
+            self.fail(f"A command from the source node failed: {text}")
         session.out.clear()
         self._run_offset = self._service.node.replication.history.offset
 

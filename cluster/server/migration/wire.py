@@ -82,13 +82,13 @@ class Frames:
                     continue
                 size = number(bytes(buffer[at + 1 : end]))
                 if size > CHUNK_MAX_BYTES:
-                    raise ValueError("a frame that is too long")
+                    raise ValueError("frame too long")
                 last = end + 2 + size
                 if len(buffer) < last + 2:
                     return
                 yield False, bytes(buffer[end + 2 : last])
                 at = last + 2
             if len(buffer) - at >= LINE_MAX_BYTES:
-                raise ValueError("a line without end")
+                raise ValueError("line too long")
         finally:
             del buffer[:at]

@@ -25,8 +25,12 @@ RULES = {
     "sentinel/rules": """detection election epochs failover hello identity lineage manual_failover
         monitoring orders reconfigure selection switch tilt timer transitions""",
     "sentinel/server": "admin",
-    "cluster": """attempts changes claims election epochs gossip handover health heartbeats inquiry
-        machine members open_slots reception redirects roles rules spares state view votes""",
+    "cluster": "machine",
+    "cluster/model": "failover view",
+    "cluster/rules": """availability claims cron dispatch election epochs gossip health heartbeats
+        inquiry manual_failover members open_slots redirects replica_migration roles votes
+        withholding""",
+    "cluster/server": "admin",
     "cluster/server/migration": "copying exporting importing trimming",
 }
 PATHS = [f"{folder}/{name}.py" for folder, names in RULES.items() for name in names.split()]

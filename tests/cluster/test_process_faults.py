@@ -12,12 +12,12 @@ from tests.sentinel.groups import OURS, until
 
 
 @pytest.mark.slow
-def test_a_frozen_primary_is_replaced_and_its_links_are_given_up(tmp_path: Path) -> None:
+def test_a_stalled_primary_is_replaced_and_its_links_are_closed(tmp_path: Path) -> None:
     lines = "cluster-node-timeout 3000", "cluster-link-sendbuf-limit 1mb"
     with shards(tmp_path, [(OURS, OURS)] * 3, *lines) as (shard, other, _):
-        old, heir, node = shard.primary, shard.replica, other.primary
+        old, successor, node = shard.primary, shard.replica, other.primary
         old("SET", shard.key, "old")
-        until(lambda: heir.info("replication")["slave_repl_offset"] ==
+        until(lambda: successor.info("replication")["slave_repl_offset"] ==
               old.info("replication")["master_repl_offset"], 30)  # fmt: skip
         old.pause()
 
@@ -26,14 +26,14 @@ def test_a_frozen_primary_is_replaced_and_its_links_are_given_up(tmp_path: Path)
             return b"links_buffer_limit_exceeded:0" not in node("CLUSTER", "INFO")
 
         until(is_given_up, 30, "it holds no more than it may for who does not read")
-        until(lambda: heir("ROLE")[0] == b"master", 60, "the replica takes over")
-        until(lambda: is_served(heir), 30)
-        assert heir("SET", shard.key, "new") == b"OK"
+        until(lambda: successor("ROLE")[0] == b"master", 60, "the replica takes over")
+        until(lambda: is_served(successor), 30)
+        assert successor("SET", shard.key, "new") == b"OK"
         old.resume()
         assert old("SET", shard.key, "lost") != b"OK"
-        until(lambda: old("ROLE")[:4] == [b"slave", b"127.0.0.1", heir.port, b"connected"], 60)
+        until(lambda: old("ROLE")[:4] == [b"slave", b"127.0.0.1", successor.port, b"connected"], 60)
         until(lambda: b"disconnected" not in node("CLUSTER", "NODES"), 30, "the links are back")
-        assert heir("GET", shard.key) == b"new"
+        assert successor("GET", shard.key) == b"new"
 
 
 @pytest.mark.slow

@@ -26,7 +26,7 @@ from pyredis.cluster.rules import (
 from tests.cluster.world import World
 
 
-def alone(seed: int = 0) -> Cluster:
+def lone_cluster(seed: int = 0) -> Cluster:
     world = World(seed, primaries=1, replicas=0)
     world.members[0].cluster.now_ms = world.now_ms
     return world.members[0].cluster
@@ -60,7 +60,7 @@ def test_claims_lead_to_one_view_in_any_order() -> None:
         best = sorted(order, key=lambda letter: -order[letter])
         views = []
         for _ in range(3):
-            cluster = alone()
+            cluster = lone_cluster()
             for letter in claimed:
                 add(cluster, letter, epoch=order[letter])
             for letter in rng.sample("abcde" * 2, 10):
@@ -72,8 +72,8 @@ def test_claims_lead_to_one_view_in_any_order() -> None:
             assert views[0][slot] == expected
 
 
-def test_a_slot_comes_from_whoever_has_taken_the_place_of_its_owner() -> None:
-    cluster = alone()
+def test_an_import_continues_from_the_successor_of_its_source() -> None:
+    cluster = lone_cluster()
     old, new = add(cluster, "a", span(0, 9), 1), add(cluster, "b", 0, 2)
     cluster.importing[5] = old
     claims.accept(cluster, new, 2, span(0, 9))
@@ -81,24 +81,24 @@ def test_a_slot_comes_from_whoever_has_taken_the_place_of_its_owner() -> None:
     assert cluster.importing == {5: new}
 
 
-def test_a_replica_goes_on_with_the_slots_that_were_on_their_way() -> None:
-    cluster = alone()
+def test_a_promoted_replica_inherits_the_open_slots() -> None:
+    cluster = lone_cluster()
     primary, other = add(cluster, "a", span(0, 9), 1), add(cluster, "b", span(10, 19), 2)
     cluster.migrating, cluster.importing = {5: other, 15: other}, {16: other, 6: other}
     replica = add(cluster, "c", 0, 0)
     replica.primary = cluster.myself
-    told = open_slots.extension_for(cluster, replica)
-    assert told is not None
+    extension = open_slots.extension_for(cluster, replica)
+    assert extension is not None
     cluster.migrating, cluster.importing = {}, {}
     assert open_slots.extension_for(cluster, replica) is None
-    primary.extensions = (told,)
+    primary.extensions = (extension,)
     roles.become_replica(cluster, primary)
     election.take_over(cluster, 3, RoleReason.ELECTED)
     assert (cluster.migrating, cluster.importing) == ({5: other}, {16: other}), "what still fits"
 
 
-def test_a_slot_that_its_owner_gave_up_is_free() -> None:
-    cluster = alone()
+def test_a_released_slot_can_be_claimed_with_a_smaller_epoch() -> None:
+    cluster = lone_cluster()
     old, new = add(cluster, "a", span(0, 9), 9), add(cluster, "b", 0, 2)
     claims.accept(cluster, new, 2, span(0, 3))
     assert not new.slots
@@ -110,8 +110,8 @@ def test_a_slot_that_its_owner_gave_up_is_free() -> None:
 # Epochs
 
 
-def test_equal_epochs_part() -> None:
-    cluster = alone()
+def test_the_smaller_id_resolves_an_epoch_collision() -> None:
+    cluster = lone_cluster()
     cluster.current_epoch = cluster.myself.config_epoch = 5
     smaller, larger = add(cluster, "0", 0, 5), add(cluster, "z", 0, 5)
     epochs.resolve_collision(cluster, smaller)
@@ -122,7 +122,7 @@ def test_equal_epochs_part() -> None:
     assert cluster.myself.config_epoch == 6
 
 
-def test_a_chain_of_introductions() -> None:
+def test_a_chain_of_meets_connects_all_nodes() -> None:
     """Each node is only told of the next one, and none has an epoch: all know all in the end."""
     world = World(seed=3, primaries=8, replicas=0)
     for one, other in zip(world.members, world.members[1:], strict=False):
@@ -136,7 +136,7 @@ def test_a_chain_of_introductions() -> None:
     assert world.run(60_000, are_distinct)
 
 
-def test_introductions_that_are_lost_or_repeated() -> None:
+def test_lost_or_repeated_meets_add_one_node() -> None:
     world = World(seed=4, primaries=2, replicas=0)
     one, other = world.members
     address = (other.host, other.port, other.port + 10_000, True)
@@ -152,8 +152,8 @@ def test_introductions_that_are_lost_or_repeated() -> None:
 # Health
 
 
-def test_a_majority_of_reports_makes_a_failure() -> None:
-    cluster = alone()
+def test_fail_requires_a_majority_of_recent_reports() -> None:
+    cluster = lone_cluster()
     cluster.assign(span(0, 99), cluster.myself)
     voters = [add(cluster, letter, 1 << ord(letter) + 100, n) for n, letter in enumerate("abcd", 1)]
     suspect, first, second, _ = voters
@@ -170,8 +170,8 @@ def test_a_majority_of_reports_makes_a_failure() -> None:
     assert suspect.health is Health.FAIL
 
 
-def test_health_changes_as_the_table_says() -> None:
-    cluster = alone()
+def test_only_the_listed_health_transitions_are_allowed() -> None:
+    cluster = lone_cluster()
     for before in Health:
         for after in Health:
             node = add(cluster, "a")
@@ -189,8 +189,8 @@ def test_health_changes_as_the_table_says() -> None:
 # Votes
 
 
-def test_the_conditions_of_a_vote() -> None:
-    cluster = alone()
+def test_each_reason_to_refuse_a_vote() -> None:
+    cluster = lone_cluster()
     cluster.assign(span(0, 99), cluster.myself)
     primary = add(cluster, "a", span(100, 199), 3)
     candidate, rival = add(cluster, "b"), add(cluster, "c")
@@ -204,8 +204,8 @@ def test_the_conditions_of_a_vote() -> None:
         who: KnownNode = candidate, epoch: int = 7, message_flags: int = 0, claim: int = 3
     ) -> Refusal | None:
         epochs.adopt(cluster, epoch)
-        said = header._replace(config_epoch=claim)
-        request = Message(messages.AUTH_REQUEST, said, epoch, 0, message_flags)
+        changed = header._replace(config_epoch=claim)
+        request = Message(messages.AUTH_REQUEST, changed, epoch, 0, message_flags)
         refusal = votes.why_refused(cluster, who, request)
         return None if refusal is None else refusal.reason
 

@@ -16,7 +16,7 @@ from tests.support import WireClient
 
 
 @pytest.mark.slow
-def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
+def test_a_primary_fails_over_before_it_shuts_down(tmp_path: Path) -> None:
     lines = "cluster-node-timeout 20000", "auto-failover-on-shutdown yes"
     with shards(tmp_path, [(OURS, OURS)] * 3, *lines) as (shard, other, _):
         old, new = shard.primary, shard.replica
@@ -24,18 +24,18 @@ def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
         listener.subscribe("+switch-master")
         listener.get_message(timeout=5)
         places = [ClusterNode("127.0.0.1", other.primary.port)]  # type: ignore[no-untyped-call]
-        told = WireClient(old.port)
-        told("HELLO", 3)
-        told("CLIENT", "MAINT_NOTIFICATIONS", "ON")
+        notified = WireClient(old.port)
+        notified("HELLO", 3)
+        notified("CLIENT", "MAINT_NOTIFICATIONS", "ON")
         with (
-            contextlib.closing(told),
+            contextlib.closing(notified),
             contextlib.closing(RedisCluster(startup_nodes=places)) as client,
         ):
             client.set(shard.key, 0)
             assert old.stop() == 0
             assert new("ROLE")[0] == b"master"
             assert client.incr(shard.key) == 1
-            notices = {notice[0]: notice[-1] for notice in (told.read() for _ in range(4))}
+            notices = {notice[0]: notice[-1] for notice in (notified.read() for _ in range(4))}
             assert notices[b"MOVING"] == b"127.0.0.1:%d" % new.port
         found: list[Any] = []
         until(lambda: found.append(listener.get_message(timeout=0.1)) or found[-1], 20)
@@ -46,23 +46,23 @@ def test_a_primary_that_ends_hands_over_first(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_clients_are_told_of_slots_that_leave(tmp_path: Path) -> None:
+def test_clients_are_notified_of_migrated_slots(tmp_path: Path) -> None:
     with shards(tmp_path, [(OURS, OURS)] * 3) as group:
         shard, other, _ = group
         client = WireClient(shard.primary.port)
         client("HELLO", 3)
         assert client("CLIENT", "MAINT_NOTIFICATIONS", "ON") == b"OK"
         places = (shard.primary, other.primary, shard.replica)
-        source, target, heir = (f"127.0.0.1:{each.port}".encode() for each in places)
+        source, target, successor = (f"127.0.0.1:{each.port}".encode() for each in places)
         for node in (other.primary, shard.primary):
             assert node("CLUSTER", "SETSLOT", 7, "NODE", my_id(other.primary)) == b"OK"
         name, _, moves = client.read()
         assert (name, moves) == (b"SMIGRATED", [[source, target, b"7"]])
         settle([node for each in group for node in (each.primary, each.replica)])
         assert shard.replica("CLUSTER", "FAILOVER") == b"OK"
-        told = {notice[0]: notice for notice in (client.read() for _ in range(3))}
-        assert told.keys() == {b"FAILING_OVER", b"SMIGRATED", b"FAILED_OVER"}
-        assert told[b"SMIGRATED"][2] == [[source, heir, b"0-6,8-5460"]]
+        notified = {notice[0]: notice for notice in (client.read() for _ in range(3))}
+        assert notified.keys() == {b"FAILING_OVER", b"SMIGRATED", b"FAILED_OVER"}
+        assert notified[b"SMIGRATED"][2] == [[source, successor, b"0-6,8-5460"]]
         client.close()
 
 
