@@ -60,14 +60,10 @@ def run(cluster: Cluster) -> int:
     if (reason := why_ineligible(cluster)) is not None:
         return cancel(cluster, reason)
     previous, election = cluster.election, prepare(cluster)
-    if election.epoch is None:
-        at_ms = delay_end_ms(cluster, election)
-        if election is not previous:
-            ranks, delay_ms = (rank(cluster), shard_rank(cluster)), at_ms - cluster.now_ms
-            offset = cluster.server.offset()
-            cluster.emit(ElectionScheduled(election.primary.id, offset, *ranks, delay_ms))
-        if cluster.now_ms < at_ms:
-            return at_ms
+    if election is not previous:
+        _report_delay(cluster, election)
+    if election.epoch is None and cluster.now_ms < (at_ms := delay_end_ms(cluster, election)):
+        return at_ms
     return campaign(cluster, election)
 
 
@@ -195,6 +191,18 @@ def delay_end_ms(cluster: Cluster, election: Election) -> int:
     if not cluster.server.offset():  # any sibling with data should win, even an unknown one
         delay_ms += NO_DATA_MS
     return election.scheduled_ms + delay_ms
+
+
+def _report_delay(cluster: Cluster, election: Election) -> None:
+    cluster.emit(
+        ElectionScheduled(
+            primary_id=election.primary.id,
+            offset=cluster.server.offset(),
+            rank=rank(cluster),
+            shard_rank=shard_rank(cluster),
+            delay_ms=delay_end_ms(cluster, election) - cluster.now_ms,
+        )
+    )
 
 
 # 3. Requesting and counting votes

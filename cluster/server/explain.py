@@ -89,6 +89,8 @@ def _state(cluster: Cluster) -> str:
 
 def _no_majority(cluster: Cluster) -> str:
     reachable, count = health.reachable_voters(cluster), len(cluster.voters())
+    if not count:
+        return "no primary has slots"
     return f"{reachable} of {count} voters are reachable, {majority(count)} are needed"
 
 

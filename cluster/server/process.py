@@ -147,7 +147,7 @@ class ClusterServer(DataServer):
             self.log(
                 "warning",
                 "The cluster bus has no valid port. Set cluster-port, or use a client port "
-                "(tls-port with tls-cluster) from 1 to 55535: the default bus port is 10000 higher.",
+                "(tls-port with tls-cluster) from 1 to 55535: the bus port is then 10000 higher.",
             )
             return False
         if config.cluster_bus_port_protected_mode and not config.tls_cluster:
@@ -171,7 +171,7 @@ class ClusterServer(DataServer):
         if any(map(is_exposed, self._bus)):
             self.log(
                 "warning",
-                f"WARNING: The cluster bus has no authentication. Any host that reaches port {port} "
+                f"WARNING: The cluster bus has no passwords. Any host that reaches port {port} "
                 "can join this cluster and take its slots. Set tls-cluster yes, or use a firewall.",
             )
         return True

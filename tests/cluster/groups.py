@@ -64,12 +64,12 @@ def shards(folder: Path, kinds: Sequence[tuple[str, str]], *lines: str) -> Itera
 
 
 def place(node: Process) -> str:
-    """A node as redis-cli wants it."""
+    """Return a node's address as ``host:port``."""
     return f"{node.host}:{node.port}"
 
 
 def run_cli(*words: str) -> subprocess.CompletedProcess[str]:
-    """What came of redis-cli --cluster."""
+    """Run ``redis-cli --cluster``, and return the completed process."""
     assert REDIS_CLI is not None
     return subprocess.run(
         [REDIS_CLI, "--cluster", *words], capture_output=True, text=True, timeout=100, check=False
@@ -77,14 +77,14 @@ def run_cli(*words: str) -> subprocess.CompletedProcess[str]:
 
 
 def cli(*words: str) -> str:
-    """What redis-cli --cluster prints; it must succeed."""
+    """Run ``redis-cli --cluster``, assert that it succeeds, and return its output."""
     end = run_cli(*words)
     assert end.returncode == 0, end.stdout + end.stderr
     return end.stdout
 
 
 def create(group: Sequence[Process], replicas: int = 0) -> None:
-    """Make a cluster of these, and return when it is served and all replicas have their data."""
+    """Create a cluster from these nodes with redis-cli, and wait until it has converged."""
     cli("create", *map(place, group), "--cluster-replicas", str(replicas), "--cluster-yes")
     settle(group)
 
@@ -95,12 +95,12 @@ def settle(group: Sequence[Process]) -> None:
 
 
 def is_agreed(node: Process) -> bool:
-    """Whether redis-cli finds all slots covered and all nodes of one opinion."""
+    """Return whether ``redis-cli --cluster check`` finds full coverage and consistent views."""
     return run_cli("check", place(node)).returncode == 0
 
 
 def my_id(node: Process) -> str:
-    """The id of a node."""
+    """Return a node's ID."""
     found: bytes = node("CLUSTER", "MYID")
     return found.decode()
 
@@ -108,7 +108,7 @@ def my_id(node: Process) -> str:
 def try_out(
     job: Callable[[list[Shard]], None], kinds: Sequence[tuple[str, str]], *lines: str
 ) -> int:
-    """Run a job on a cluster of its own; returns the exit status. Shows the logs if it fails."""
+    """Run ``job`` on a temporary cluster, and return an exit status. Print the logs if it fails."""
     with tempfile.TemporaryDirectory(prefix="pyredis-cluster-") as folder:
         try:
             with shards(Path(folder), kinds, *lines) as group:
@@ -123,11 +123,11 @@ def try_out(
 
 
 def key_in(slot: int) -> str:
-    """A key of a slot."""
+    """Return a key that hashes to ``slot``."""
     return tag_of(slot).decode()
 
 
 def knows(node: Process, ids: Sequence[str]) -> bool:
-    """Whether a node has all of these as members."""
+    """Return whether a node knows all of these IDs, and has no handshake in progress."""
     told = node("CLUSTER", "NODES").decode()
     return all(each in told for each in ids) and "handshake" not in told

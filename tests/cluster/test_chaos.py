@@ -1,8 +1,8 @@
-"""Random faults, many seeds. The world checks at each step what must always hold (``world.py``):
+"""Random faults on stub servers, for many seeds.
 
-one vote of a voter in an epoch, also over restarts; one winner in an epoch; a current epoch that
-only grows. Here: once all is quiet, one owner for each slot, distinct epochs, and one view in all
-nodes.
+``world.py`` checks the safety invariants at every step: one vote per voter and epoch, also across
+restarts; one winner per epoch; a current epoch that never decreases. This test checks convergence
+after the last fault: one owner for each slot, distinct config epochs, and equal views.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ FAULTS = "kill kill start start freeze thaw part heal drop disk clock write wait
 
 
 def chaos(seed: int, faults: int = 15) -> World:
-    """Some faults, then peace."""
+    """Inject random faults, then heal the network and restart all nodes."""
     rng = Random(seed)
     shape = rng.choice(((3, 1), (3, 2), (5, 1), (4, 2)))
     world = World(seed, *shape, node_timeout_ms=rng.choice((500, 1000, 2000)))

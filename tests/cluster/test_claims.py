@@ -37,7 +37,7 @@ def move(world: World, slot: int, source: StubNode, target: StubNode) -> None:
 
 
 def report(member: StubNode, claimant: StubNode, slots: int) -> None:
-    """The member gets an UPDATE in which a new epoch of the claimant comes with these slots."""
+    """Deliver an UPDATE that adds ``slots`` to the claim of ``claimant``, with a new epoch."""
     run(claimant, "BUMPEPOCH")
     myself = claimant.cluster.myself
     update = Update(myself.id, myself.config_epoch, myself.slots | slots)
@@ -50,7 +50,7 @@ def test_a_false_update_deletes_nothing_and_is_undone(slots: int) -> None:
     owner, other = world.members[:2]
     owner.server.keys = SLOT
     report(owner, other, slots)
-    assert not stable_slots(owner.cluster) & SLOT, "it may be true: no more writes"
+    assert not stable_slots(owner.cluster) & SLOT, "the UPDATE may be true, so writes stop"
     assert world.run(100, world.is_settled)
     assert owner.is_primary
     assert owner.server.keys == owner.cluster.myself.slots & SLOT == SLOT
@@ -197,7 +197,7 @@ def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
     assert not cluster.myself.slots & SLOT
 
 
-# Moves that are cut off or given up
+# Interrupted and aborted migrations
 
 
 def half_moved(world: World) -> tuple[StubNode, StubNode]:

@@ -1,4 +1,4 @@
-"""Cluster clients, unchanged, through a resharding, planned switches and a crash."""
+"""Unmodified cluster clients during a resharding, manual failovers and a crash."""
 
 from __future__ import annotations
 
@@ -15,5 +15,5 @@ def test_clients_see_no_error_while_slots_and_primaries_change(tmp_path: Path) -
     found = watch(["redis-py", "asyncio"], OURS, tmp_path / "nodes", rounds=1)
     for phases in found.values():
         for phase in ("reshard", "switch"):
-            phases[phase].pop("messages: MovedError", None)  # its listeners stay where they are
+            phases[phase].pop("messages: MovedError", None)  # redis-py does not move subscribers
             assert phases[phase] == {}

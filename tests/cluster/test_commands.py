@@ -1,4 +1,4 @@
-"""The subcommands of CLUSTER, reply by reply beside those of redis-server."""
+"""The subcommands of CLUSTER, compared reply by reply with redis-server."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ COMMANDS: dict[str, Callable[..., Any]] = {
 
 
 def run(member: StubNode, *words: Any, resp3: bool = False) -> Any:
-    """The reply as a client would see it."""
+    """Run a CLUSTER subcommand, and return the reply as a client would parse it."""
     name, *arguments = words
     handler = COMMANDS[name]
     raw = [str(word).encode() for word in arguments]
@@ -83,7 +83,7 @@ def real(redis_server: str) -> Iterator[RealRedis]:
 
 
 def _neutral(reply: Any, port: int) -> Any:
-    """Without what is another in each node."""
+    """Replace the IDs and ports in a reply, which differ between nodes."""
     if isinstance(reply, list):
         return [_neutral(each, port) for each in reply]
     if isinstance(reply, bytes):
@@ -105,12 +105,12 @@ def test_a_lone_node_answers_as_redis_does(real: RealRedis) -> None:
 
 
 def real_id(client: Any) -> str:
-    """The id of the real node now."""
+    """Return the current node ID of the redis-server."""
     found: str = client("CLUSTER", "MYID").decode()
     return found
 
 
-# What a lone node cannot show
+# Clusters of several nodes
 
 
 @pytest.fixture
@@ -208,9 +208,9 @@ def test_a_primary_that_loses_its_last_slot_follows(world: World) -> None:
 def test_forget_spreads_to_all_nodes(world: World) -> None:
     gone = world.members[5]
     world.kill(gone)
-    for member in world.members[:1]:  # the others hear of it
+    for member in world.members[:1]:  # the ban spreads to the others
         assert run(member, "FORGET", gone.id) == b"OK"
-        assert run(member, "FORGET", gone.id) == b"OK"  # it may have been told by others
+        assert run(member, "FORGET", gone.id) == b"OK"  # a banned ID is not an error
     assert world.run(2000, lambda: all(gone.id not in m.cluster.nodes for m in world.members[:5]))
     world.run(30_000)
     assert all(gone.id not in member.cluster.nodes for member in world.members[:5])

@@ -104,8 +104,8 @@ def test_loaded_keys_claim_unassigned_slots_and_open_foreign_ones() -> None:
     server = cluster.server
     server.keys = 1 << 3 | 1 << 6000 | 1 << 12000  # type: ignore[attr-defined]
     check_data(cluster)
-    assert cluster.table.owners[6000] is cluster.myself, "nobody had it"
-    assert cluster.importing[12000] is cluster.nodes[C], "perhaps a move was cut off"
+    assert cluster.table.owners[6000] is cluster.myself, "the slot was unassigned"
+    assert cluster.importing[12000] is cluster.nodes[C], "a migration may have been interrupted"
     assert 3 not in cluster.importing
 
 

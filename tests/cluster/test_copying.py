@@ -1,4 +1,4 @@
-"""Keys that are copied while they change are the same on both sides in the end."""
+"""Keys that change while they are copied end up equal on the source and the target."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CHOICES = COMMANDS.replace("\n", "|").split("|")
 
 
 def run(commands: list[bytes], engine: Engine) -> None:
-    """Run at another node what has been sent."""
+    """Apply the frames of a copy to the target's engine."""
     session = Session(0, engine.ks.dbs[0], Address("", ""), 0)
     session.trusted = True
     frames = Frames()
@@ -75,7 +75,7 @@ def test_source_and_target_are_equal_after_concurrent_writes(
             copy.send_some(SECOND_NS)
         elif kind < 0.4:
             client.tick(rng.randrange(4))
-        elif kind < 0.6:  # many of one kind take another way
+        elif kind < 0.6:  # a pipeline of equal commands takes the hot path
             client.raw(encode_command([word.encode() for word in change()]) * rng.randrange(2, 9))
         elif kind < 0.7:
             client("MULTI")

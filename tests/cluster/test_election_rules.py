@@ -452,7 +452,7 @@ def test_after_a_stall_writes_wait_for_a_majority(me: str, news: str, serves: bo
     rig.cluster.current_epoch += news == "epoch"
     if news == "FAIL":
         health.on_fail(rig.cluster, rig.b, Failure(me * 40))
-    heartbeats.on_stall(rig.cluster, rig.now)  # a second stop keeps what the first has shown
+    heartbeats.on_stall(rig.cluster, rig.now)  # a second stall keeps that evidence
     rig.b.pong_ms = rig.now
     availability.end_stall(rig.cluster)
     assert (rig.actions_of(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)

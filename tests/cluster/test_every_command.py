@@ -1,4 +1,4 @@
-"""What a cluster node answers: generated requests beside redis-server, then single cases."""
+"""The replies of a cluster node: generated requests compared with Redis, then single cases."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ENTRIES = {entry.spec.name: entry for entry in command_table().all()}
 
 
 def redirection(reply: Any) -> str:
-    """MOVED or CROSSSLOT with all its text; "" for other replies."""
+    """Return the text of a MOVED or CROSSSLOT error; "" for other replies."""
     return str(reply) if "MOVED " in str(reply) or "CROSSSLOT " in str(reply) else ""
 
 
@@ -40,7 +40,9 @@ def test_a_node_without_slots_redirects_as_redis_does(tmp_path: Path) -> None:
             for argv in (template.draw(rng) for _ in range(20)):
                 reply = real(*argv)
                 expected, found = redirection(reply), redirection(ours(*argv))
-                if expected != found and "syntax error" not in str(reply):  # then the owner says so
+                if expected != found and "syntax error" not in str(
+                    reply
+                ):  # the owner reports that error
                     different[name] = argv, expected, found
         assert not different
         assert ours("DBSIZE") == 0

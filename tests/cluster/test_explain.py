@@ -1,4 +1,4 @@
-"""What a node tells of failovers, in each situation."""
+"""The reply of CLUSTER WHY in various situations."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from tests.cluster.world import StubNode, World
 
 
 def why(member: StubNode) -> dict[str, str]:
-    """The answers as texts; lists are joined."""
+    """Return CLUSTER WHY as text by topic, with lists joined by newlines."""
     return {
         topic.decode(): (b"\n".join(answer) if isinstance(answer, list) else answer).decode()
         for topic, answer in explain.why(member.machine.at(member.world.now_ms)).items()

@@ -1,4 +1,4 @@
-"""How fast a cluster is served again, and who takes over: stories in virtual time."""
+"""Failovers in virtual time: how long they take, and which replica is promoted."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def formed(**options: int) -> World:
 
 
 def shard(world: World, primary: StubNode) -> list[StubNode]:
-    """The living replicas of a primary."""
+    """Return the running replicas of a primary."""
     return [
         member
         for member in world.running
@@ -96,7 +96,7 @@ def test_a_vote_request_updates_the_role_of_its_sender() -> None:
     world = formed(node_timeout_ms=20_000)
     primary = world.members[0]
     (successor,) = shard(world, primary)
-    for voter in world.members[1:3]:  # they have not heard of it yet
+    for voter in world.members[1:3]:  # they do not know its role yet
         roles.set_primary_of(voter.cluster, voter.cluster.nodes[successor.id], None)
     successor.command(lambda: admin.failover(successor.cluster))
     assert world.run(100, lambda: successor.is_primary)
@@ -135,7 +135,7 @@ def test_a_shard_survives_until_its_last_replica() -> None:
 
 
 def owned(member: StubNode) -> list[tuple[int, bool]]:
-    """(0, True) if the member owns slot 0."""
+    """Return ``[(0, True)]`` if the member owns slot 0."""
     return [(0, True)] if member.is_primary and member.cluster.myself.slots & 1 else []
 
 
@@ -171,7 +171,7 @@ def test_a_stalled_primary_returns_as_a_replica() -> None:
     assert world.run(6000, lambda: shard(world, victim) == [] and world.is_served())
     world.thaw(victim)
     assert victim.server.is_deferring or not victim.is_primary, (
-        "it has to hear first what has happened"
+        "it must first learn whether it was replaced"
     )
     assert world.run(10_000, world.is_settled)
     assert not victim.is_primary
@@ -226,7 +226,7 @@ def test_one_spare_replica_migrates_to_an_orphaned_primary() -> None:
         world.kill(replica)
     assert world.run(12_000, lambda: len(shard(world, orphan)) == 1)
     world.run(20_000)
-    assert len(shard(world, orphan)) == 1, "one is enough"
+    assert len(shard(world, orphan)) == 1, "only one replica migrates"
 
 
 @pytest.mark.parametrize("is_forbidden", [False, True])
@@ -238,7 +238,7 @@ def test_the_next_spare_replica_migrates_if_the_first_does_not(is_forbidden: boo
     first, second, *_ = sorted((m for m in world.running if not m.is_primary), key=lambda m: m.id)
     if is_forbidden:
         first.config.cluster_allow_replica_migration = False
-    else:  # it has joined too late to hear from the replicas that died
+    else:  # as if it had joined after those replicas died
         first.cluster.nodes[orphan.id].had_replicas = False
     world.run(60_000)
     assert shard(world, orphan) == [second]
@@ -292,7 +292,7 @@ def test_a_vote_that_cannot_be_saved_is_not_sent() -> None:
 
 
 def rivals(seed: int) -> World:
-    """The primary is dead, and its two replicas do not see each other: both want its place."""
+    """Kill a primary whose two replicas cannot reach each other, so that both request votes."""
     world = formed(seed=seed, replicas=2)
     victim = world.members[0]
     one, other = shard(world, victim)
@@ -409,7 +409,7 @@ def test_writes_resume_one_round_trip_after_a_stall(replicas: int, stopped: int)
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
 def test_a_stalled_primary_that_was_replaced_accepts_no_write(is_cut_off: bool) -> None:
-    """It hears nothing of the failover, except answers to its new pings or old, buffered ones."""
+    """The primary receives only old, buffered PONGs and the answers to its new pings."""
     world = formed()
     victim, successor = world.members[0], world.members[3]
     for node in victim.cluster.voters():
@@ -427,12 +427,12 @@ def test_a_stalled_primary_that_was_replaced_accepts_no_write(is_cut_off: bool) 
         return victim.is_primary and victim.cluster.is_ok and not victim.server.is_deferring
 
     assert not world.run(6000, takes_writes)
-    assert not victim.server.is_deferring, "clients get an answer in the end"
+    assert not victim.server.is_deferring, "the deferred writes get a reply eventually"
 
 
 @pytest.mark.parametrize("phase_ms", range(0, 1000, 125))
 def test_a_stall_of_exactly_one_node_timeout_is_detected(phase_ms: int) -> None:
-    """The stop begins some time before the next deadline, and that time counts."""
+    """The stall begins before the node's next deadline, and that time counts too."""
     world = formed(node_timeout_ms=2000)
     victim = world.members[0]
     world.run(phase_ms)
@@ -450,7 +450,7 @@ def test_an_idle_node_detects_no_stall() -> None:
 
 
 def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
-    """MFSTART waits in a socket of a hung primary, while the operator goes on with FORCE."""
+    """MFSTART waits in the socket of a stalled primary, while the operator uses FORCE."""
     world = formed()
     old, successor = world.members[0], world.members[3]
     request = successor.cluster.message(messages.MFSTART)

@@ -1,4 +1,4 @@
-"""A member that talks nonsense: packets damaged anywhere, on a link that is trusted."""
+"""Corrupt packets and unsafe names on the link of a trusted member."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_no_corrupt_packet_crashes_a_node(seed: int) -> None:
 
     world.send = record  # type: ignore[assignment]
     world.form()
-    world.kill(world.members[0])  # votes and failures
+    world.kill(world.members[0])  # to record FAIL messages and votes
     world.run(3000)
     member = world.members[1]
     sender = world.members[2].cluster

@@ -1,4 +1,4 @@
-"""Keys by slot: the index is right whatever becomes of the keys."""
+"""The index of keys by slot stays correct as keys are added and removed."""
 
 from __future__ import annotations
 

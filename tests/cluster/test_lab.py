@@ -1,4 +1,4 @@
-"""Clusters in scenario files: statements, conditions, clients, what an operator does."""
+"""Clusters in scenario files: statements, conditions, clients and operator actions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CLUSTER = "cluster 3 x 2\nconfig *: cluster-node-timeout 1000\n"
 
 
 def run(text: str, seed: int = 1, cluster: str = CLUSTER) -> Simulation:
-    """A run that must go well."""
+    """Run a scenario, and assert that it has no violation."""
     simulation = Simulation(parse_scenario(cluster + text), seed, kind=CLUSTERS)
     outcome = simulation.run()
     assert outcome.succeeded, outcome.violations[0]

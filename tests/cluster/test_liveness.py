@@ -1,4 +1,4 @@
-"""The liveness checks find a cluster that does not recover, and exempt nothing but their list."""
+"""The liveness checks detect a cluster that does not recover, with the listed exemptions only."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ REPAIRED = "eventually within 20s checks of repair == 1\nexpect served\nend 5s\n
 
 
 def failure(text: str, **defects: Callable[[Cluster], object]) -> str:
-    """The violation of a run in which these defects strike these nodes at 3.5 s."""
+    """Inject defects into the named nodes at 3.5 s, and return the resulting violation."""
     simulation = Simulation(parse_scenario(f"{CLUSTER}{text}end 30s\n"), 1, kind=CLUSTERS)
 
     def strike() -> None:

@@ -1,4 +1,4 @@
-"""CLUSTER MIGRATION: what it answers, and between processes of which one dies."""
+"""CLUSTER MIGRATION: its replies, aborted imports, and crashes of real processes."""
 
 from __future__ import annotations
 
@@ -71,7 +71,9 @@ def test_replies_and_errors_of_cluster_migration() -> None:
 
 
 def importing() -> tuple[ClusterNode, EngineClient, KnownNode]:
-    """A node in the midst of getting slot 15495, with one key."""
+    """Return a node that is importing slot 15495 and has received one key, a client, and the
+    source.
+    """
     node, clock = serving()
     other, client, migration = (
         add_known_node(node, "a"),
@@ -188,7 +190,7 @@ def test_no_key_is_lost_when_the_source_or_target_is_killed(tmp_path: Path, vict
         pair[victim].kill()
         pair[victim].start()
         settle(pair)
-        if victim:  # it has forgotten the task, and refuses if the slots had come before its end
+        if victim:  # the target has lost the task; this fails if the import had completed
             target("CLUSTER", "MIGRATION", "IMPORT", 0, 9999)
         until(lambda: min(source("CLUSTER", "SLOTS"))[2][1] == target.port, 60, "they have moved")
         settle(pair)
@@ -226,7 +228,7 @@ def test_the_config_epoch_is_frozen_during_a_handoff() -> None:
     assert (cluster.myself.config_epoch, list(cluster.importing)) == (0, [9])
     version = cluster.version
     service.pause_slots(0)
-    assert cluster.version > version, "the collision has to be looked at again"
+    assert cluster.version > version, "the collision must be checked again"
     epochs.resolve_collision(cluster, other)
     assert cluster.myself.config_epoch == 1
 

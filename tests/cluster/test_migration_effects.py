@@ -91,7 +91,7 @@ def test_the_secret_permits_no_other_command() -> None:
     admin(*login)
     assert admin("EXEC") == [b"ERR Command not allowed inside a transaction"]
     assert client(*login) == b"OK"
-    admin("ACL", "SETUSER", "default", ">password")  # all sessions get their gates anew
+    admin("ACL", "SETUSER", "default", ">password")  # refreshes all sessions
     for command in ("GET b", "ACL SETUSER x on", "CONFIG GET masterauth", "EVAL return 0", "SYNC"):
         assert client(*command.split()).startswith(b"NOPERM"), command
 
@@ -238,7 +238,7 @@ def test_clients_see_each_key_in_one_shard_and_no_events(monkeypatch: pytest.Mon
 
 
 def following() -> tuple[Any, EngineClient, EngineClient]:
-    """A node without slots 0-9999, a client, and a session that counts as its primary's."""
+    """Return a node without slots 0-9999, a client, and a client that acts as its primary."""
     node, clock = serving()
     node.service.cluster.assign((1 << 10000) - 1, add_known_node(node, "a"))
     client, primary = EngineClient(node, clock), EngineClient(node, clock)

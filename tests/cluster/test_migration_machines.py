@@ -1,7 +1,7 @@
-"""Both ends of a move of slots, over a bad network: one owner remains, with every write.
+"""Both state machines of a migration on a faulty network: one owner remains, with every write.
 
-The keys are one counter here, and a command sets it. What the nodes around the machines do is in
-``Source`` and ``Target``, in a few lines each: they hold writes, hear claims, know who has failed.
+The data is a single counter, which each command sets. ``Source`` and ``Target`` are minimal
+drivers: they pause writes, receive claims and detect failures.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SLOTS = 0b11
 
 
 class Source:
-    """The node that has the slots at first."""
+    """The node that owns the slots at the start."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -36,7 +36,7 @@ class Source:
         self.machine = exporting.Exporter(Config(), lambda: self.epoch, self.may_reclaim)
 
     def may_reclaim(self, node_id: str, since_ms: int) -> bool:
-        """The other node has spoken since; or it stands still, and a majority has noticed."""
+        """Return True from the second call on: the target has answered, or is flagged FAIL."""
         if self.asked_ms is None:
             self.asked_ms = self.world.now_ms
             return False
@@ -96,7 +96,7 @@ class Source:
 
 
 class Target:
-    """The node that gets them. Also the machine's facts."""
+    """The node that imports the slots. It also implements ``importing.ServerQueries``."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -161,7 +161,7 @@ class Target:
 
 
 class World:
-    """Two nodes, a link, and what the rest of the cluster believes."""
+    """Two nodes, the link between them, and the claims in transit on the bus."""
 
     def __init__(self) -> None:
         self.now_ms = 1_000_000
@@ -187,7 +187,7 @@ class World:
         self.cut()
 
     def cut(self) -> None:
-        """The link is gone, with all that was on its way."""
+        """Close the link, and drop the data in transit."""
         if self.is_open:
             self.is_open = False
             self.source.perform(self.source.machine.on_link_lost(self.now_ms))
@@ -202,7 +202,7 @@ class World:
             self.source.request(argv)
 
     def deliver_claims(self) -> None:
-        """The bus: it reaches everybody who does not stand still."""
+        """Deliver the claims on the bus, unless the target is stalled."""
         while self.claims and not self.is_stalled:
             source, target = self.source, self.target
             if self.claims.popleft() is target and target.claimed > source.claimed:
@@ -212,7 +212,7 @@ class World:
                 target.owns = False
 
     def step(self) -> None:
-        """Time passes; in each direction one message arrives."""
+        """Advance the clock, and deliver one message in each direction."""
         self.now_ms += STEP_MS
         self.deliver_claims()
         if not self.is_blocked:
@@ -226,17 +226,17 @@ class World:
             self.target.step()
 
     def write(self) -> None:
-        """A client writes where that is possible; nobody may lose what was acknowledged."""
+        """Write to the node that accepts it, and assert that at most one does."""
         nodes = [self.source] if self.is_stalled else [self.source, self.target]
         taken = [node for node in nodes if node.write()]
-        assert len(taken) <= 1, "two nodes take writes"
+        assert len(taken) <= 1, "two nodes accept writes"
         self.written += len(taken)
 
 
 EVENTS = [
     *["turn"] * 12,
     *["write"] * 6,
-    *("cut", "cut", "block", "block", "stand", "stand", "wait", "copy", "stop"),
+    *("cut", "cut", "block", "block", "stall", "stall", "wait", "copy", "stop"),
 ]
 
 
@@ -253,7 +253,7 @@ def test_one_owner_remains_with_every_write(events: list[str]) -> None:
             world.cut()
         elif event == "block":
             world.is_blocked = not world.is_blocked
-        elif event == "stand":
+        elif event == "stall":
             world.is_stalled = not world.is_stalled
         elif event == "wait":
             for _ in range(40):

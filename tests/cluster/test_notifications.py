@@ -1,4 +1,4 @@
-"""Primaries that end or hand over: what their clients notice, and what they are told."""
+"""Notifications to clients about failovers, migrated slots and shutdowns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cluster nodes as processes: beside redis-server, under its tools, and through a crash."""
+"""Cluster nodes as real processes: with redis-server and redis-cli, TLS, and ``nodes.conf``."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_a_migrating_slot_is_served_as_by_redis(tmp_path: Path) -> None:
 
 
 def move_a_slot(folder: Path, kind: str) -> list[Any]:
-    """All that clients are told meanwhile; the nodes are A and B."""
+    """Migrate a slot, and return the replies to clients, with the ports replaced by A and B."""
     with nodes(folder, [kind, kind]) as (one, other):
         one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
         one("CLUSTER", "MEET", HOST, other.port)
@@ -104,7 +104,7 @@ MOVING = (
 
 
 class Writer:
-    """A client that counts up many keys, whatever happens to the nodes."""
+    """A client thread that keeps writing to many keys, and counts its errors."""
 
     def __init__(self, node: Process) -> None:
         places = [ClusterNode(HOST, node.port)]
@@ -137,9 +137,9 @@ class Writer:
                 self._ends.wait(0.02)
 
     def wait_for_writes(self, count: int = 600) -> None:
-        """Return when so many more writes have been answered."""
+        """Wait until ``count`` more writes have been acknowledged."""
         goal = self.count - self.errors + count
-        until(lambda: self.count - self.errors >= goal, 30, "writes go on")
+        until(lambda: self.count - self.errors >= goal, 30, "writes are acknowledged")
 
 
 @needs_redis
@@ -161,8 +161,7 @@ def test_a_cluster_survives_a_reshard_a_crash_and_a_manual_failover(
             writer.wait_for_writes()
             assert writer.errors == 0
             settle(group)
-            successor = next(each for each in group[3:] if first_id.encode() in each("CLUSTER", "NODES")
-                        .split(b"myself")[1].split(b"\n")[0])  # fmt: skip
+            successor = next(each for each in group[3:] if each("ROLE")[2] == first.port)
             synced = first.info("replication")["master_repl_offset"]
             until(
                 lambda: int(successor.info("replication")["slave_repl_offset"]) >= int(synced), 20
@@ -174,7 +173,7 @@ def test_a_cluster_survives_a_reshard_a_crash_and_a_manual_failover(
             first.start()
             settle(group)
             assert first("CLUSTER", "FAILOVER") == b"OK"
-            until(lambda: first("ROLE")[0] == b"master", 20, "it gets its part back")
+            until(lambda: first("ROLE")[0] == b"master", 20, "it is the primary again")
             writer.wait_for_writes()
         assert len(writer.written) > 400
         until(lambda: is_agreed(second), 20, "all nodes agree")
@@ -270,7 +269,7 @@ def test_all_nodes_resume_after_a_restart(tmp_path: Path) -> None:
         until(lambda: other.info("replication")["master_link_status"] == "up", 20)
         assert one("GET", "a") == b"1"
         assert one("CLUSTER", "GETKEYSINSLOT", SLOT, 5) == [b"a"]
-        assert one.info("stats")["sync_full"] == "0"  # the replica goes on where it was
+        assert one.info("stats")["sync_full"] == "0"  # the replica has resynchronized partially
 
 
 def test_nodes_conf_is_locked_by_one_process(tmp_path: Path) -> None:

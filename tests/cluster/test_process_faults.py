@@ -1,4 +1,4 @@
-"""Nodes that stand still, do not read, or lose their last replica: real processes."""
+"""Real processes that stall, stop reading, or lose their last replica."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_a_stalled_primary_is_replaced_and_its_links_are_closed(tmp_path: Path) 
             node("PUBLISH", "news", "x" * 200_000)
             return b"links_buffer_limit_exceeded:0" not in node("CLUSTER", "INFO")
 
-        until(is_given_up, 30, "it holds no more than it may for who does not read")
+        until(is_given_up, 30, "the link's send buffer overflows")
         until(lambda: successor("ROLE")[0] == b"master", 60, "the replica takes over")
         until(lambda: is_served(successor), 30)
         assert successor("SET", shard.key, "new") == b"OK"
@@ -51,4 +51,6 @@ def test_a_spare_replica_moves_to_a_primary_without_any(tmp_path: Path) -> None:
             roles = [each("ROLE") for each in spares]
             return {role[2] for role in roles if role[3] == b"connected"}
 
-        until(lambda: followed() == {rich.primary.port, poor.primary.port}, 60, "one moves")
+        until(
+            lambda: followed() == {rich.primary.port, poor.primary.port}, 60, "one replica migrates"
+        )

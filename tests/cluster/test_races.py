@@ -1,4 +1,4 @@
-"""What random campaigns have found, each as the smallest scenario that shows it."""
+"""Regression tests for the findings of random campaigns, each as a minimal scenario."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ def test_a_stalled_node_sets_no_fail_from_old_reports(seed: int) -> None:
 
 
 def test_a_write_migrates_with_its_key_while_its_reply_is_in_flight() -> None:
-    """The target loses it in a crash. That is no defect of the source, which has the slot."""
+    """The target loses the write in a crash. The checks must not blame the source."""
     text = """
         load x to slot 0 rate 20 from 2s until 4100ms mix none
         at 4s partition a1 -> x
@@ -168,7 +168,7 @@ def test_a_write_migrates_with_its_key_while_its_reply_is_in_flight() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) -> None:
-    """Else nobody claims the slot, and any old claim to it is believed."""
+    """Otherwise no node claims the slot, and any old claim to it wins."""
     text = """
         at 4s reshard 0-1 to b1
         at 4050ms power-off b1
@@ -181,7 +181,7 @@ def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) ->
 
 
 def test_writes_move_with_an_atomic_migration() -> None:
-    """The slot comes back without them. That is no defect of its first owner."""
+    """The slot returns without the writes. The checks must not blame its first owner."""
     text = """
         load x to slot 0 rate 20 from 2s until 3s mix none
         at 4s b1: CLUSTER MIGRATION IMPORT 0 0

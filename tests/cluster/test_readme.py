@@ -1,4 +1,4 @@
-"""The diagrams of the README come from the tables in the code."""
+"""The README matches the code: state diagrams, files, functions and the names of tests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ README = Path(cluster.__file__).with_name("README.md").read_text()
 
 
 def diagram(name: str, table: dict[Enum, tuple[Enum, ...]]) -> list[str]:
-    """A line for each state."""
+    """Format a transition table with one line for each state."""
     return [
         f"{name:<11} {state.name} -> {', '.join(other.name for other in others)}"
         for state, others in table.items()

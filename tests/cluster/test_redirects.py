@@ -1,4 +1,4 @@
-"""Redirects against the table, compared with redis-server before."""
+"""Each line of the table in ``redirects.py``. The expected replies are those of redis-server."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def count_missing(keys: Sequence[bytes]) -> int:
 
 @pytest.fixture
 def cluster() -> Cluster:
-    """Ours is the first half of all slots, that of ``b`` at 10.0.0.2:7001 the second."""
+    """A view in which this node owns the lower half of the slots, and ``b`` the upper half."""
     member = World(primaries=1, replicas=0).members[0]
     cluster = member.cluster
     other = KnownNode("b" * 40, "10.0.0.2", 7001, 17001)

@@ -1,4 +1,4 @@
-"""All that ``redis-cli --cluster`` does, on a cluster of ours and on one of Redis."""
+"""Every subcommand of ``redis-cli --cluster``, on a pyredis cluster and on a Redis cluster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KEYS = [f"key:{number}" for number in range(60)]
 
 
 class CliSession:
-    """One cluster and what redis-cli makes of it, with letters in the place of ids and ports."""
+    """Runs redis-cli on one cluster and records the results, with letters for IDs and ports."""
 
     def __init__(self, group: list[Process]) -> None:
         self.group = group
@@ -28,26 +28,26 @@ class CliSession:
         self.letters |= {place(each): self.letters[my_id(each)] for each in group}
 
     def __call__(self, *words: str, may_fail: bool = False) -> str:
-        """Run a subcommand; it counts what the cluster is afterwards."""
+        """Run a subcommand, wait until the views agree, and record the resulting view."""
         end = run_cli(*words)
         assert may_fail or end.returncode == 0, end.stdout + end.stderr
         self.size += {"add-node": 1, "del-node": -1}.get(words[0], 0)
-        until(self.is_settled, 30, f"one opinion after {words[0]}")
+        until(self.is_settled, 30, f"equal views after {words[0]}")
         self.found.append((words[0], end.returncode, self.view(self.group[0])))
         return end.stdout
 
     def is_settled(self) -> bool:
-        """Whether all members know the same."""
+        """Return whether all members have the same view."""
         members = self.members()
         return len(members) == self.size and len({self.view(each) for each in members}) == 1
 
     def members(self) -> list[Process]:
-        """Who belongs to the cluster, in the view of the first node."""
+        """Return the running nodes that the first node knows."""
         ids = self.group[0]("CLUSTER", "NODES").decode()
         return [each for each in self.group if each.is_up and my_id(each) in ids]
 
     def view(self, node: Process) -> tuple[str, ...]:
-        """Who has which slots and follows whom, as one node sees it."""
+        """Return the roles, primaries and slots in one node's view."""
         lines = []
         for line in node("CLUSTER", "NODES").decode().splitlines():
             name, _, flags, primary, _, _, _, _, *slots = line.split()
@@ -59,7 +59,7 @@ class CliSession:
 
 
 def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
-    """From eight lone nodes to a cluster, through every subcommand, and back to six."""
+    """Run every subcommand on eight new nodes, and return the recorded results."""
     with nodes(folder, [kind] * 8, hosts=HOSTS) as group:
         session = CliSession(group)
         first, spare, last = group[0], group[6], group[7]
@@ -71,13 +71,13 @@ def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
         session("add-node", place(spare), place(first))
         until(lambda: is_agreed(first), 30)
         session("add-node", place(last), place(first), "--cluster-slave",
-             "--cluster-master-id", my_id(spare))  # fmt: skip
+                "--cluster-master-id", my_id(spare))  # fmt: skip
         for key in KEYS:
             owner(group, key)("SET", key, key)
         session("reshard", place(first), "--cluster-from", "all", "--cluster-to", my_id(spare),
-             "--cluster-slots", "40", "--cluster-yes")  # fmt: skip
+                "--cluster-slots", "40", "--cluster-yes")  # fmt: skip
         session("rebalance", place(first), "--cluster-weight", f"{my_id(spare)}=0.01",
-             "--cluster-threshold", "1", "--cluster-simulate")  # fmt: skip
+                "--cluster-threshold", "1", "--cluster-simulate")  # fmt: skip
         session("rebalance", place(first), "--cluster-weight", f"{my_id(spare)}=0.01")
         break_a_slot(session)
         session.found.append(sorted(re.findall(r"-> (\d+) keys", session("info", place(first)))))
@@ -85,8 +85,17 @@ def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
         session("set-timeout", place(first), "2000")
         assert [each("CONFIG", "GET", "cluster-node-timeout")[1] for each in group] == [b"2000"] * 8
         save_and_import(session, folder)
-        session("reshard", place(first), "--cluster-from", my_id(spare), "--cluster-to", my_id(first),
-             "--cluster-slots", str(count_slots(spare)), "--cluster-yes")  # fmt: skip
+        session(
+            "reshard",
+            place(first),
+            "--cluster-from",
+            my_id(spare),
+            "--cluster-to",
+            my_id(first),
+            "--cluster-slots",
+            str(count_slots(spare)),
+            "--cluster-yes",
+        )
         session("del-node", place(first), my_id(last))
         session("del-node", place(first), my_id(spare))
         assert is_served(first)
@@ -97,7 +106,7 @@ def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
 
 
 def break_a_slot(session: CliSession) -> None:
-    """Half a move: redis-cli finds it, and ends it."""
+    """Leave a slot half migrated, then let redis-cli detect and fix it."""
     one, other = owner(session.group, KEYS[0]), session.group[6]
     slot = slot_of(KEYS[0].encode())
     assert one is not other
@@ -110,7 +119,7 @@ def break_a_slot(session: CliSession) -> None:
 
 
 def save_and_import(session: CliSession, folder: Path) -> None:
-    """Copy all data into files; take over those of a lone server."""
+    """Back up all data, and import the keys of a standalone server."""
     first = session.group[0]
     (folder / "copies").mkdir()
     session("backup", place(first), str(folder / "copies"))
@@ -124,18 +133,18 @@ def save_and_import(session: CliSession, folder: Path) -> None:
 
 
 def count_slots(node: Process) -> int:
-    """How many slots a node has."""
+    """Return how many slots a node owns."""
     ranges = node("CLUSTER", "SLOTS")
     return sum(last + 1 - first for first, last, owner, *_ in ranges if owner[1] == node.port)
 
 
 def owner(group: list[Process], key: str) -> Process:
-    """Whoever has the slot of a key."""
+    """Return the primary that owns the slot of a key."""
     slot = slot_of(key.encode())
     for first, last, primary, *_ in group[0]("CLUSTER", "SLOTS"):
         if first <= slot <= last:
             return next(each for each in group if each.port == primary[1])
-    raise AssertionError(f"nobody has slot {slot}")
+    raise AssertionError(f"no node owns slot {slot}")
 
 
 @pytest.mark.needs("redis-server", "redis-cli")

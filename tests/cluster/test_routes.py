@@ -1,7 +1,7 @@
-"""The fast way through the gate of a cluster node against the slow one, which judges each request.
+"""The fast path of the slot check, compared with the full check.
 
-Two nodes get the same requests. One has no table of slots, so everything is judged there; both must
-say and keep the same, whatever slots do meanwhile.
+Two nodes receive the same requests. One has no fast path, so it checks every request in full. Both
+must give the same replies and hold the same data, however the slots change meanwhile.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ OTHER = "b" * 40
 
 
 def start(is_replica: bool = False) -> EngineClient:
-    """A client of a node that has all slots, or is a replica of one that has."""
+    """Return a client of a node that owns all slots, or of a replica of such a node."""
     config, clock = Config(), ManualClock()
     config.cluster_enabled = True
     node = ClusterNode(Engine(config, clock, Random(1), command_table()), Shell())
@@ -53,7 +53,7 @@ def start(is_replica: bool = False) -> EngineClient:
 
 
 class FullCheck(Admission):
-    """Lets nothing pass without a look."""
+    """An admission check whose fast path accepts no request."""
 
     def update(self) -> None:
         self._routes = self._read_routes = Routes((self.check,), {}, 0)
@@ -68,7 +68,7 @@ several = st.lists(key, min_size=1, max_size=3)
 
 
 def words(*parts: Any) -> st.SearchStrategy[tuple[Any, ...]]:
-    """Requests of these words; lists stand for as many."""
+    """Return a strategy for requests of these words. A drawn list gives several words."""
     chosen = [part if isinstance(part, st.SearchStrategy) else st.just(part) for part in parts]
     return st.tuples(*chosen).map(
         lambda found: tuple(

@@ -1,4 +1,4 @@
-"""The parts by themselves: tables and properties."""
+"""Properties of claims, epochs, failure detection and votes, on hand-built views."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def lone_cluster(seed: int = 0) -> Cluster:
 def add(
     cluster: Cluster, letter: str, slots: int = 0, epoch: int = 0, **facts: object
 ) -> KnownNode:
-    """Know of a node whose id is all of that letter."""
+    """Add a node whose ID is ``letter`` repeated."""
     node = KnownNode(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
     for name, value in facts.items():
         setattr(node, name, value)
@@ -49,7 +49,7 @@ def add(
 
 
 def test_claims_lead_to_one_view_in_any_order() -> None:
-    """Whoever hears a set of claims believes, for each slot, the one with the largest epoch."""
+    """Each slot goes to the claim with the largest config epoch, whatever the order of arrival."""
     rng = Random(7)
     for _ in range(30):
         claimed = {}
@@ -94,7 +94,9 @@ def test_a_promoted_replica_inherits_the_open_slots() -> None:
     primary.extensions = (extension,)
     roles.become_replica(cluster, primary)
     election.take_over(cluster, 3, RoleReason.ELECTED)
-    assert (cluster.migrating, cluster.importing) == ({5: other}, {16: other}), "what still fits"
+    assert (cluster.migrating, cluster.importing) == ({5: other}, {16: other}), (
+        "only marks that match the slots"
+    )
 
 
 def test_a_released_slot_can_be_claimed_with_a_smaller_epoch() -> None:
@@ -115,7 +117,7 @@ def test_the_smaller_id_resolves_an_epoch_collision() -> None:
     cluster.current_epoch = cluster.myself.config_epoch = 5
     smaller, larger = add(cluster, "0", 0, 5), add(cluster, "z", 0, 5)
     epochs.resolve_collision(cluster, smaller)
-    assert cluster.myself.config_epoch == 5, "it is the other's turn"
+    assert cluster.myself.config_epoch == 5, "the node with the smaller ID moves"
     epochs.resolve_collision(cluster, larger)
     assert cluster.myself.config_epoch == cluster.current_epoch == 6
     epochs.resolve_collision(cluster, larger)
@@ -123,7 +125,7 @@ def test_the_smaller_id_resolves_an_epoch_collision() -> None:
 
 
 def test_a_chain_of_meets_connects_all_nodes() -> None:
-    """Each node is only told of the next one, and none has an epoch: all know all in the end."""
+    """Each node meets only the next one, and all start with config epoch 0."""
     world = World(seed=3, primaries=8, replicas=0)
     for one, other in zip(world.members, world.members[1:], strict=False):
         address = (other.host, other.port, other.port + 10_000, True)
@@ -165,7 +167,7 @@ def test_fail_requires_a_majority_of_recent_reports() -> None:
     health.add_report(cluster, suspect, second)
     assert suspect.health is Health.PFAIL, "the first report is too old"
     gossip.on_gossip(cluster, empty, gossip.collect(cluster, "")[-1:])
-    assert empty.id not in suspect.failure_reports, "who has no slots has no say"
+    assert empty.id not in suspect.failure_reports, "a node without slots makes no failure reports"
     health.add_report(cluster, suspect, first)
     assert suspect.health is Health.FAIL
 
@@ -219,13 +221,13 @@ def test_each_reason_to_refuse_a_vote() -> None:
     assert ask(epoch=6) is Refusal.OLD_EPOCH
     votes.on_vote_request(cluster, candidate, Message(messages.AUTH_REQUEST, header, 7, 0))
     assert (cluster.last_vote_epoch, cluster.voted_for) == (7, candidate.id)
-    assert ask() is None, "the same vote may be given again: it may have been lost"
+    assert ask() is None, "a lost vote can be sent again"
     cluster.must_sync = False  # it is on disk
     votes.on_vote_request(cluster, candidate, Message(messages.AUTH_REQUEST, header, 7, 0))
-    assert not cluster.must_sync, "a candidate that asks again waits for the disk again"
+    assert not cluster.must_sync, "a repeated vote needs no second sync"
     assert ask(rival) is Refusal.ALREADY_VOTED
     assert ask(rival, epoch=8) is Refusal.VOTED_FOR_SIBLING
-    assert ask(epoch=8) is None, "it has not won, or it would not ask"
+    assert ask(epoch=8) is None, "the same candidate is exempt from rule 4"
     cluster.now_ms += 2 * cluster.node_timeout_ms
     assert ask(rival, epoch=9) is None
     cluster.assign(span(0, 99), None)

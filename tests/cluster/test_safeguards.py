@@ -1,7 +1,4 @@
-"""Every safeguard is good for something: without it, a check finds what goes wrong.
-
-With the safeguard the same runs go well.
-"""
+"""Each safeguard is necessary: a scenario passes with it, and fails a check without it."""
 
 from __future__ import annotations
 
@@ -10,7 +7,7 @@ import pytest
 from pyredis.lab.cluster.kind import CLUSTERS
 from tests.support.safeguards import assert_complete, assert_needed
 
-pytestmark = pytest.mark.timeout(600)  # some have to try many seeds
+pytestmark = pytest.mark.timeout(600)  # some cases try many seeds
 
 SEEDS = range(1, 31)
 TIMEOUT = "config *: cluster-node-timeout 1000\n"
@@ -56,7 +53,7 @@ end 5s
     ),
     "minority-stops": ("minority", f"{CUT_OFF}end 12s\n"),
     "rejoin-delay": ("replaced", f"{CUT_OFF}end 12s\n"),
-    "suspension": (  # a write that came while it slept is acknowledged after its replacement
+    "suspension": (  # a write received during the stall is acknowledged after the failover
         "expectation",
         """\
 cluster 3 x 2

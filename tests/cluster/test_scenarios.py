@@ -1,4 +1,4 @@
-"""The situations of a cluster, one scenario each, in the simulator."""
+"""Runs the cluster scenarios in ``scenarios/`` in the simulator."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster node without a process: loading, copies, and what it tells of its data."""
+"""The cluster service without a process: loading, replication offsets and ``nodes.conf``."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_data_of_another_shard_gives_no_replication_offset() -> None:
     clock.advance(5)
     node.engine.begin_batch()
     replication.history.offset = 7
-    replication.replica.down_since_ms = service.engine.monotonic_ms  # a copy has come, and the end
+    replication.replica.down_since_ms = service.engine.monotonic_ms  # it synced, then lost the link
     assert (service.offset(), service.silence_ms()) == (7, 0)
     roles.become_replica(service.cluster, second)
     service.finish()
@@ -199,7 +199,7 @@ def test_moving_slots_does_not_wait_for_the_disk() -> None:
     clock.advance(SYNC_DELAY_MS)
     node.engine.begin_batch()
     node.engine.end_batch()
-    assert shell.is_synced, "but soon a power cut must not undo it"
+    assert shell.is_synced, "the write is synced after a delay"
     assert client("CLUSTER", "SETSLOT", 9, "IMPORTING", other.id) == b"OK"
     assert not shell.is_synced
     assert client("CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")

@@ -1,4 +1,4 @@
-"""Keys that do not count are deleted a few at a time, and are never taken for others."""
+"""The keys of lost slots are hidden, deleted in slices, and never mistaken for current data."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def test_the_mark_exists_until_trimming_is_complete() -> None:
     assert db.data[mark] == describe(lost).encode()
     assert slot_of(mark) == 0
     rest = dict(db.data)
-    trimmer.follow(ALL)  # the end of this life; the next one finds the mark
+    trimmer.follow(ALL)  # simulates a restart; the next trimmer finds the mark
     db.clear()
     for key, value in rest.items():
         db.store(key, value, "set")
@@ -160,7 +160,7 @@ def test_a_promoted_replica_finishes_the_trimming_of_its_primary() -> None:
     roles.set_primary_of(cluster, cluster.myself, old)
     old.config_epoch = 2
     lose(node, ALL >> 1)
-    assert len(node.engine.ks.dbs[0].data) == 100  # that is up to the primary
+    assert len(node.engine.ks.dbs[0].data) == 100  # only the primary deletes keys
     roles.become_primary(cluster, old.slots, 9)
     roles.drop_lost_keys(cluster)
     node.service.finish()

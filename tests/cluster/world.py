@@ -1,14 +1,14 @@
-"""A world in memory: many cluster machines, virtual time, seeded delays.
+"""Many cluster state machines in one process, with virtual time and seeded network delays.
 
-Each member has a server of paper (an offset, and whom it follows) and a disk that keeps its
-``nodes.conf``. All that happens is in one heap, so a seed gives the same story each time.
+Each member has a stub server (a replication offset and a primary) and a string as its
+``nodes.conf``. All events are in one heap, so a seed reproduces a run.
 
     world = World(seed=1, primaries=3, replicas=1)
     world.form()
     world.kill(world.members[0])
     world.run(5000, world.is_served)
 
-What must always hold is checked at every step; ``check_settled`` tells what must hold in the end.
+The safety invariants are checked at every step; ``check_settled`` checks the final state.
 """
 
 from __future__ import annotations
@@ -52,14 +52,14 @@ TICK = Tick()
 
 
 class StubServer:
-    """The data node of a member, as far as the cluster has to know it."""
+    """A stand-in for the data node, which implements ``ServerQueries``."""
 
     def __init__(self, member: StubNode) -> None:
         self.member = member
         self.written = 0  # the replication offset
         self.primary: tuple[str, int] | None = None
         self.last_contact_ms = 0
-        self.keys = 0  # the slots that have some
+        self.keys = 0  # the bitmap of the slots that have keys
         self.is_paused = self.is_deferring = False
         self.loading = False
 
@@ -92,7 +92,7 @@ class StubServer:
 
 
 class Endpoint:
-    """One end of a connection. What is sent by it arrives in order, or not at all."""
+    """One end of a connection. Data sent from it arrives in order, or not at all."""
 
     __slots__ = ("arrives_ms", "is_open", "number", "other", "owner")
 
@@ -104,7 +104,7 @@ class Endpoint:
 
 
 class StubNode:
-    """A node: its machine, its server, its disk."""
+    """A cluster node: its state machine, stub server and ``nodes.conf``."""
 
     def __init__(self, world: World, port: int, options: dict[str, Any]) -> None:
         self.world, self.port, self.host = world, port, "10.0.0.1"
@@ -122,7 +122,7 @@ class StubNode:
         self.start()
 
     def start(self) -> None:
-        """Begin a life, with what the disk has kept."""
+        """Start or restart the node from its ``nodes.conf``."""
         world = self.world
         self.is_up, self.is_frozen = True, False
         self.endpoints: dict[int, Endpoint] = {}
@@ -158,25 +158,25 @@ class StubNode:
         was_replica = self.cluster.myself.is_replica
         actions = self.machine.step(self.world.now_ms, event)
         self.perform(actions)
-        assert self.routes == self.served(), "clients are sent by an old table"
+        assert self.routes == self.served(), "the routes changed without RoutesChanged"
         if was_replica and not self.cluster.myself.is_replica:
             self.world.promoted(self)
         if self.cluster.current_epoch != self.top_epoch or self.id != self.known_as:
             is_later = self.cluster.current_epoch > self.top_epoch or self.id != self.known_as
-            assert is_later, "the current epoch goes back"
+            assert is_later, "the current epoch has decreased"
             self.top_epoch, self.known_as = self.cluster.current_epoch, self.id
 
     def command(self, job: Callable[[], Any]) -> Any:
-        """Run what a client asks for."""
+        """Run ``job`` as a client command, perform its actions, and return its result."""
         self.machine.at(self.world.now_ms)
         try:
             return job()
         finally:
             self.perform(self.machine.finish())
-            assert self.routes == self.served(), "clients are sent by an old table"
+            assert self.routes == self.served(), "the routes changed without RoutesChanged"
 
     def served(self) -> tuple[int, int]:
-        """The slots for any client, and for those that read from a replica."""
+        """Return the slots served to all clients, and those served to READONLY clients."""
         return stable_slots(self.cluster), stable_slots(self.cluster, for_reads=True)
 
     def persist(self) -> None:
@@ -188,7 +188,7 @@ class StubNode:
             return
         self.file = action.content
         for vote in action.then:
-            if endpoint := self.endpoints.get(vote.link):  # it may have had to wait for long
+            if endpoint := self.endpoints.get(vote.link):  # the link may have closed meanwhile
                 self.world.voted(self, endpoint.other.owner)
                 self.world.send(endpoint, vote.data)
 
@@ -237,7 +237,7 @@ class StubNode:
 
 
 class World:
-    """Time, the network, and what must always hold."""
+    """The virtual clock, the network, the nodes, and the checks of the safety invariants."""
 
     def __init__(
         self,
@@ -253,8 +253,8 @@ class World:
         self.count = 0
         self.packets = self.bytes = 0
         self.cuts: set[tuple[int, int]] = set()
-        self.drop = 0.0  # the part of all packets that is lost
-        self.repeat = 0.0  # ... and that comes once more, up to two seconds later
+        self.drop = 0.0  # the fraction of packets that is dropped
+        self.repeat = 0.0  # the fraction that is duplicated, up to two seconds later
         self.delays_ms = (0, 1, 1, 2)
         self.votes: dict[tuple[str, int], str] = {}
         self.winners: dict[int, str] = {}
@@ -271,7 +271,7 @@ class World:
         heapq.heappush(self.heap, (max(at_ms, self.now_ms), self.count, job, arguments))
 
     def run(self, duration_ms: int, until: Callable[[], bool] | None = None) -> bool:
-        """Let time pass; returns whether the condition was met."""
+        """Advance time by ``duration_ms``, or until ``until()`` is true; return whether it is."""
         end_ms, heap = self.now_ms + duration_ms, self.heap
         checked_ms, every_ms = -1, 1 + (len(self.members) // 20) ** 2
         while heap and heap[0][0] <= end_ms:
@@ -343,7 +343,7 @@ class World:
             endpoint.owner.event(Lost(endpoint.number))
 
     def close(self, endpoint: Endpoint | None) -> None:
-        """One end is closed; the other hears of it unless the network is cut."""
+        """Close one end. The other end is notified unless the network is partitioned."""
         if endpoint is not None and endpoint.is_open:
             endpoint.is_open = False
             if endpoint.other is not endpoint and not self.is_cut(
@@ -384,7 +384,7 @@ class World:
     # Data
 
     def sync(self, replica: StubNode) -> None:
-        """Copy the primary's data now and then, as long as it is the primary."""
+        """Copy the primary's offset and keys to a replica, if they are connected."""
         server = replica.server
         if server.primary is None or not replica.is_up:
             return
@@ -395,7 +395,7 @@ class World:
             server.keys = primary.server.keys
 
     def write(self) -> None:
-        """A client writes to every primary that takes it."""
+        """Send one write to every primary that accepts it, and replicate it."""
         for member in self.members:
             cluster = member.cluster
             can_write = cluster.is_ok and cluster.myself.slots and not member.server.is_paused
@@ -405,22 +405,22 @@ class World:
         for member in self.members:
             self.sync(member)
 
-    # What must always hold
+    # Safety invariants
 
     def voted(self, voter: StubNode, candidate: StubNode) -> None:
-        """One vote of a voter in an epoch, also over restarts."""
+        """Assert that a voter votes once per epoch, also across restarts."""
         key = (voter.id, voter.cluster.last_vote_epoch)
         assert self.votes.setdefault(key, candidate.id) == candidate.id, f"two votes: {key}"
 
     def promoted(self, member: StubNode) -> None:
-        """One winner in an epoch."""
+        """Assert that an epoch has one winner."""
         epoch = member.cluster.myself.config_epoch
         assert self.winners.setdefault(epoch, member.id) == member.id, f"two winners in {epoch}"
 
     # Forming a cluster
 
     def form(self, limit_ms: int = 60_000) -> None:
-        """Introduce all to the first, give out the slots, attach the replicas."""
+        """Form the cluster: assign slots and epochs, connect the nodes, and attach the replicas."""
         first = self.members[0]
         bounds = [number * slots.SLOTS // self.shards for number in range(self.shards + 1)]
         for number, member in enumerate(self.members[: self.shards]):
@@ -432,7 +432,7 @@ class World:
         for member in self.members[1:]:
             address = (member.host, member.port, member.port + 10_000, True)
             first.command(lambda a=address: members.start_handshake(first.cluster, *a))
-        assert self.run(limit_ms, self.is_known), "not everybody knows everybody"
+        assert self.run(limit_ms, self.is_known), "the nodes do not all know each other"
         for number, member in enumerate(self.members[self.shards :]):
             cluster = member.cluster
             primary = cluster.nodes[self.members[number % self.shards].id]
@@ -443,14 +443,14 @@ class World:
         size = len(self.members)
         return all(len(m.cluster.nodes) == size and not m.cluster.handshakes for m in self.members)
 
-    # Looking
+    # Queries
 
     @property
     def running(self) -> list[StubNode]:
         return [member for member in self.members if member.is_up and not member.is_frozen]
 
     def is_served(self) -> bool:
-        """Whether clients can write to every slot."""
+        """Return whether clients can write to every slot."""
         served = 0
         for member in self.members:
             if member.is_up and member.is_primary and member.cluster.is_ok:
@@ -458,7 +458,7 @@ class World:
         return served == slots.ALL
 
     def is_settled(self) -> bool:
-        """Whether all who live see the same, and it is true."""
+        """Return whether all slots are served, and all running nodes have the correct view."""
         running = self.running
         if not self.is_served() or not all(member.cluster.is_ok for member in running):
             return False
@@ -478,7 +478,7 @@ class World:
         )
 
     def check_settled(self) -> None:
-        """What must hold once all is quiet."""
+        """Assert that each slot has one owner, and that the config epochs are distinct."""
         running = self.running
         owners = [member for member in running if member.is_primary and member.cluster.myself.slots]
         union = 0
