@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+import pytest
+
 from tests.soak.costs import case, compare_servers, populate, targets
 from tests.support import EngineClient, new_client
 
@@ -33,6 +35,7 @@ def test_no_input_takes_long() -> None:
         assert client.engine.stats.unexpected_errors == 0, f"case {number}"
 
 
+@pytest.mark.needs("redis-server")
 def test_both_servers_are_measured() -> None:
     found = compare_servers(SEED, iter(range(12)))
     assert len(found) == 12

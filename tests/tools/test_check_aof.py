@@ -77,7 +77,7 @@ def verdicts(out: str) -> list[str]:
     return [re.sub(r" ok_up_to_line=\d+,", "", line) for line in lines]
 
 
-@pytest.mark.sample(4)
+@pytest.mark.needs("redis-check-aof")
 @pytest.mark.parametrize("name", FILES)
 def test_verdict_matches_redis(name: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"
@@ -88,7 +88,7 @@ def test_verdict_matches_redis(name: str, tmp_path: Path) -> None:
     assert path.read_bytes() == FILES[name]
 
 
-@pytest.mark.sample(1)
+@pytest.mark.needs("redis-check-aof")
 @pytest.mark.parametrize("name", ["cut", "open", "zeros", "zeros in a value", "garbage"])
 def test_repair_matches_redis(name: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"
@@ -175,6 +175,7 @@ def test_non_aof_file_is_not_emptied(
     assert path.read_bytes() == text
 
 
+@pytest.mark.needs("redis-check-aof")
 @pytest.mark.parametrize("until", ["300", "250", "100", "50"])
 def test_truncate_to_timestamp_matches_redis(until: str, tmp_path: Path) -> None:
     path = tmp_path / "appendonly.aof"

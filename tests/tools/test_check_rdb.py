@@ -78,6 +78,7 @@ def test_every_value_type_written_by_redis_is_accepted(
     assert f"[info] {len(VALUES)} keys read" in out
 
 
+@pytest.mark.needs("redis-check-rdb")
 @pytest.mark.parametrize(
     ("data", "words"),
     [
@@ -108,6 +109,7 @@ def test_missing_file_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().err == "Cannot open file /nowhere: No such file or directory\n"
 
 
+@pytest.mark.needs("redis-check-rdb")
 @pytest.mark.parametrize("arguments", [[], ["a", "b"], ["--what"]])
 def test_invalid_arguments_exit_with_the_status_of_redis(
     arguments: list[str], capsys: pytest.CaptureFixture[str]
