@@ -11,6 +11,8 @@ From fakeredis, change only the import::
         server.faults.lose_next_reply()
         client.incr("visits")  # redis-py retries, so this counts twice
 
+``SentinelGroup`` and ``Cluster`` are groups of such servers, with failovers and partitions.
+
 Importing this package is cheap: each name is imported when it is first used. The clients need
 redis-py 4.6 or later (``pip install 'pyredis-server[testing]'``), or valkey-py.
 """
@@ -27,6 +29,10 @@ if TYPE_CHECKING:
     from pyredis.testing.fake_server import TcpFakeServer as TcpFakeServer
     from pyredis.testing.faults import Fault as Fault
     from pyredis.testing.faults import Faults as Faults
+    from pyredis.testing.groups.cluster import Cluster as Cluster
+    from pyredis.testing.groups.cluster import SlotMove as SlotMove
+    from pyredis.testing.groups.group import GroupNode as GroupNode
+    from pyredis.testing.groups.sentinel import SentinelGroup as SentinelGroup
     from pyredis.testing.history import Command as Command
     from pyredis.testing.redis_clients import FakeAsyncConnection as FakeAsyncConnection
     from pyredis.testing.redis_clients import FakeAsyncRedis as FakeAsyncRedis
@@ -42,13 +48,16 @@ if TYPE_CHECKING:
     from pyredis.testing.valkey_clients import FakeValkey as FakeValkey
 
 _NAMES_BY_MODULE = {
+    "groups.cluster": "Cluster SlotMove",
     "errors": "UsageError",
     "fake_server": "FakeServer TcpFakeServer",
     "faults": "Fault Faults",
+    "groups.group": "GroupNode",
     "history": "Command",
     "redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection FakeRedisConnection "
     "FakeAsyncConnection FakeAsyncRedisConnection",
     "runtime": "Time",
+    "groups.sentinel": "SentinelGroup",
     "server": "Server",
     "valkey_clients": "FakeValkey FakeStrictValkey FakeAsyncValkey",
 }

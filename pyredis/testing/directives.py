@@ -24,6 +24,20 @@ def directive_name(key: str | bytes) -> str:
     return name if name in BY_NAME else name.replace("_", "-")
 
 
+def settings_of(
+    password: str | None, users: Mapping[str, str] | None, directives: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return a server's options as directives, by name. Raises UsageError for unknown names."""
+    settings = {directive_name(key): value for key, value in directives.items()}
+    if password is not None:
+        settings["requirepass"] = password
+    if users:
+        settings["user"] = [f"{name} {rules}" for name, rules in users.items()]
+    for name in settings:
+        _check_name(name)
+    return settings
+
+
 def config_text(directives: Mapping[Any, Any]) -> str:
     """Return redis.conf lines for a mapping of directives. Raises UsageError for unknown names.
 
@@ -36,9 +50,9 @@ def config_text(directives: Mapping[Any, Any]) -> str:
         _check_name(name)
         values = value if isinstance(value, (list, tuple)) else [value]
         if name in _REPEATABLE:
-            lines += [f"{name} {_text(each)}" for each in values]
+            lines += [f"{name} {as_text(each)}" for each in values]
         else:
-            lines.append(f"{name} {_quoted(map(_text, values))}")
+            lines.append(f"{name} {_quoted(map(as_text, values))}")
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -51,7 +65,8 @@ def _check_name(name: str) -> None:
         raise UsageError(f"There is no option or directive {name!r}{hint}")
 
 
-def _text(value: Any) -> str:
+def as_text(value: Any) -> str:
+    """Return one word of a directive as text, without quotes."""
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, os.PathLike):

@@ -34,15 +34,11 @@ class Runtime:
     """The state that the nodes of one server or group share.
 
     Unless stated otherwise, methods of the runtime and of its nodes require ``lock``.
-
-    With ``stepwise``, ``advance`` stops at every deadline and cron tick. Nodes that exchange
-    heartbeats need that, because a jump would look like a failure of all their peers.
     """
 
-    def __init__(self, stepwise: bool = False) -> None:
+    def __init__(self) -> None:
         self.lock = threading.RLock()
         self.clock = MovableClock()
-        self.stepwise = stepwise
         self.nodes: list[InProcessNode] = []
         self.ready: deque[InProcessNode] = deque()  # nodes with queued work; may repeat
         self.listener: Listener | None = None
@@ -136,15 +132,7 @@ class Runtime:
     def advance(self, duration_ms: int) -> None:
         """Move the clock forward, and run everything that becomes due."""
         self.poll()
-        left_ms = duration_ms
-        while left_ms > 0:
-            due_ms = self.due_ms() if self.stepwise else None
-            step_ms = left_ms
-            if due_ms is not None:
-                step_ms = max(1, min(due_ms - self.clock.monotonic_ms(), left_ms))
-            self.clock.advance(step_ms)
-            left_ms -= step_ms
-            self.poll()
+        self.clock.advance(duration_ms)
         for node in self.nodes:
             node.request_full_expiry()
         self.poll()

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import socket
 import ssl
 import tempfile
 import weakref
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import quote
 
+from pyredis.assembly import DataKind, NodeKind
 from pyredis.net.tls import TLSError, server_context
+from pyredis.node.node import Node
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.protocol.resp import Error
-from pyredis.testing.directives import config_text, directive_name
+from pyredis.testing.directives import config_text, settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.faults import Faults
 from pyredis.testing.history import Command
@@ -27,80 +30,34 @@ if TYPE_CHECKING:
     import redis.asyncio
 
 
-class Server:
-    """A server in the process of the test. It runs from its creation until ``close``.
-
-    Use it in ``with`` or ``async with``::
-
-        with Server(maxmemory="10mb") as server:
-            client = server.client(decode_responses=True)
-            client.set("session", "abc", ex=3600)
-            server.time.advance(hours=2)
-            assert client.get("session") is None
-
-    Subprocesses and programs in other languages reach the same data at ``url``. The server's files
-    (RDB, AOF, redis.conf) are in memory. One background thread serves the port.
-
-    Args:
-        password: The password of the default user. ``client()`` and ``url`` include it.
-        users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
-        tls: Serve only TLS, with a temporary certificate for 127.0.0.1 and localhost that
-            ``ca_file`` verifies. This needs the package trustme. To use your own certificate, give
-            ``tls_cert_file``, ``tls_key_file`` and ``tls_ca_cert_file`` instead. Clients need no
-            certificate unless ``tls_auth_clients`` is given.
-        host: The address to listen on.
-        port: The port to listen on; by default a free one.
-        config: Directives of redis.conf, as ``{"maxmemory-policy": "allkeys-lru"}``.
-        **directives: More directives, with underscores for hyphens: ``appendonly=True``.
-
-    Raises:
-        UsageError: An option or a directive is unknown or invalid, or the port is taken.
-    """
+class ServerHandle:
+    """The public interface of a node with a real port: of a ``Server``, or of a group's node."""
 
     def __init__(
         self,
-        *,
-        password: str | None = None,
-        users: Mapping[str, str] | None = None,
-        tls: bool = False,
-        host: str = HOST,
-        port: int = 0,
-        config: Mapping[str, Any] | None = None,
-        **directives: Any,
+        runtime: Runtime,
+        sock: socket.socket,
+        host: str,
+        settings: Mapping[str, Any],
+        make_kind: Callable[[], NodeKind[Node]] = DataKind,
     ) -> None:
-        given = {**(config or {}), **directives}
-        settings = {directive_name(key): value for key, value in given.items()}
-        if password is not None:
-            settings["requirepass"] = password
-        if users:
-            settings["user"] = [f"{name} {rules}" for name, rules in users.items()]
-        host = settings.pop("bind", host)
-        port = settings.pop("tls-port", settings.pop("port", port))
-        config_text(settings)  # check the names before anything needs to be cleaned up
-
-        self._runtime = Runtime()
-        self._cleanup = contextlib.ExitStack()
-        self._tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
-        self._async_tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
-        self._uses_tls = tls or "tls-cert-file" in settings
-        try:
-            self._start(host, port, settings)
-        except BaseException:
-            self.close()
-            raise
-
-    def _start(self, host: str, port: int, settings: dict[str, Any]) -> None:
-        sock = self._cleanup.enter_context(bind(host, port))
+        """Configure a node for ``sock``, which is bound to ``host``. ``_start`` boots it."""
+        self._runtime = runtime
+        self._sock = sock
         self._host = HOST if host in ("0.0.0.0", "", "localhost") else host
         self._port: int = sock.getsockname()[1]
-        settings |= {"bind": host or "*", "port": self._port}
+        self._tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._async_tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._uses_tls = "tls-cert-file" in settings
+        settings = {**settings, "bind": host or "*", "port": self._port}
         if self._uses_tls:
-            if "tls-cert-file" not in settings:
-                settings |= self._issue_certificate()
             settings = {"tls-auth-clients": "no", **settings, "port": 0, "tls-port": self._port}
-        node = self._node = InProcessNode(self._runtime, config_text(settings))
+        self._node = InProcessNode(runtime, config_text(settings), make_kind)
         if acl_file := settings.get("aclfile"):
-            node.initial_files[str(acl_file)] = _read(acl_file)
+            self._node.initial_files[str(acl_file)] = _read(acl_file)
+
+    def _start(self) -> None:
+        node = self._node
         with self._runtime.lock:
             node.start()
             config = node.engine.config
@@ -112,17 +69,7 @@ class Server:
                     context = server_context(config)
                 except TLSError as error:
                     raise UsageError(f"{str(error).rstrip('!.')}.") from None
-            Port(node, sock, context).set_accepting(True)
-            self._runtime.run()
-
-    def _issue_certificate(self) -> dict[str, Any]:
-        authority = require("trustme", "Server(tls=True)").CA()
-        folder = Path(self._cleanup.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-")))
-        ca_file, own_file = folder / "ca.pem", folder / "server.pem"
-        authority.cert_pem.write_to_path(ca_file)
-        certificate = authority.issue_cert(*{HOST, "localhost", self._host})
-        certificate.private_key_and_cert_chain_pem.write_to_path(own_file)
-        return {"tls-cert-file": own_file, "tls-key-file": own_file, "tls-ca-cert-file": ca_file}
+            Port(node, self._sock, context).set_accepting(True)
 
     # Address
 
@@ -182,22 +129,32 @@ class Server:
         return client
 
     def _new_client(self, client_class: Any, connection: type, options: dict[str, Any]) -> Any:
-        from pyredis.testing.connections import client_parameters, initialize
+        from pyredis.testing.connections import initialize
+
+        options = self._client_options([client_class], options)
+        options |= {"host": self._host, "port": self._port}
+        if self._uses_tls:
+            return client_class(**options)
+        client = client_class.__new__(client_class)
+        initialize(client, client_class, connection, options, {})
+        return client
+
+    def _client_options(self, classes: list[Any], options: dict[str, Any]) -> dict[str, Any]:
+        """Check that one of ``classes`` accepts each option, and add the password and TLS."""
+        from pyredis.testing.connections import client_parameters
 
         self._runtime.check_open()
         for name in options:
             if name in ("host", "port", "unix_socket_path", "connection_pool"):
                 raise UsageError(f"The option {name!r} cannot be given: the server supplies it.")
-            if name not in client_parameters(client_class):
+            if not any(name in client_parameters(each) for each in classes):
                 raise UsageError(f"The client of redis-py has no option {name!r}.")
-        defaults: dict[str, Any] = {"host": self._host, "port": self._port}
+        defaults: dict[str, Any] = {}
         if options.keys().isdisjoint(("username", "credential_provider")):
             defaults["password"] = self._password
         if self._uses_tls:
-            return client_class(**defaults | {"ssl": True, "ssl_ca_certs": self._ca_file} | options)
-        client = client_class.__new__(client_class)
-        initialize(client, client_class, connection, defaults | options, {})
-        return client
+            defaults |= {"ssl": True, "ssl_ca_certs": self._ca_file}
+        return defaults | options
 
     # Control
 
@@ -261,6 +218,71 @@ class Server:
             self._runtime.check_open()
             self._node.kill()
 
+    def _close_clients(self) -> None:
+        for client in list(self._tls_clients):
+            client.close()
+
+    async def _close_async_clients(self) -> None:
+        for client in list(self._async_tls_clients):
+            await client.connection_pool.disconnect()
+
+
+class Server(ServerHandle):
+    """A server in the process of the test. It runs from its creation until ``close``.
+
+    Use it in ``with`` or ``async with``::
+
+        with Server(maxmemory="10mb") as server:
+            client = server.client(decode_responses=True)
+            client.set("session", "abc", ex=3600)
+            server.time.advance(hours=2)
+            assert client.get("session") is None
+
+    Subprocesses and programs in other languages reach the same data at ``url``. The server's files
+    (RDB, AOF, redis.conf) are in memory. One background thread serves the port.
+
+    Args:
+        password: The password of the default user. ``client()`` and ``url`` include it.
+        users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
+        tls: Serve only TLS, with a temporary certificate for 127.0.0.1 and localhost that
+            ``ca_file`` verifies. This needs the package trustme. To use your own certificate, give
+            ``tls_cert_file``, ``tls_key_file`` and ``tls_ca_cert_file`` instead. Clients need no
+            certificate unless ``tls_auth_clients`` is given.
+        host: The address to listen on.
+        port: The port to listen on; by default a free one.
+        config: Directives of redis.conf, as ``{"maxmemory-policy": "allkeys-lru"}``.
+        **directives: More directives, with underscores for hyphens: ``appendonly=True``.
+
+    Raises:
+        UsageError: An option or a directive is unknown or invalid, or the port is taken.
+    """
+
+    def __init__(
+        self,
+        *,
+        password: str | None = None,
+        users: Mapping[str, str] | None = None,
+        tls: bool = False,
+        host: str = HOST,
+        port: int = 0,
+        config: Mapping[str, Any] | None = None,
+        **directives: Any,
+    ) -> None:
+        settings = settings_of(password, users, {**(config or {}), **directives})
+        host = settings.pop("bind", host)
+        port = settings.pop("tls-port", settings.pop("port", port))
+        with contextlib.ExitStack() as cleanup:
+            sock = cleanup.enter_context(bind(host, port))
+            if tls and "tls-cert-file" not in settings:
+                settings |= issue_certificate(cleanup, host)
+            super().__init__(Runtime(), sock, host, settings)
+            cleanup.callback(self._close_clients)
+            cleanup.callback(self._runtime.close)
+            with self._runtime.lock:
+                self._start()
+                self._runtime.run()
+            self._cleanup = cleanup.pop_all()
+
     def reset(self) -> None:
         """Return to the state of a new server with the same options and port.
 
@@ -275,10 +297,7 @@ class Server:
 
     def close(self) -> None:
         """Stop the server and release its port, thread and files. A second call does nothing."""
-        with self._cleanup:
-            self._runtime.close()
-            for client in list(self._tls_clients):
-                client.close()
+        self._cleanup.close()
 
     def __enter__(self) -> Self:
         self._runtime.check_open()
@@ -292,14 +311,24 @@ class Server:
 
     async def __aexit__(self, *exception: object) -> None:
         try:
-            for client in list(self._async_tls_clients):
-                await client.connection_pool.disconnect()
+            await self._close_async_clients()
         finally:
             self.close()
 
     def __repr__(self) -> str:
         state = "closed" if self._runtime.closed else f"{self._host}:{self._port}"
         return f"<pyredis.testing.Server {state}>"
+
+
+def issue_certificate(cleanup: contextlib.ExitStack, host: str) -> dict[str, Any]:
+    """Return the directives for a new certificate, in temporary files that ``cleanup`` removes."""
+    authority = require("trustme", "The option tls=True").CA()
+    folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-")))
+    ca_file, own_file = folder / "ca.pem", folder / "server.pem"
+    authority.cert_pem.write_to_path(ca_file)
+    certificate = authority.issue_cert(*{HOST, "localhost", host or HOST})
+    certificate.private_key_and_cert_chain_pem.write_to_path(own_file)
+    return {"tls-cert-file": own_file, "tls-key-file": own_file, "tls-ca-cert-file": ca_file}
 
 
 def _read(path: Any) -> bytes:

@@ -1,0 +1,1 @@
+"""Groups of in-process nodes: ``SentinelGroup`` and ``Cluster``, and the network between them."""

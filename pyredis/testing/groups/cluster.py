@@ -1,0 +1,397 @@
+"""``Cluster``: the shards of a Redis Cluster inside a test."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.slots import SLOTS, slot_of
+from pyredis.cluster.server.kind import ClusterKind
+from pyredis.cluster.server.service import ClusterNode
+from pyredis.config.config import decode, encode
+from pyredis.testing.directives import settings_of
+from pyredis.testing.errors import UsageError, require
+from pyredis.testing.groups.group import Group, GroupNode, check_count
+from pyredis.testing.node import HOST
+
+if TYPE_CHECKING:
+    import redis
+    import redis.asyncio
+
+    from pyredis.assembly import Ports
+    from pyredis.cluster.model.view import Cluster as View
+    from pyredis.engine.engine import Engine
+    from pyredis.testing.groups.network import Links
+
+_NODES_CONF: Final = "nodes.conf"
+_FIRST_BUS_PORT: Final = 16379
+_MIGRATE_TIMEOUT_MS: Final = 1000
+
+Key = str | bytes
+
+
+class Cluster(Group):
+    """A Redis Cluster in the process of the test, with a real port for each node.
+
+    The cluster is ready when it has been created, and runs until ``close``. Use it in ``with`` or
+    ``async with``. All timeouts have Redis' defaults, because the test moves the clock::
+
+        with Cluster() as cluster:
+            client = cluster.client()
+            client.set("key", "value")
+            cluster.primary_of("key").kill()
+            cluster.time.advance(seconds=20)  # or cluster.settle()
+            assert client.get("key") == b"value"
+
+    The nodes are named ``node1``, ``node2`` and so on, the first primaries first; see
+    ``GroupNode``. The slots are divided evenly. Unless a fault is in the way, a write has reached
+    the replicas before the next command runs. The cluster bus is in memory, so other servers cannot
+    join.
+
+    Args:
+        shards: The number of primaries. A failover needs at least three.
+        replicas: The number of replicas of each primary.
+        password: The password of all nodes. The nodes, ``client()`` and ``url`` use it.
+        users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
+        tls: Serve only TLS on all ports, as for ``Server``.
+        config: Directives of redis.conf for all nodes, as ``{"cluster-node-timeout": 5000}``.
+        **directives: More directives, with underscores for hyphens.
+
+    Raises:
+        UsageError: An option or a directive is unknown or invalid.
+    """
+
+    def __init__(
+        self,
+        *,
+        shards: int = 3,
+        replicas: int = 1,
+        password: str | None = None,
+        users: Mapping[str, str] | None = None,
+        tls: bool = False,
+        config: Mapping[str, Any] | None = None,
+        **directives: Any,
+    ) -> None:
+        check_count("shards", shards, 1)
+        check_count("replicas", replicas, 0)
+        self._shards = shards
+        self._size = shards * (1 + replicas)
+        super().__init__(settings_of(password, users, {**(config or {}), **directives}), tls)
+
+    def _add_nodes(self, settings: dict[str, Any]) -> None:
+        # A node without peers would otherwise not know its address.
+        common = {"cluster-enabled": True, "cluster-announce-ip": HOST} | settings
+        common["tls-cluster"] = "tls-cert-file" in settings
+        for index in range(self._size):
+            bus_port = _FIRST_BUS_PORT + index
+            own = common | {"cluster-port": bus_port}
+            node = self._add(f"node{index + 1}", own, _InProcessClusterNode)
+            self._network.bus_ports[bus_port] = node._links
+
+    def _form(self) -> None:
+        """Create the cluster with the commands that ``redis-cli --cluster create`` sends."""
+        nodes, shards = self._nodes, self._shards
+        for index, node in enumerate(nodes[:shards]):
+            first, end = (round(each * SLOTS / shards) for each in (index, index + 1))
+            node._call("CLUSTER", "ADDSLOTSRANGE", first, end - 1)
+        for index, node in enumerate(nodes):
+            node._call("CLUSTER", "SET-CONFIG-EPOCH", index + 1)
+        for index, node in enumerate(nodes[1:], 1):
+            nodes[0]._call("CLUSTER", "MEET", HOST, node.port, _FIRST_BUS_PORT + index)
+        self._simulate_until(self._why_incomplete)
+        for index, node in enumerate(nodes[shards:]):
+            node._call("CLUSTER", "REPLICATE", _id(nodes[index % shards]))
+        # CLUSTER SLOTS omits a replica until its offset is positive, so send it something.
+        self._simulate_until(self._why_unsettled)
+        for node in nodes[:shards]:
+            node._node.later(partial(_parts(node).replication.request_acks, urgent=True))
+
+    def _why_incomplete(self) -> str:
+        knows_all = all(len(_view(node).nodes) == self._size for node in self._nodes)
+        return "" if knows_all else "the nodes do not know each other"
+
+    # Nodes
+
+    @property
+    def primaries(self) -> list[GroupNode]:
+        """The nodes that own slots, in the order of their slots. Some may have been killed."""
+        return [node for node, _ in sorted(self._owners().items(), key=lambda x: x[1] & -x[1])]
+
+    @property
+    def replicas(self) -> list[GroupNode]:
+        """All nodes except ``primaries``, whether they are running or not."""
+        owners = self._owners()
+        return [node for node in self._nodes if node not in owners]
+
+    @property
+    def url(self) -> str:
+        """The URL of a running node, for ``RedisCluster.from_url`` or ``redis-cli -c -u``."""
+        return next((node for node in self._nodes if node.is_running), self._nodes[0]).url
+
+    @staticmethod
+    def slot_of(key: Key | int) -> int:
+        """Return the hash slot of a key. An integer is a slot already, and is only checked."""
+        if isinstance(key, (str, bytes)):
+            return slot_of(_bytes(key))
+        if type(key) is not int or not 0 <= key < SLOTS:
+            raise UsageError(f"{key!r} is neither a key nor a slot from 0 to {SLOTS - 1}.")
+        return key
+
+    def primary_of(self, key: Key | int) -> GroupNode:
+        """Return the node that owns a key, or a slot given as an integer."""
+        slot = self.slot_of(key)
+        for node, slots in self._owners().items():
+            if slots >> slot & 1:
+                return node
+        raise UsageError(f"No node owns slot {slot}.")
+
+    def replicas_of(self, primary: GroupNode | str) -> list[GroupNode]:
+        """Return the other nodes of a primary's shard, whether they are running or not."""
+        with self._runtime.lock:
+            shard_id = _view(self._primary(primary)).myself.shard_id
+            return [node for node in self.replicas if _view(node).myself.shard_id == shard_id]
+
+    def _primary(self, name: GroupNode | str) -> GroupNode:
+        node = self.node(name)
+        if node not in self._owners():
+            raise UsageError(f"{node.name} is not a primary.")
+        return node
+
+    def _owners(self) -> dict[GroupNode, int]:
+        """Return the slots of each primary, as a bitmap. The claim with the highest epoch wins."""
+        with self._runtime.lock:
+            self._runtime.check_open()
+            owners, taken = {}, 0
+            for node in sorted(self._nodes, key=lambda each: -_view(each).myself.config_epoch):
+                if slots := _view(node).myself.slots & ~taken:
+                    owners[node] = slots
+                    taken |= slots
+            return owners
+
+    # Failovers and resharding
+
+    def failover(self, primary: GroupNode | str) -> GroupNode:
+        """Kill a primary, and advance time until it has been replaced. Return the new primary.
+
+        This is ``primary.kill()`` and ``settle()``: about 16 simulated seconds by default.
+        """
+        with self._changing():
+            old = self._primary(primary)
+            slot = self._owners()[old].bit_length() - 1
+            old.kill()
+            self.settle()
+            return self.primary_of(slot)
+
+    def switch_primary(
+        self, primary: GroupNode | str, to: GroupNode | str | None = None
+    ) -> GroupNode:
+        """Make a replica the primary as for maintenance, without losing writes, and return it.
+
+        This is CLUSTER FAILOVER on ``to``, by default the first running replica of the shard.
+        Raises UsageError if there is none, or if the switch is refused or times out.
+        """
+        with self._changing():
+            old = self._primary(primary)
+            candidates = [each for each in self.replicas_of(old) if each.is_running]
+            if to is not None and self.node(to) not in candidates:
+                raise UsageError(f"{self.node(to).name} is not a running replica of {old.name}.")
+            if not candidates:
+                raise UsageError(f"{old.name} has no running replica.")
+            new = candidates[0] if to is None else self.node(to)
+            new._call("CLUSTER", "FAILOVER")
+            self._simulate_until(
+                lambda: "" if new in self._owners() else f"{new.name} has not taken over"
+            )
+            self.settle()
+            return new
+
+    def begin_slot_move(
+        self, key: Key | int, to: GroupNode | str | None = None, keys: Iterable[Key] | None = None
+    ) -> SlotMove:
+        """Start to move the slot of a key (or a slot given as an integer), and stop halfway.
+
+        ``to`` is the target, by default another primary. ``keys`` are the keys to move now, by
+        default half of those in the slot, rounded up. Until ``finish``, the source answers ASK for
+        moved and missing keys, and TRYAGAIN for a command with keys on both nodes::
+
+            client.mset({"{user}a": 1, "{user}b": 2})
+            with cluster.begin_slot_move("{user}", keys=["{user}a"]):
+                assert client.get("{user}a") == b"1"  # redis-py follows the ASK
+        """
+        with self._changing():
+            slot = self.slot_of(key)
+            source = self.primary_of(slot)
+            others = [each for each in self.primaries if each is not source]
+            target = self._primary(to) if to is not None else next(iter(others), source)
+            if target is source:
+                raise UsageError(
+                    f"Slot {slot} can only move to a primary other than {source.name}."
+                )
+            move = SlotMove(self, slot, source, target)
+            if keys is None:
+                present = sorted(move._remaining_keys())
+                keys = present[: (len(present) + 1) // 2]
+            checked = move._checked([keys] if isinstance(keys, (str, bytes)) else keys)
+            target._call("CLUSTER", "SETSLOT", slot, "IMPORTING", _id(source))
+            source._call("CLUSTER", "SETSLOT", slot, "MIGRATING", _id(target))
+            move.move(*checked)
+            return move
+
+    # Clients
+
+    def client(self, **options: Any) -> redis.RedisCluster:
+        """Return a new ``redis.RedisCluster``, with the cluster's password and TLS settings.
+
+        ``options`` are those of that class. Raises UsageError for an unknown option, and
+        ImportError if redis-py is not installed.
+        """
+        client: redis.RedisCluster = self._new_client("redis", options)
+        self._clients.add(client)
+        return client
+
+    def async_client(self, **options: Any) -> redis.asyncio.RedisCluster:
+        """Return a new ``redis.asyncio.RedisCluster``; see ``client``. ``async with`` closes it."""
+        client: redis.asyncio.RedisCluster = self._new_client("redis.asyncio", options)
+        self._async_clients.add(client)
+        return client
+
+    def _new_client(self, package: str, options: dict[str, Any]) -> Any:
+        library = require(f"{package}.cluster", "A client")
+        known = [library.RedisCluster]
+        if package == "redis":
+            known.append(require(package, "A client").Redis)  # these options are passed on
+        options = self._nodes[0]._client_options(known, options)
+        # A paused node would make the client wait for its timeout before it tries the next one.
+        nodes = [node for node in self._nodes if node.is_running] or self._nodes
+        startup_nodes = [library.ClusterNode(node.host, node.port) for node in nodes]
+        return library.RedisCluster(**{"startup_nodes": startup_nodes} | options)
+
+    # The state of the cluster
+
+    def _failure_timeout_ms(self) -> int:
+        return max(_view(node).node_timeout_ms for node in self._nodes)
+
+    def _why_unsettled(self) -> str:
+        owners = self._owners()
+        for primary in owners:
+            if 2 * sum(primary._reaches(each) for each in owners) <= len(owners):
+                failed = next((each for each in owners if not each.is_running), primary)
+                return f"no replica has replaced {failed.name}"
+        near = [node for node in self._nodes if all(node._reaches(each) for each in owners)]
+        by_id = {_id(node): node for node in near}
+        for node in near:
+            view = _view(node)
+            followed = by_id.get(view.myself.shard.id)
+            if node not in owners and not (followed in owners and node._follows(followed)):
+                return f"{node.name} does not replicate a primary"
+            if not view.is_ok:
+                return f"{node.name} reports that the cluster is down"
+            for other in near:
+                seen, actual = view.nodes.get(_id(other)), _view(other).myself
+                if (
+                    seen is None
+                    or seen.health is not Health.OK
+                    or (seen.slots, seen.shard.id) != (actual.slots, actual.shard.id)
+                    or (other is not node and _view(other).server.offset() and not seen.offset)
+                ):
+                    return f"{node.name} does not see {other.name} in its role"
+        return ""
+
+
+class SlotMove:
+    """A slot that is being moved key by key, as ``redis-cli --cluster reshard`` does it.
+
+    ``Cluster.begin_slot_move`` returns one. A ``with`` block finishes the move at its end.
+    """
+
+    def __init__(self, cluster: Cluster, slot: int, source: GroupNode, target: GroupNode) -> None:
+        self.slot = slot
+        self.source = source
+        self.target = target
+        self._cluster = cluster
+        self._is_finished = False
+
+    def move(self, *keys: Key) -> None:
+        """Move more keys of the slot to the target (MIGRATE). Missing keys are ignored."""
+        with self._cluster._changing():
+            if self._is_finished:
+                raise UsageError(f"The move of slot {self.slot} has been finished.")
+            login = self._cluster._login(self.target)
+            where = (HOST, self.target.port, "", 0, _MIGRATE_TIMEOUT_MS)
+            auth = ("AUTH2", *login) if login else ()
+            if checked := self._checked(keys):
+                self.source._call("MIGRATE", *where, *auth, "KEYS", *checked)
+
+    def finish(self) -> None:
+        """Move the remaining keys, and give the slot to the target. A second call does nothing."""
+        with self._cluster._changing():
+            if not self._is_finished:
+                self.move(*self._remaining_keys())
+                for node in (self.target, self.source):
+                    if node.role == "primary":  # a source without slots becomes a replica
+                        node._call("CLUSTER", "SETSLOT", self.slot, "NODE", _id(self.target))
+                self._is_finished = True
+
+    def _remaining_keys(self) -> list[bytes]:
+        count = self.source._call("CLUSTER", "COUNTKEYSINSLOT", self.slot)
+        return list(self.source._call("CLUSTER", "GETKEYSINSLOT", self.slot, count))
+
+    def _checked(self, keys: Iterable[Key]) -> list[bytes]:
+        checked = list(map(_bytes, keys))
+        for key in checked:
+            if slot_of(key) != self.slot:
+                raise UsageError(f"The key {decode(key)!r} is not in slot {self.slot}.")
+        return checked
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, error_type: object, *exception: object) -> None:
+        if error_type is None:
+            self.finish()
+
+
+class _InProcessClusterNode(ClusterKind):
+    """A cluster node in the process of a test, and its shell: files and bus are in memory."""
+
+    def __init__(self, links: Links) -> None:
+        super().__init__(self)
+        self._links = links
+
+    def assemble(self, engine: Engine, ports: Ports) -> ClusterNode:
+        node = super().assemble(engine, ports)
+        self._links.bus = node.service
+        return node
+
+    def load(self) -> str:
+        files = self._links.node.files
+        return decode(files.read(_NODES_CONF)) if files.find(_NODES_CONF) else ""
+
+    def save(self, text: str, is_synced: bool) -> None:
+        self._links.node.files.replace(_NODES_CONF, encode(text))
+
+    def unsent_bytes(self, link: int) -> int:
+        return self._links.unsent_bytes(link)
+
+    def give_up(self, link: int, reason: str) -> None:
+        self._links.give_up(link, reason)
+
+
+def _parts(node: GroupNode) -> ClusterNode:
+    parts = node._node.parts
+    assert isinstance(parts, ClusterNode)
+    return parts
+
+
+def _view(node: GroupNode) -> View:
+    return _parts(node).service.cluster
+
+
+def _id(node: GroupNode) -> str:
+    return _view(node).myself.id
+
+
+def _bytes(key: Key) -> bytes:
+    return key if isinstance(key, bytes) else encode(str(key))

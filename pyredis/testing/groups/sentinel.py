@@ -1,0 +1,340 @@
+"""``SentinelGroup``: a primary, its replicas and Sentinels inside a test."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.config.kinds import quoted
+from pyredis.quorum import majority
+from pyredis.sentinel.configuration import DIRECTIVES
+from pyredis.sentinel.model.actions import Resolved
+from pyredis.sentinel.server.kind import SentinelKind
+from pyredis.sentinel.server.service import SentinelNode
+from pyredis.testing.connections import client_parameters
+from pyredis.testing.directives import as_text, directive_name, settings_of
+from pyredis.testing.errors import UsageError, require
+from pyredis.testing.groups.group import Group, GroupNode, check_count, check_directives
+from pyredis.testing.groups.network import FOREVER_MS, LOCAL_NAMES, Links
+from pyredis.testing.node import HOST
+
+if TYPE_CHECKING:
+    import redis
+    import redis.asyncio
+
+    from pyredis.assembly import Ports
+    from pyredis.engine.engine import Engine
+    from pyredis.sentinel.model.group import Group as View
+
+_SCRIPTS: Final = ("notification-script", "client-reconfig-script")
+_NOTIFICATIONS: Final = "maint_notifications_config"
+_SENTINEL_TIMEOUT_S: Final = 1.0  # a client gives up on a paused Sentinel after this real time
+
+
+class SentinelGroup(Group):
+    """A primary, its replicas and Sentinels in the process of the test, each on a real port.
+
+    The group is ready when it has been created, and runs until ``close``. Use it in ``with`` or
+    ``async with``. All timeouts have Redis' defaults, because the test moves the clock::
+
+        with SentinelGroup() as group:
+            client = group.client()
+            client.set("key", "value")
+            group.primary.kill()
+            group.time.advance(seconds=35)  # or group.settle()
+            assert client.get("key") == b"value"
+
+    The data nodes are named ``node1`` (the first primary), ``node2`` and so on, and the Sentinels
+    ``sentinel1`` and so on; see ``GroupNode``. Unless a fault is in the way, a write has reached
+    the replicas before the next command runs. The Sentinels never enter TILT mode, so a debugger
+    or a patched clock does not disable them, and they run no scripts.
+
+    Args:
+        replicas: The number of replicas.
+        sentinels: The number of Sentinels.
+        name: The name under which the Sentinels monitor the primary.
+        quorum: The number of Sentinels that must see the primary down; by default a majority.
+        password: The password of the data nodes. The nodes and ``client()`` use it.
+        sentinel_password: The password of the Sentinels.
+        users: ACL users of the data nodes, as ``{"reader": "on >secret ~* +@read"}``.
+        tls: Serve only TLS on all ports, as for ``Server``.
+        config: Directives of redis.conf for the data nodes, and options of sentinel.conf without
+            the group's name: ``{"min-replicas-to-write": 1, "down-after-milliseconds": 5000}``.
+        sentinel_config: Directives of redis.conf for the Sentinels, such as ``user``.
+        **directives: More of ``config``, with underscores for hyphens.
+
+    Raises:
+        UsageError: An option or a directive is unknown or invalid.
+    """
+
+    def __init__(
+        self,
+        *,
+        replicas: int = 2,
+        sentinels: int = 3,
+        name: str = "mymaster",
+        quorum: int | None = None,
+        password: str | None = None,
+        sentinel_password: str | None = None,
+        users: Mapping[str, str] | None = None,
+        tls: bool = False,
+        config: Mapping[str, Any] | None = None,
+        sentinel_config: Mapping[str, Any] | None = None,
+        **directives: Any,
+    ) -> None:
+        check_count("replicas", replicas, 0)
+        check_count("sentinels", sentinels, 1)
+        self._quorum = majority(sentinels) if quorum is None else quorum
+        check_count("quorum", self._quorum, 1)
+        self._name = name
+        self._counts = 1 + replicas, sentinels
+        for_nodes = {**(config or {}), **directives}
+        for_sentinels = dict(sentinel_config or {})
+        self._options = _take_sentinel_options(for_nodes) | _take_sentinel_options(for_sentinels)
+        self._sentinel_settings = settings_of(sentinel_password, None, for_sentinels)
+        check_directives(self._sentinel_settings)
+        super().__init__(settings_of(password, users, for_nodes), tls)
+
+    def _add_nodes(self, settings: dict[str, Any]) -> None:
+        node_count, sentinel_count = self._counts
+        first = self._add("node1", settings)
+        for number in range(2, node_count + 1):
+            self._add(f"node{number}", settings | {"replicaof": (HOST, first.port)})
+        name = quoted(self._name)
+        lines = [f"monitor {name} {HOST} {first.port} {self._quorum}"]
+        login = dict(zip(("auth-user", "auth-pass"), self._credentials, strict=False))
+        for option, value in (login | self._options).items():
+            subject = name if DIRECTIVES[option].counts[0] > 1 else ""
+            words = value if isinstance(value, (list, tuple)) else [value]
+            lines.append(" ".join([option, subject, *(quoted(as_text(each)) for each in words)]))
+        tls = {key: value for key, value in settings.items() if key.startswith("tls-")}
+        for number in range(1, sentinel_count + 1):
+            own = tls | self._sentinel_settings | {"sentinel": lines}
+            self._add(f"sentinel{number}", own, _InProcessSentinel)
+
+    # Nodes
+
+    @property
+    def name(self) -> str:
+        """The name under which the Sentinels monitor the primary (redis-py's ``service_name``)."""
+        return self._name
+
+    @property
+    def primary(self) -> GroupNode:
+        """The primary that the Sentinels have chosen last. It may have been killed since."""
+        with self._runtime.lock:
+            self._runtime.check_open()
+            views = map(self._view, self.sentinels)
+            port = max(views, key=lambda view: view.config_epoch).primary.port
+        for node in self._nodes:
+            if node.port == port:
+                return node
+        raise UsageError(f"The Sentinels monitor port {port}, which is not in this group.")
+
+    @property
+    def replicas(self) -> list[GroupNode]:
+        """All data nodes except ``primary``, whether they are running or not."""
+        primary = self.primary
+        return [node for node in self._nodes[: self._counts[0]] if node is not primary]
+
+    @property
+    def sentinels(self) -> list[GroupNode]:
+        """The Sentinels."""
+        return self._nodes[self._counts[0] :]
+
+    @property
+    def sentinel_addresses(self) -> list[tuple[str, int]]:
+        """The ``(host, port)`` of each Sentinel, to configure a program's own Sentinel client."""
+        self._runtime.check_open()
+        return [(node.host, node.port) for node in self.sentinels]
+
+    @property
+    def url(self) -> str:
+        """The URL of the current primary. To follow failovers, use ``sentinel_addresses``."""
+        return self.primary.url
+
+    # Failovers
+
+    def failover(self) -> GroupNode:
+        """Kill the primary, and advance time until it has been replaced. Return the new primary.
+
+        This is ``primary.kill()`` and ``settle()``: about 31 simulated seconds by default.
+        """
+        with self._changing():
+            self.primary.kill()
+            self.settle()
+            return self.primary
+
+    def switch_primary(self) -> GroupNode:
+        """Make a replica the primary as for maintenance, without losing writes, and return it.
+
+        This is SENTINEL FAILOVER COORDINATED. The old primary becomes a replica and closes its
+        client connections. Raises UsageError if the Sentinels refuse or abort the switch.
+        """
+        with self._changing():
+            old = self.primary
+            leader = next((each for each in self.sentinels if each._reaches(old)), None)
+            if leader is None:
+                raise UsageError(f"No Sentinel reaches {old.name}, so it cannot hand over.")
+            leader._call("SENTINEL", "FAILOVER", self._name, "COORDINATED")
+            self.settle()
+            if self.primary is old:
+                raise UsageError(f"The switch was aborted; see the log of {leader.name}.")
+            return self.primary
+
+    # Clients
+
+    def client(self, **options: Any) -> redis.Redis:
+        """Return a new client of the primary, which follows failovers: ``Sentinel.master_for``.
+
+        ``options`` are those of ``sentinel_client``.
+        """
+        sentinel: Any = self.sentinel_client(**options)
+        return self._remember(sentinel.master_for(self._name))
+
+    def replica_client(self, **options: Any) -> redis.Redis:
+        """Return a new client that reads from the replicas: ``Sentinel.slave_for``."""
+        sentinel: Any = self.sentinel_client(**options)
+        return self._remember(sentinel.slave_for(self._name))
+
+    def sentinel_client(self, **options: Any) -> redis.Sentinel:
+        """Return a new ``redis.Sentinel`` for this group, with its passwords and TLS settings.
+
+        ``options`` are those of ``redis.Redis``, for the data nodes, and ``min_other_sentinels``
+        and ``sentinel_kwargs``. By default, a Sentinel that refuses the connection or is silent for
+        a second is not tried again, and the next one is asked. Maintenance notifications are off
+        unless ``maint_notifications_config`` is given.
+
+        Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
+        """
+        client: redis.Sentinel = self._new_sentinel_client("redis", options)
+        self._clients.update(client.sentinels)
+        return client
+
+    def async_client(self, **options: Any) -> redis.asyncio.Redis:
+        """Return the ``redis.asyncio`` counterpart of ``client``. ``async with`` closes it."""
+        sentinel = self.async_sentinel_client(**options)
+        from pyredis.testing.groups.async_pool import YieldingPool  # it imports redis-py
+
+        client: redis.asyncio.Redis = sentinel.master_for(
+            self._name, connection_pool_class=YieldingPool
+        )
+        self._async_clients.add(client)
+        return client
+
+    def async_sentinel_client(self, **options: Any) -> redis.asyncio.Sentinel:
+        """Return the ``redis.asyncio`` counterpart of ``sentinel_client``."""
+        client: redis.asyncio.Sentinel = self._new_sentinel_client("redis.asyncio", options)
+        self._async_clients.update(client.sentinels)
+        return client
+
+    def _remember(self, client: redis.Redis) -> redis.Redis:
+        self._clients.add(client)
+        return client
+
+    def _new_sentinel_client(self, package: str, options: dict[str, Any]) -> Any:
+        library = require(package, "A client")
+        retry = require(f"{package}.retry", "A client").Retry
+        no_backoff = require("redis.backoff", "A client").NoBackoff()
+        for_sentinels = self.sentinels[0]._client_options(
+            [library.Redis],
+            {"socket_timeout": _SENTINEL_TIMEOUT_S, "retry": retry(no_backoff, 0)}
+            | (options.pop("sentinel_kwargs", None) or {}),
+        )
+        peers = options.pop("min_other_sentinels", 0)
+        if _NOTIFICATIONS in client_parameters(library.Redis):
+            # With these enabled, redis-py's pool hands out connections that the server has closed.
+            module = require("redis.maint_notifications", "A client")
+            options.setdefault(_NOTIFICATIONS, module.MaintNotificationsConfig(enabled=False))
+        for_nodes = self._nodes[0]._client_options([library.Redis], options)
+        return library.Sentinel(self.sentinel_addresses, peers, for_sentinels, **for_nodes)
+
+    # The state of the group
+
+    def _view(self, sentinel: GroupNode) -> View:
+        parts = sentinel._node.parts
+        assert isinstance(parts, SentinelNode)
+        if self._name not in parts.service.machine.groups:
+            raise UsageError(f"{sentinel.name} no longer monitors {self._name!r}.")
+        return parts.service.machine.groups[self._name]
+
+    def _login(self, node: GroupNode) -> tuple[str, ...]:
+        if node.role != "sentinel":
+            return super()._login(node)
+        password = node._node.engine.config.requirepass
+        return (password,) if password else ()
+
+    def _failure_timeout_ms(self) -> int:
+        return max(self._view(each).settings.down_after_ms for each in self.sentinels)
+
+    def _why_unsettled(self) -> str:
+        primary = self.primary
+        running = [each for each in self.sentinels if each.is_running]
+        near = [each for each in running if each._reaches(primary)]
+        can_elect = len(running) - len(near) >= max(self._quorum, majority(len(self.sentinels)))
+        if can_elect or not primary.is_running or primary.role != "primary":
+            return f"the Sentinels have not replaced {primary.name}"
+        replicas = [each for each in self.replicas if each._reaches(primary)]
+        for replica in replicas:
+            if not replica._follows(primary):
+                return f"{replica.name} does not replicate {primary.name}"
+        for sentinel in near:
+            view = self._view(sentinel)
+            if view.failover.is_active or view.primary.port != primary.port:
+                return f"{sentinel.name} has not finished the failover"
+            # A later failover needs current reports of the replicas, and the votes of the peers.
+            seen = [each for each in view.members() if each.run_id and not each.is_down]
+            ports = {sentinel.port, *(each.port for each in seen)}
+            synced = {each.port for each in view.replicas.values() if each.report.is_synced}
+            for node in (primary, *replicas, *near):
+                must_sync = node in replicas and not self._network.lag_ms(node._node)
+                if sentinel._reaches(node) and (
+                    node.port not in ports or (must_sync and node.port not in synced)
+                ):
+                    return f"{sentinel.name} does not see {node.name} in its role"
+        return ""
+
+
+class _InProcessSentinel(SentinelKind):
+    """A Sentinel in the process of a test, and its shell: no DNS, no scripts, no process."""
+
+    def __init__(self, links: Links) -> None:
+        super().__init__(self)
+        self._node = links.node
+
+    def assemble(self, engine: Engine, ports: Ports) -> SentinelNode:
+        node = super().assemble(engine, ports)
+        self._service = node.service
+        # A breakpoint, a slow test or freezegun would otherwise stop all failovers for 30 seconds.
+        node.service.machine.shared.periods.tilt_trigger_ms = FOREVER_MS
+        return node
+
+    def resolve(self, name: str) -> None:
+        addresses = (HOST,) if name in LOCAL_NAMES else ()
+        self._node.later(self._service.deliver, Resolved(name, addresses))
+
+    def can_run(self, path: str) -> bool:
+        return False
+
+    def run_script(self, job: int, argv: tuple[str, ...]) -> None:
+        raise AssertionError("no script can be configured")
+
+    def kill_script(self, job: int) -> None:
+        raise AssertionError("no script can be configured")
+
+    def exit(self, status: int) -> None:
+        self._node.kill()
+
+
+def _take_sentinel_options(given: dict[str, Any]) -> dict[str, Any]:
+    """Remove the options of ``sentinel`` lines from ``given``, and return them by name."""
+    options = {}
+    for key in list(given):
+        name = directive_name(key)
+        if name in _SCRIPTS:
+            raise UsageError(f"The option {name!r} needs a Sentinel process; see pyredis.local.")
+        if name in ("monitor", "myid"):
+            raise UsageError(f"The option {name!r} cannot be given: the group sets it.")
+        if name in DIRECTIVES and name != "rename-command":  # that is also a directive of servers
+            options[name] = given.pop(key)
+    return options

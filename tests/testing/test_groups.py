@@ -1,0 +1,93 @@
+"""What ``SentinelGroup`` and ``Cluster`` share: cleaning up, and one sentence for bad use."""
+
+from __future__ import annotations
+
+import gc
+import os
+import socket
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyredis.testing import Cluster, SentinelGroup, UsageError
+
+both = pytest.mark.parametrize("make", [SentinelGroup, Cluster])
+
+
+def resources() -> tuple[int, int]:
+    return threading.active_count(), len(os.listdir("/dev/fd"))
+
+
+def check_sentence(call: Callable[[], object], start: str) -> None:
+    with pytest.raises(UsageError) as caught:
+        call()
+    text = str(caught.value)
+    assert text.startswith(start)
+    assert text.endswith((".", "?"))
+    assert "\n" not in text
+
+
+@both
+def test_no_thread_port_or_file_is_left(make: Any) -> None:
+    gc.collect()
+    before = resources()
+    with make(tls=True) as group:
+        client = group.client()
+        client.set("key", "value")
+        group.nodes[1].kill()
+    assert resources() == before
+    assert not Path(group.ca_file).exists()
+    for node in group.nodes:
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((node.host, node.port)).close()
+
+
+@pytest.mark.parametrize(
+    ("make", "options", "start"),
+    [
+        (Cluster, {"max_memory": 1}, "There is no option or directive 'max-memory'; did you mean"),
+        (Cluster, {"maxmemory": "much"}, "Invalid directive 'maxmemory'"),
+        (Cluster, {"shards": 0}, "The option shards must be an integer of 1 or more"),
+        (Cluster, {"port": 7000}, "The directive 'port' cannot be given"),
+        (SentinelGroup, {"shards": 3}, "There is no option or directive 'shards'"),
+        (SentinelGroup, {"down_after_milliseconds": -1}, "The server cannot start"),
+        (SentinelGroup, {"notification_script": "x"}, "The option 'notification-script' needs"),
+        (SentinelGroup, {"sentinel_config": {"port": 1}}, "The directive 'port' cannot be given"),
+    ],
+)
+def test_a_bad_option_is_refused_and_leaves_nothing(make: Any, options: dict, start: str) -> None:
+    gc.collect()
+    before = resources()
+    check_sentence(lambda: make(**options), start)
+    assert resources() == before
+
+
+@both
+def test_bad_calls_are_refused(make: Any) -> None:
+    with make() as group:
+        check_sentence(lambda: group.node("node9"), "This group has no node 'node9'; its nodes")
+        check_sentence(lambda: group.partition("node1", 7), "This group has no node 7")
+        check_sentence(group.partition, "A partition needs")
+        check_sentence(group.nodes[0].lag, "node1 is a primary, and only a replica can lag")
+        check_sentence(lambda: group.client(colour=1), "The client of redis-py has no option")
+        check_sentence(lambda: group.async_client(port=1), "The option 'port' cannot be given")
+        group.nodes[0].kill()
+        check_sentence(group.nodes[0].pause, "node1 is not running")
+    node = group.nodes[1]
+    for call in (group.client, group.settle, group.reset, group.heal, node.pause, node.restart):
+        check_sentence(call, "This server has been closed.")
+    check_sentence(lambda: group.url, "This server has been closed.")
+    group.close()
+
+
+def test_bad_cluster_calls_are_refused() -> None:
+    with Cluster() as cluster:
+        move, switch = cluster.begin_slot_move, cluster.switch_primary
+        check_sentence(lambda: cluster.failover("node4"), "node4 is not a primary")
+        check_sentence(lambda: switch("node1", to="node5"), "node5 is not a running replica of")
+        check_sentence(lambda: move(16384), "16384 is neither a key nor a slot")
+        check_sentence(lambda: move(0, to="node1"), "Slot 0 can only move to a primary other")
+        check_sentence(lambda: move(0, keys=["key"]), "The key 'key' is not in slot 0")

@@ -1,0 +1,219 @@
+"""``SentinelGroup``: failovers in simulated time, and what they do to a program's data."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterator
+
+import pytest
+import redis
+
+from pyredis.testing import SentinelGroup, UsageError
+
+
+@pytest.fixture
+def group() -> Iterator[SentinelGroup]:
+    with SentinelGroup() as made:
+        yield made
+
+
+def test_a_new_group_is_complete_and_has_the_default_timeouts(group: SentinelGroup) -> None:
+    assert group.primary.name == "node1"
+    assert group.primary.client().info("replication")["connected_slaves"] == 2
+    for sentinel in group.sentinels:
+        state = sentinel.client().sentinel_master("mymaster")
+        assert (state["num-slaves"], state["num-other-sentinels"], state["quorum"]) == (2, 2, 2)
+        assert state["down-after-milliseconds"] == 30_000
+    group.client().set("key", "value")
+    assert group.replica_client().get("key") == b"value"
+    with redis.from_url(group.url) as client:
+        assert client.get("key") == b"value"
+    assert abs(group.time.now().timestamp() - time.time()) < 1
+
+
+def test_a_failover_happens_after_the_timeout_and_not_before(group: SentinelGroup) -> None:
+    client, old = group.client(), group.primary
+    client.set("key", "value")
+    old.kill()
+    group.time.advance(seconds=20)
+    assert group.primary is old
+    group.time.advance(seconds=15)
+    assert group.primary is not old
+    assert client.append("key", "!") == 6
+    old.restart()
+    group.settle()
+    assert (old.role, old.client().get("key")) == ("replica", b"value!")
+
+
+def test_failovers_can_follow_each_other(group: SentinelGroup) -> None:
+    client = group.client()
+    for count in range(1, 4):
+        assert client.incr("count") == count
+        old = group.primary
+        assert group.failover() is not old
+        old.restart(keep_data=False)
+        group.settle()
+
+
+def test_a_lock_is_taken_twice_after_a_failover(group: SentinelGroup) -> None:
+    first, second = (group.client().lock("job", timeout=3600, blocking=False) for _ in range(2))
+    for replica in group.replicas:
+        replica.lag(seconds=5)
+    assert first.acquire()
+    assert not second.acquire()
+    group.failover()
+    assert second.acquire()
+    with pytest.raises(redis.exceptions.LockNotOwnedError):
+        first.release()
+
+
+def test_a_replicated_lock_survives_a_failover(group: SentinelGroup) -> None:
+    first, second = (group.client().lock("job", timeout=3600, blocking=False) for _ in range(2))
+    assert first.acquire()
+    group.failover()
+    assert not second.acquire()
+
+
+def test_writes_to_a_primary_that_is_cut_off_are_lost(group: SentinelGroup) -> None:
+    old, client = group.primary, group.client()
+    client.ping()
+    with group.partition(old, "sentinel1"):
+        group.settle()
+        assert group.primary is not old
+        assert client.set("key", "acknowledged")  # it is still connected to the old primary
+    group.settle()
+    assert (old.role, old.client().get("key"), client.get("key")) == ("replica", None, None)
+
+
+def test_min_replicas_to_write_stops_a_primary_that_is_cut_off() -> None:
+    with SentinelGroup(min_replicas_to_write=1) as group:
+        client = group.primary.client()
+        client.set("key", 1)
+        group.partition("node1")
+        group.time.advance(seconds=12)
+        with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
+            client.set("key", 2)
+
+
+def test_a_minority_of_sentinels_cannot_fail_over() -> None:
+    with SentinelGroup(quorum=1, down_after_milliseconds=1000) as group:
+        for node in (*group.sentinels[1:], group.primary):
+            node.kill()
+        with pytest.raises(UsageError, match="have not replaced node1"):
+            group.settle()
+
+
+def test_a_paused_primary_is_silent_and_then_demoted(group: SentinelGroup) -> None:
+    old = group.primary
+    with old.pause():
+        with pytest.raises(redis.TimeoutError):
+            old.client(socket_timeout=0.01, retry=None).ping()
+        group.settle()
+    assert group.primary is not old
+    group.settle()
+    assert old.role == "replica"
+
+
+def test_a_lagging_replica_serves_stale_reads(group: SentinelGroup) -> None:
+    client, (late, stuck) = group.client(), group.replicas
+    late.lag(seconds=20)
+    with stuck.lag():
+        client.set("key", "new")
+        assert client.wait(1, 10) == 0
+        group.time.advance(seconds=10)
+        assert late.client().get("key") is None
+        group.time.advance(seconds=10)
+        assert (late.client().get("key"), stuck.client().get("key")) == (b"new", None)
+    assert stuck.client().get("key") == b"new"
+
+
+def test_a_planned_switch_loses_no_write(group: SentinelGroup) -> None:
+    client, old = group.client(), group.primary
+    for replica in group.replicas:
+        replica.lag(seconds=0.5)
+    client.set("key", "value")
+    assert group.switch_primary() is not old
+    assert (old.role, client.append("key", "!")) == ("replica", 6)
+
+
+def test_days_pass_without_a_false_alarm(group: SentinelGroup) -> None:
+    client = group.client()
+    client.set("short", 1, ex=86_400)
+    client.set("long", 1, ex=3 * 86_400)
+    group.time.advance(days=2)
+    assert [node.client().keys() for node in group.nodes[:3]] == [[b"long"]] * 3
+    log = "\n".join(line for node in group.nodes for line in node.log)
+    assert not [word for word in ("+sdown", "+tilt", "timeout", "BUG") if word in log]
+    assert client.info("stats")["sync_partial_ok"] == 0
+    assert group.failover().name != "node1"
+
+
+def test_a_restarted_sentinel_keeps_its_id_and_the_new_primary(group: SentinelGroup) -> None:
+    sentinel, new = group.sentinels[0], group.failover()
+    before = sentinel.client().execute_command("SENTINEL", "MYID")
+    sentinel.kill()
+    assert group.client().ping()  # through another Sentinel
+    sentinel.restart()
+    assert sentinel.client().execute_command("SENTINEL", "MYID") == before
+    assert sentinel.client().sentinel_master("mymaster")["port"] == new.port
+
+
+def test_the_faults_of_a_node_affect_only_its_clients(group: SentinelGroup) -> None:
+    group.primary.faults.fail_next("ERR injected")
+    group.time.advance(seconds=3)  # the Sentinels' PINGs do not use up the fault
+    with pytest.raises(redis.ResponseError, match="injected"):
+        group.client().get("key")
+
+
+def test_reset_restores_data_roles_and_network(group: SentinelGroup) -> None:
+    client = group.client()
+    client.set("key", "value")
+    group.failover()
+    group.partition("sentinel2")
+    group.replicas[1].pause()
+    group.reset()
+    assert (group.primary.name, client.dbsize()) == ("node1", 0)
+    assert client.set("key", "value")
+    assert client.wait(2, 0) == 2
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"password": "s3 cret", "sentinel_password": "other", "name": "cache"},
+        {"tls": True, "password": "secret"},
+        {"appendonly": True, "repl_diskless_sync": False, "replicas": 1, "sentinels": 1},
+    ],
+)
+def test_failovers_work_with_any_settings(options: dict) -> None:
+    with SentinelGroup(down_after_milliseconds=2000, **options) as group:
+        client = group.client()
+        client.set("key", "value")
+        group.switch_primary()
+        group.failover()
+        assert client.append("key", "!") == 6
+
+
+def test_acl_users_apply_even_if_the_default_user_is_off() -> None:
+    with SentinelGroup(users={"default": "off", "app": "on >secret ~app:* +@all"}) as group:
+        client = group.client(username="app", password="secret")
+        client.set("app:key", "value")
+        group.switch_primary()
+        assert client.get("app:key") == b"value"
+        with pytest.raises(redis.exceptions.NoPermissionError):
+            client.get("key")
+        with pytest.raises(redis.AuthenticationError):
+            group.client().ping()
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_an_async_client_follows_a_failover(tls: bool) -> None:
+    async def main() -> bytes:
+        async with SentinelGroup(password="secret", tls=tls) as group:
+            client = group.async_client()
+            await client.set("key", "value")
+            group.failover()
+            return await client.get("key")
+
+    assert asyncio.run(main()) == b"value"
