@@ -7,7 +7,6 @@ are discovered from the installed version's signatures.
 
 from __future__ import annotations
 
-import copy
 import functools
 import inspect
 import sys
@@ -295,7 +294,7 @@ def _default_driver_info(library_client: type, options: dict[str, Any]) -> dict[
         return {}
     if "lib_name" in options or "lib_version" in options:
         return {}
-    return {"driver_info": copy.deepcopy(_driver_info(library_client.__module__.split(".")[0]))}
+    return {"driver_info": _driver_info_factory(library_client.__module__.partition(".")[0])()}
 
 
 def _no_maintenance_notifications() -> Any:
@@ -303,8 +302,9 @@ def _no_maintenance_notifications() -> Any:
 
 
 @functools.cache
-def _driver_info(package: str) -> Any:
-    return sys.modules[f"{package}.driver_info"].DriverInfo()
+def _driver_info_factory(package: str) -> Callable[[], Any]:
+    info_class = sys.modules[f"{package}.driver_info"].DriverInfo
+    return functools.partial(info_class, lib_version=info_class().lib_version)
 
 
 @functools.cache

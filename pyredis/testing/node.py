@@ -131,6 +131,8 @@ class InProcessNode:
                 load_config(kind, config, self.files, CommandLine(path=CONFIG_PATH))
             else:
                 kind.set_defaults(config)
+            if config.cluster_enabled and type(kind) is DataKind:
+                raise UsageError("A single server cannot be cluster-enabled; use Cluster.")
             self.parts = build_node(kind, config, ports)
             engine = self.engine = self.parts.engine
             engine.poll_clients = lambda: self._serve_while_busy(engine)

@@ -127,6 +127,7 @@ def test_tls() -> None:
             {"daemonize": True},
             "The directive 'daemonize' needs a server process; see pyredis.local.",
         ),
+        ({"cluster_enabled": True}, "A single server cannot be cluster-enabled; use Cluster."),
         ({"port": 70_000}, "Cannot listen on 127.0.0.1:70000: it is not a port number."),
         ({"tls_cert_file": "/none"}, "Failed to configure TLS: /none."),
         ({"aclfile": "/none"}, "Cannot read /none: No such file or directory."),
