@@ -21,4 +21,4 @@ class YieldingPool(SentinelConnectionPool):
         """Return a connection that the server has not closed."""
         for _ in range(_ITERATIONS):
             await asyncio.sleep(0)
-        return await super().get_connection(*args, **kwargs)
+        return await super().get_connection(*args, **kwargs)  # type: ignore[no-untyped-call]
