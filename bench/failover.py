@@ -86,7 +86,7 @@ def trial(group: SentinelGroup, old: Member, fault: Callable[[Member], None]) ->
         fault(old)
         while time.perf_counter() < started_s + TRIAL_S:
             for sentinel in sentinels:
-                host, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-GROUP_NAME", GROUP_NAME)
+                host, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP_NAME)
                 address = host.decode(), int(port)
                 if address != old.address and is_written(address):
                     return (time.perf_counter() - started_s) * 1000

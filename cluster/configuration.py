@@ -17,16 +17,11 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages, slots
 from pyredis.cluster.model.actions import ReplicateFrom
-from pyredis.cluster.model.nodes import (
-    BUS_PORT_OFFSET,
-    Handshake,
-    Health,
-    KnownNode,
-    Peer,
-)
+from pyredis.cluster.model.nodes import Handshake, Health, KnownNode, Peer
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import epochs, gossip, health, members
 from pyredis.cluster.rules.redirects import client_port, data_address
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

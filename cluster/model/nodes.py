@@ -13,7 +13,7 @@ Times are on the monotonic clock, and None if the event has not happened.
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Extension, Header
 
 T = TypeVar("T")
-
-BUS_PORT_OFFSET: Final = 10_000  # the default bus port is the client port plus this
 
 
 class Health(Enum):

@@ -30,10 +30,11 @@ from pyredis.cluster.model.messages import (
     Header,
     Message,
 )
-from pyredis.cluster.model.nodes import BUS_PORT_OFFSET, Handshake, KnownNode, Peer
+from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
 from pyredis.cluster.model.table import SlotTable
 from pyredis.cluster.model.timers import TimerHeap
 from pyredis.ports.machine import Log
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.timers import NEVER
 
 if TYPE_CHECKING:

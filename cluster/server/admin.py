@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import ReplicateFrom
 from pyredis.cluster.model.events import RoleReason
-from pyredis.cluster.model.nodes import BUS_PORT_OFFSET, Health, KnownNode
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import (
     claims,
@@ -25,6 +25,7 @@ from pyredis.cluster.rules import (
 )
 from pyredis.cluster.rules.redirects import data_address
 from pyredis.commands.args import c_string, integer, syntax_error
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 
 if TYPE_CHECKING:

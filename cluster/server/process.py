@@ -9,7 +9,6 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from pyredis.assembly import StartError
-from pyredis.cluster.model.nodes import BUS_PORT_OFFSET
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import ConfigError
@@ -17,6 +16,7 @@ from pyredis.config.file import overwrite_instead
 from pyredis.net.listeners import Listener, ListenError, listen_tcp
 from pyredis.net.tls import TLSError, server_context
 from pyredis.programs.data_node import DataServer
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config

@@ -6,19 +6,26 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-_FIELD: Final = re.compile(r"^([^#:\r\n][^:\r\n]*):([^\r\n]*)", re.MULTILINE)
+
+def select_fields(names: str) -> re.Pattern[str]:
+    """Return a selector for ``parse_info``: the fields whose names match a regular expression."""
+    return re.compile(rf"\n({names}):([^\r\n]*)")
 
 
-def parse_info(reply: bytes | str) -> dict[str, str]:
+_ALL_FIELDS: Final = select_fields(r"[^#:\r\n][^:\r\n]*")
+
+
+def parse_info(reply: bytes | str, selector: re.Pattern[str] = _ALL_FIELDS) -> dict[str, str]:
     """Return the ``name:value`` lines of an INFO or CLUSTER INFO reply as a dict.
 
+    A caller that polls often can pass a ``selector``; skipping the other fields is much faster.
     Section headers and lines without a colon are skipped, so this function accepts any input.
 
     >>> parse_info(b"# Replication\\r\\nrole:master\\r\\nconnected_slaves:0\\r\\n")
     {'role': 'master', 'connected_slaves': '0'}
     """
     text = reply if isinstance(reply, str) else reply.decode("utf-8", "surrogateescape")
-    return dict(_FIELD.findall(text))
+    return dict(selector.findall("\n" + text))
 
 
 def parse_pairs(reply: Sequence[bytes]) -> dict[str, str]:

@@ -112,27 +112,29 @@ class ReplyReader:
 
     def receive(self, data: bytes) -> None:
         """Add bytes from the connection."""
-        self._chunks.append(data)
-        self._missing_bytes -= len(data)
+        if self._buffer:
+            self._chunks.append(data)
+            self._missing_bytes -= len(data)
+        else:
+            self._buffer = data
 
     def replies(self) -> Iterator[Reply]:
         """Yield and consume all complete replies. Raises ValueError for malformed input."""
-        while self._missing_bytes <= 0:
+        while (data := self._buffer) and self._missing_bytes <= 0:
             if self._chunks:
-                self._buffer = self._buffer[self._at :] + b"".join(self._chunks)
+                data = self._buffer = data[self._at :] + b"".join(self._chunks)
                 self._at = self._missing_bytes = 0
                 self._chunks.clear()
-            data = self._buffer
-            if self._at == len(data):
-                self._buffer, self._at = b"", 0
-                return
             if len(data) <= _FREQUENT_MAX_BYTES and not self._open and data in _FREQUENT:
                 self._buffer = b""
                 yield _FREQUENT[data]
-            elif (reply := self._parse()) is _INCOMPLETE:
+                continue
+            reply = self._parse()
+            if self._at == len(data):
+                self._buffer, self._at = b"", 0
+            if reply is _INCOMPLETE:
                 return
-            else:
-                yield reply
+            yield reply
 
     def _parse(self) -> Reply:
         """Parse elements until a reply is complete, or return _INCOMPLETE."""

@@ -82,7 +82,7 @@ class Process:
         self._state = State.NEW
 
     def __repr__(self) -> str:
-        return f"<{self.name} at {self.target.name}>"
+        return f"<{type(self).__name__} {self.name} port={self.port}>"
 
     def __enter__(self) -> Self:
         try:

@@ -9,9 +9,14 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from pyredis.client.info import parse_info
+from pyredis.client.info import parse_info, select_fields
 from pyredis.sentinel.model.settings import PORT_MAX
 
+_FIELDS: Final = select_fields(
+    r"run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
+    r"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
+    r"|startup_guard|uptime_in_seconds|master_sync_last_io_seconds_ago"
+)
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 # no whitespace: hosts are written to the configuration file
 _HOST: Final = re.compile(r"[!-~]{1,255}")
@@ -61,7 +66,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
     Some facts are kept from ``last`` if the reply omits them: the priority, which a primary does
     not report, and the uptime and the number of keys, which ``INFO replication`` does not show.
     """
-    fields = parse_info(text)
+    fields = parse_info(text, _FIELDS)
     is_primary = fields.get("role") == "master"
     replids = (fields.get("master_replid", ""), fields.get("master_replid2", ""))
     _, has_keyspace, keyspace = text.partition(b"# Keyspace")

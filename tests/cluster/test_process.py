@@ -18,7 +18,7 @@ import trustme
 from redis.cluster import ClusterNode, RedisCluster
 
 from pyredis.cluster.server.process import InUseError, NodesFile, is_exposed
-from pyredis.local import HOST, free_cluster_port
+from pyredis.local import HOST, StartError, free_cluster_port
 from pyredis.local.cluster import is_served
 from pyredis.net.listeners import Listener
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
@@ -246,7 +246,7 @@ def test_a_bus_without_tls_causes_a_warning_or_is_refused(tmp_path: Path) -> Non
         sock.bind((HOST, 0))
         assert not is_exposed(Listener(sock))
     with (
-        pytest.raises(AssertionError, match="protected-mode needs tls-cluster"),
+        pytest.raises(StartError, match="protected-mode needs tls-cluster"),
         nodes(tmp_path, [OURS], "cluster-bus-port-protected-mode yes"),
     ):
         pass

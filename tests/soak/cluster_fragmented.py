@@ -10,7 +10,6 @@ if a command takes more than three times as long as on Redis.
 from __future__ import annotations
 
 import argparse
-import socket
 import sys
 import tempfile
 import time
@@ -19,6 +18,7 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
+from pyredis.client.blocking import Connection
 from pyredis.cluster.model.slots import SLOTS
 from pyredis.local.cluster import is_served
 from tests.cluster.groups import knows, my_id, nodes
@@ -38,16 +38,14 @@ def cpu_ms(node: Process, subcommand: str) -> float:
     The pipelines are short, so that bus traffic contributes little of the time.
     """
     times = []
-    with socket.create_connection(node.address, 30) as sock:
+    with Connection(node.target) as connection:
         for _ in range(3):
             started_s = _used_s(node)
             # The replies can have megabytes, so they are not parsed: the PONG marks their end.
-            sock.sendall((f"CLUSTER {subcommand}\r\n" * CALLS + "PING\r\n").encode())
+            connection.socket.sendall((f"CLUSTER {subcommand}\r\n" * CALLS + "PING\r\n").encode())
             tail = b""
             while tail != PONG:
-                data = sock.recv(1 << 20)
-                assert data, "the server has closed the connection"
-                tail = (tail + data)[-len(PONG) :]
+                tail = (tail + connection.take())[-len(PONG) :]
             times.append(1000 * (_used_s(node) - started_s) / CALLS)
     return min(times)
 

@@ -26,7 +26,7 @@ import redis
 
 from compat.programs import NODE
 from compat.workshop import node_environment
-from pyredis.local import HOST
+from pyredis.local import HOST, WaitTimeoutError
 from pyredis.tools.console import exit_on_signals
 from tests.sentinel.groups import NAME, OURS, REDIS, SENTINELS, Group, until
 
@@ -157,7 +157,7 @@ def main(arguments: list[str] | None = None) -> int:
     [(name, data)] = mixtures
     try:
         result, status = f"{options.kills} kills hold: {run(name, data, options.kills)}", 0
-    except AssertionError as error:
+    except (AssertionError, WaitTimeoutError) as error:
         result, status = "\n".join(["FAILS", str(error), *getattr(error, "__notes__", [])]), 1
     print(f"{name} Sentinels of ours + Redis', nodes {data}: {result}", flush=True)
     return status

@@ -12,11 +12,11 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster.model.nodes import BUS_PORT_OFFSET
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
