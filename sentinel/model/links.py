@@ -118,7 +118,7 @@ class Connection:
             if self._number is None:
                 return  # the callback has closed the connection
         if self._unread_bytes > REPLY_MAX_BYTES:
-            raise ValueError("a reply without end")
+            raise ValueError("a reply that is too long")
 
 
 class Link:

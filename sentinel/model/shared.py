@@ -1,7 +1,8 @@
 """The state that all groups of one Sentinel share (Redis: ``sentinelState``).
 
 The *current epoch* is the largest epoch that this Sentinel has seen, in any group. Like Raft's
-``currentTerm`` it never decreases, and it is saved before a vote in it is sent.
+``currentTerm`` it never decreases, and it is saved before a vote in it is sent
+(``rules/epochs.py``).
 """
 
 from __future__ import annotations

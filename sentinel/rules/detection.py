@@ -153,7 +153,7 @@ def _mark_down(group: Group, now_ms: int, instance: Instance, reason: SdownReaso
     silence_ms, down_after_ms = instance.link.silence_ms(now_ms), group.settings.down_after_ms
     group.emit(MarkedSdown(group.name, group.member(instance), reason, silence_ms, down_after_ms))
     if error := instance.link.ping_error:
-        text = f"{group.describe(instance)} is there, but answers PING with: {error}"
+        text = f"{group.describe(instance)} is reachable, but answers PING with: {error}"
         group.shared.log("warning", text)
     if instance is group.primary:
         for replica in group.replicas.values():  # replica selection will need fresh offsets

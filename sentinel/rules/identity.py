@@ -1,7 +1,7 @@
 """One entry for each server, however its address is spelled.
 
 A server is identified by its run ID and by its resolved, normalised address (``Instance.is_at``).
-A group that listed one server twice would promote one entry and tell the other to replicate from
+A group that listed one server twice would promote one entry and make the other replicate from
 it, which leaves the group without a primary. A Sentinel that is listed twice would vote twice.
 
 Duplicates are prevented where possible and merged otherwise:
@@ -158,7 +158,7 @@ def _on_probe_reply(group: Group, link: Link, epoch: int | None, now_ms: int, re
 def _has_moved(group: Group, report: Report) -> bool:
     """Return whether an INFO from another address is that of our unreachable primary.
 
-    It has the same run ID, or all replicas that are up replicate from it. A peer's word is not
+    It has the same run ID, or all replicas that are up replicate from it. A peer's claim is not
     enough: the primary of another deployment would overwrite the group's data.
     """
     old = group.primary

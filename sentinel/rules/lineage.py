@@ -88,7 +88,7 @@ def has_latest_history(group: Group, node: Node) -> bool:
 def is_unrelated(group: Group, node: Node) -> bool:
     """Return whether an unrelated server seems to have taken over a replica's address.
 
-    Nothing links such a *stranger* to this group, and either the host name that led to its address
+    Nothing links such a server to this group, and either the host name that led to its address
     no longer resolves, or its replication ID belongs to another group.
 
     Differs from Redis: it makes any server at a known address a replica, which erases its data.
@@ -117,7 +117,7 @@ def carries_hellos(group: Group, node: Node) -> bool:
 
 
 def is_own_replica(group: Group, node: Node) -> bool:
-    """Return whether a server may be told to follow the primary."""
+    """Return whether a server may be made a replica of the primary."""
     return not node.is_same(group.primary) and not is_unrelated(group, node)
 
 

@@ -153,7 +153,7 @@ def wait_handover(group: Group, now_ms: int) -> int:
     elif failover.is_target_lost(group, now_ms):
         # The handover is over, and the primary has kept its role. Another replica may do better.
         promotion.is_handover = False
-        group.failover.failed_targets[failover.target_of(group)] = "was lost during the hand-over"
+        group.failover.failed_targets[failover.target_of(group)] = "was lost during the handover"
         _select_again(group, now_ms, Transition.TARGET_LOST)
     else:
         _fail_handover(group, now_ms)

@@ -63,9 +63,9 @@ def resume_writes(node: Node) -> None:
 
 
 def start_handover(primary: Node, target: Node, timeout_ms: int, on_done: OnDone) -> None:
-    """Tell a primary to hand its role over to ``target`` with FAILOVER TO.
+    """Ask a primary to hand its role over to ``target`` with FAILOVER TO.
 
-    Writes are paused from now until ``finish_handover``, beyond the end of the hand-over.
+    Writes are paused from now until ``finish_handover``, beyond the end of the handover.
     Otherwise the waiting writes would run on what is by then a replica, and fail with READONLY.
     """
     host, port = primary.address_of(target)

@@ -284,7 +284,7 @@ def ranking(group: Group, now_ms: int, eligible: list[Node]) -> list[str]:
     lines = []
     for rank, node in enumerate(eligible, 1):
         rating = rate(group, node)
-        details = f"priority {rating.priority}, offset {node.report.offset}, run id {node.run_id}"
+        details = f"priority {rating.priority}, offset {node.report.offset}, run ID {node.run_id}"
         if rating.reports_primary_role:
             role = "has taken over" if rating.has_taken_over else "has data of its own"
             details = f"a primary that {role}, {details}"

@@ -1,7 +1,7 @@
 """The rules that drive a group, in the order in which they run.
 
-A rule is a function of the group and the current time. It does the work that is due and returns its
-next deadline, or ``NEVER``. A rule that changes state on which other rules depend calls
+A *rule* is a function of the group and the current time. It does the work that is due and returns
+its next deadline, or ``NEVER``. A rule that changes state on which other rules depend calls
 ``Group.wake``, and all rules run again.
 
 Differs from Redis: it runs the corresponding steps (``sentinelHandleRedisInstance``) from a timer,

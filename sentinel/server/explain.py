@@ -83,7 +83,7 @@ def _failover(group: Group, tilt: Tilt, now_ms: int) -> str:
     if group.odown_since_ms is None:
         agreeing = 1 + sum(confirms_sdown(group, now_ms, peer) for peer in group.peers.values())
         return (
-            f"{agreeing} of {len(group.peers) + 1} Sentinels see the primary down, "
+            f"{agreeing} of {len(group.peers) + 1} Sentinels see the primary as down; "
             f"the quorum is {settings.quorum}"
         )
     return _start(group, now_ms)
@@ -97,9 +97,9 @@ def _failure_cause(group: Group) -> str:
     if has_lost_data(group):
         return "; the primary has restarted empty, and startup-guard protects its replicas"
     if is_stranded(group):
-        return "; the primary has become a replica of a server that cannot serve it"
+        return "; the primary is now a replica of a server that is down or that follows it"
     if primary.is_down and primary.info_ms is None:
-        return f"; {primary.name} has not answered since this Sentinel began to watch it"
+        return f"; {primary.name} has not answered since this Sentinel started monitoring it"
     return ""
 
 
@@ -114,25 +114,29 @@ def _start(group: Group, now_ms: int) -> str:
     needed = election.votes_needed(group)
     if responsive < needed:
         return (
-            f"{responsive} of {len(group.peers) + 1} Sentinels can vote, {needed} votes are needed"
+            f"{responsive} of {len(group.peers) + 1} Sentinels can vote; {needed} votes are needed"
         )
     schedule = group.schedule
     if schedule.waits_for_replica and not candidates(group, now_ms):
         if candidates(group, now_ms, Mode.FORCED):
-            return "no replica can be promoted safely: see below; SENTINEL FAILOVER overrides this"
-        return f"no replica can be promoted: {'see below' if group.replicas else 'none is known'}"
+            return (
+                "no replica can be promoted safely (see replicas); SENTINEL FAILOVER overrides this"
+            )
+        return "no replica can be promoted" + (
+            " (see replicas)" if group.replicas else ": none is known"
+        )
     if schedule.leader:
         remaining = seconds(schedule.wait_end_ms - now_ms)
-        return f"left to {schedule.leader} while it is at work, for {remaining}"
+        return f"waiting for the failover of {schedule.leader} to end, for at most {remaining}"
     if schedule.retry_ms > now_ms:
         return f"earliest retry in {seconds(schedule.retry_ms - now_ms)}: {group.failover.outcome}"
     wait_ms = max(0, schedule.start_ms - now_ms, schedule.wait_end_ms - now_ms)
-    return f"this Sentinel stands for election in {wait_ms} ms"
+    return f"this Sentinel starts an election in {wait_ms} ms"
 
 
 def _progress(group: Group, now_ms: int) -> str:
     failover = group.failover
-    state = f"{failover.state.value} since {seconds(now_ms - failover.state_ms)}"
+    state = f"{failover.state.value} for {seconds(now_ms - failover.state_ms)}"
     if failover.state is State.WAIT_START:
         tally = election.tally(group, now_ms)
         received = tally.votes.count(group.shared.settings.my_id)
@@ -143,9 +147,9 @@ def _progress(group: Group, now_ms: int) -> str:
             for node in group.replicas.values()
             if node is not group.old_primary and not node.is_down and node.reconf is not Reconf.DONE
         ]
-        return f"{state}: these do not follow the new primary yet: {', '.join(remaining)}"
+        return f"{state}: these replicas are not reconfigured yet: {', '.join(remaining)}"
     target = failover.target
-    return f"{state}: {target.name} is to be the primary" if target is not None else state
+    return f"{state}: {target.name} is being promoted" if target is not None else state
 
 
 def _expected(group: Group) -> str:
@@ -156,7 +160,7 @@ def _expected(group: Group) -> str:
     if settings.fast_fail and settings.fast_fail_grace_ms < detect_ms:
         detect_ms = settings.fast_fail_grace_ms
         setting = f"fast-fail-grace {settings.fast_fail_grace_ms}"
-    return f"about {seconds(detect_ms + 3 * STEP_MS)} after a crash, most of it {setting}"
+    return f"about {seconds(detect_ms + 3 * STEP_MS)} after a crash, mostly due to {setting}"
 
 
 def _sentinels(group: Group, now_ms: int) -> list[str]:

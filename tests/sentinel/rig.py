@@ -24,8 +24,8 @@ class Rig:
         world = World(**settings)
         assert world.run(5000, world.is_ready)
         world.run(120)
-        self.machine, self.now = world.watchers[0].machine, world.now_ms
-        self.group: Group = world.watchers[0].group
+        self.machine, self.now = world.sentinels[0].machine, world.now_ms
+        self.group: Group = world.sentinels[0].group
         self.shared = self.group.shared
         self.my_id = self.shared.settings.my_id
         self.a, self.b, self.c = self.group.nodes()[:3]

@@ -1,4 +1,4 @@
-"""Our departures from Redis, on real processes beside Redis' own nodes and Sentinels."""
+"""The differences from Redis, on real processes beside Redis' own nodes and Sentinels."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_a_redis_primary_whose_successor_died_is_promoted_again() -> None:
         write(old, "v", 1)
         sentinel.pause()
         assert old("FAILOVER") == b"OK"
-        until(lambda: old("ROLE")[3:4] == [b"connected"], 20, "the hand-over")
+        until(lambda: old("ROLE")[3:4] == [b"connected"], 20, "the handover")
         successor.kill()
         sentinel.resume()
         sentinel("SENTINEL", "DEBUG", "TILT-PERIOD", 1, "INFO-PERIOD", 200)

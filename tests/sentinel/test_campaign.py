@@ -1,4 +1,4 @@
-"""Groups in which random faults have found a defect, reduced to what it took."""
+"""Groups in which random faults have found a defect, reduced to minimal scenarios."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ at 5s a: REPLICAOF b
 at 5s cut a
 eventually from 6s within 40s agree mymaster
 """,
-    # The primary refuses the second order. That must not end the first hand-over, or its pause.
+    # The primary refuses the second order. That must not end the first handover, or its pause.
     "two coordinated failovers at once": """\
 nodes a b c
 config {b,c}: replicaof {a}
@@ -148,13 +148,13 @@ end 16s
 
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("name", FOUND)
-def test_it_comes_to_order(name: str) -> None:
+def test_the_group_recovers(name: str) -> None:
     scenario = parse_scenario(FOUND[name])
     for outcome in Runner(SENTINELS).run_seeds(scenario, range(1, 4)):
         assert outcome.succeeded, f"seed {outcome.seed}: {outcome.violations[0]}"
 
 
-def test_a_drawn_scenario_can_be_printed_and_run_again() -> None:
+def test_a_random_scenario_can_be_printed_and_run_again() -> None:
     for seed in range(1, 60):
         drawn = SENTINELS.random_scenario(seed)
         parsed = parse_scenario(render(drawn))
@@ -164,7 +164,7 @@ def test_a_drawn_scenario_can_be_printed_and_run_again() -> None:
         assert parsed.config == drawn.config
 
 
-def test_the_campaign_draws_what_operators_do() -> None:
+def test_the_campaign_includes_operator_commands() -> None:
     texts = [render(SENTINELS.random_scenario(seed)) for seed in range(1, 201)]
     for words in (
         *("group_b", ".svc.lab", "ip6-long", "slow-resolver", "break-resolver", "new-address"),

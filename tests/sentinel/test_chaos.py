@@ -1,7 +1,7 @@
-"""Random faults, many seeds. The world checks at each event what must always hold (``world.py``):
+"""Random faults with many seeds, after which the group must converge.
 
-one leader in an epoch; one vote of a voter in an epoch, also over restarts; a configuration belongs
-to one election, and a Sentinel never goes back to an older one. Here: all agree in the end.
+Throughout the run, ``world.py`` checks the invariants: one leader per epoch, one vote per voter and
+epoch even across restarts, one primary per config epoch, and no decrease of a config epoch.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ FAULTS = "kill kill start freeze thaw part heal forced clock wait".split()
 
 
 def chaos(seed: int) -> World:
-    """A dozen faults, then peace."""
+    """Inject a dozen random faults, then repair everything."""
     rng = Random(seed)
     world = World(seed, sentinels=5 if seed % 3 == 0 else 3)
     assert world.run(5000, world.is_ready)
     for _ in range(12):
-        every = [*world.data, *world.watchers]
+        every = [*world.data, *world.sentinels]
         fault, server = rng.choice(FAULTS), rng.choice(every)
         if fault == "kill" and server.is_up:
             world.kill(server)
@@ -41,20 +41,20 @@ def chaos(seed: int) -> World:
         elif fault == "part":
             rng.shuffle(every)
             border = rng.randrange(1, len(every))
-            world.part(every[:border], every[border:])
+            world.partition(every[:border], every[border:])
         elif fault == "heal":
             world.heal()
         elif fault == "forced":
-            for each in rng.sample(world.watchers, 2):
+            for each in rng.sample(world.sentinels, 2):
                 if each.is_up and not each.is_frozen:
                     with suppress(Error):
                         failover(each.machine, world.now_ms, NAME)
                     each.serve()
         elif fault == "clock":
-            rng.choice(world.watchers).wall_offset_ms += rng.choice((-3_600_000, 3_600_000))
+            rng.choice(world.sentinels).wall_offset_ms += rng.choice((-3_600_000, 3_600_000))
         world.run(rng.choice((5, 50, 500, 1500, 4000)))
     world.heal()
-    for each in [*world.data, *world.watchers]:
+    for each in [*world.data, *world.sentinels]:
         if each.is_frozen:
             world.thaw(each)
         if not each.is_up:
@@ -64,6 +64,6 @@ def chaos(seed: int) -> World:
 
 @pytest.mark.sample(5)
 @pytest.mark.parametrize("seed", range(30))
-def test_all_agree_in_the_end(seed: int) -> None:
+def test_the_group_converges_after_random_faults(seed: int) -> None:
     world = chaos(seed)
-    assert world.run(120_000, world.agree), f"seed {seed}"
+    assert world.run(120_000, world.has_converged), f"seed {seed}"

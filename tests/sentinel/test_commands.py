@@ -24,7 +24,7 @@ ID = "5" * 40
 
 
 class Shell:
-    """Carries actions out on paper."""
+    """A stub shell that records the actions."""
 
     def __init__(self) -> None:
         self.saved: list[str] = []
@@ -56,14 +56,14 @@ class Shell:
 
 
 class Environment:
-    """The programs of this machine."""
+    """A stub environment that decides which scripts are executable."""
 
     def can_run(self, path: str) -> bool:
         return path.startswith("/bin/")
 
 
 def new_sentinel() -> tuple[EngineClient, Shell]:
-    """A client of a Sentinel of ours that watches a closed port."""
+    """Return a client of a pyredis Sentinel that monitors a closed port."""
     clock = ManualClock()
     engine = Engine(Config(), clock, random.Random(1), command_table())
     machine = Sentinel(Settings(my_id=ID), clock, random.Random(1), Environment())
@@ -83,8 +83,8 @@ def client() -> EngineClient:
 
 
 @pytest.fixture
-def twin(tmp_path: Path) -> Iterator[Twin]:
-    """The same to redis-sentinel and to ours."""
+def both(tmp_path: Path) -> Iterator[Twin]:
+    """Send each command to both redis-sentinel and pyredis."""
     port = free_port()
     path = tmp_path / "sentinel.conf"
     path.write_text(f"port {port}\nsentinel myid {ID}\nsentinel monitor {NAME} 127.0.0.1 1 2\n")
@@ -139,10 +139,10 @@ REQUESTS = """
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_replies_are_those_of_redis_sentinel(twin: Twin) -> None:
+def test_replies_are_those_of_redis_sentinel(both: Twin) -> None:
     for request in REQUESTS.replace("\n", "|").split("|"):
         if request.strip():
-            twin(*request.split())
+            both(*request.split())
 
 
 VOLATILE = frozenset(
@@ -153,12 +153,12 @@ VOLATILE = frozenset(
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_the_fields_of_members(twin: Twin) -> None:
-    """Names, order and values, but for ages."""
+def test_member_fields_match_redis_sentinel(both: Twin) -> None:
+    """Names, order and values are equal, except for elapsed times."""
     hello = f"127.0.0.1,2,{'a' * 40},7,{NAME},127.0.0.1,1,0"
-    twin("PUBLISH", "__sentinel__:hello", hello)
+    both("PUBLISH", "__sentinel__:hello", hello)
     for request in (f"MASTER {NAME}", "MASTERS", f"SENTINELS {NAME}"):
-        replies = [side("SENTINEL", *request.split()) for side in (twin.real, twin.ours)]
+        replies = [side("SENTINEL", *request.split()) for side in (both.real, both.ours)]
         flat = [reply if isinstance(reply[0], bytes) else reply[0] for reply in replies]
         real, ours = [list(zip(each[::2], each[1::2], strict=True)) for each in flat]
         assert [name for name, _ in ours] == [name for name, _ in real]
@@ -167,34 +167,34 @@ def test_the_fields_of_members(twin: Twin) -> None:
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_maps_in_resp3(twin: Twin) -> None:
-    real, ours = [side("HELLO", 3) for side in (twin.real, twin.ours)]
+def test_maps_in_resp3(both: Twin) -> None:
+    real, ours = [side("HELLO", 3) for side in (both.real, both.ours)]
     assert [name for name, _ in ours[1]] == [name for name, _ in real[1]]
-    twin("SENTINEL", "DEBUG")
-    twin("SENTINEL", "CONFIG", "GET", "*-*")
-    twin("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "x")
-    assert type(twin.real("SENTINEL", "MASTER", NAME)) is type(
-        twin.ours("SENTINEL", "MASTER", NAME)
+    both("SENTINEL", "DEBUG")
+    both("SENTINEL", "CONFIG", "GET", "*-*")
+    both("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "x")
+    assert type(both.real("SENTINEL", "MASTER", NAME)) is type(
+        both.ours("SENTINEL", "MASTER", NAME)
     )
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_info_has_the_sections_of_a_sentinel(twin: Twin) -> None:
+def test_info_has_the_sections_of_a_sentinel(both: Twin) -> None:
     for names in ((), ("all",), ("server",), ("memory",), ("sentinel", "cpu")):
-        replies = [side("INFO", *names).split(b"\r\n") for side in (twin.real, twin.ours)]
+        replies = [side("INFO", *names).split(b"\r\n") for side in (both.real, both.ours)]
         titles = [[line for line in reply if line[:1] == b"#"] for reply in replies]
         assert titles[0] == titles[1]
     for modes in ("crash-after-election", "crash-after-promotion x", "x", "help"):
-        twin("SENTINEL", "SIMULATE-FAILURE", *modes.split())
-        real, ours = [side("INFO", "sentinel").split(b"\r\n") for side in (twin.real, twin.ours)]
+        both("SENTINEL", "SIMULATE-FAILURE", *modes.split())
+        real, ours = [side("INFO", "sentinel").split(b"\r\n") for side in (both.real, both.ours)]
         assert [line for line in ours if not line.startswith(b"sentinel_total_tilt")] == real
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_the_commands_are_those_of_a_sentinel(twin: Twin) -> None:
+def test_the_commands_are_those_of_a_sentinel(both: Twin) -> None:
     real, ours = [
         {name for name in side("COMMAND", "LIST") if b"|" not in name or b"sentinel" in name}
-        for side in (twin.real, twin.ours)
+        for side in (both.real, both.ours)
     ]
     added = {name.removeprefix(b"sentinel|") for name in ours - real}
     assert real <= ours
@@ -207,7 +207,7 @@ def test_the_commands_are_those_of_a_sentinel(twin: Twin) -> None:
     }
 
 
-def test_names_that_say_primary(client: EngineClient) -> None:
+def test_the_primary_aliases_of_commands(client: EngineClient) -> None:
     assert client("SENTINEL", "PRIMARY", NAME) == client("SENTINEL", "MASTER", NAME)
     assert client("SENTINEL", "PRIMARIES") == client("SENTINEL", "MASTERS")
     assert client("SENTINEL", "GET-PRIMARY-ADDR-BY-NAME", NAME) == [b"127.0.0.1", b"1"]
@@ -228,7 +228,7 @@ def test_control_characters_are_refused(client: EngineClient) -> None:
         assert b"control characters" in client("SENTINEL", *request)
 
 
-def test_a_full_disk_is_told() -> None:
+def test_a_failed_save_is_reported() -> None:
     client, shell = new_sentinel()
     shell.is_full = True
     error = b"ERR Failed to save config file. Check server logs."

@@ -123,7 +123,7 @@ sentinel myid {ID}
 
 
 def rewritten(path: Path) -> list[str]:
-    """Our own rewriting of a file; the lines of it."""
+    """Return the lines of a file after pyredis has rewritten it."""
     config = Config("/")
     Loader(config, DiskFiles(), "Redis", "", sentinel=True).load(parse_command_line([str(path)]))
     rewrite_file(str(path), config, DiskFiles(), sentinel=write(load(config.sentinel_lines)))
@@ -131,13 +131,13 @@ def rewritten(path: Path) -> list[str]:
 
 
 def own(lines: list[str]) -> list[str]:
-    """Those of Sentinel."""
+    """Return only Sentinel's own lines."""
     return [line for line in lines if line.startswith("sentinel")]
 
 
 @real
 def test_a_file_is_rewritten_as_by_redis_sentinel(tmp_path: Path) -> None:
-    """Place by place, whoever has written the file before."""
+    """The lines are in the same order, whichever program wrote the file before."""
     port = free_port()
     theirs, ours = tmp_path / "theirs.conf", tmp_path / "ours.conf"
     for text in (FULL, f"port PORT\n{M}sentinel myid {ID}"):
@@ -166,11 +166,11 @@ def test_redis_sentinel_reads_our_file(tmp_path: Path) -> None:
         assert facts[b"num-slaves"] == facts[b"num-other-sentinels"] == b"1"
         assert client("SENTINEL", "MYID") == ID.encode()
         vote = client("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", 1, 7, "x")
-        assert vote[1:] == [b"*", 7], "a vote given before counts"
+        assert vote[1:] == [b"*", 7], "an earlier vote is kept"
 
 
-def test_words_with_blanks_come_back() -> None:
-    """Redis 7.0 writes them bare, and cannot read them again."""
+def test_values_with_spaces_survive_a_rewrite() -> None:
+    """Redis 7.0 writes them unquoted, and cannot read them again."""
     text = M + 'sentinel auth-pass m "a b\\"c"\nsentinel monitor "m 2" 127.0.0.1 5 1'
     first = load(parse(text))
     again = load(parse("\n".join(line for _, line in write(first))))
@@ -234,13 +234,13 @@ def test_no_setting_makes_the_file_unreadable() -> None:
     assert_it_starts_again(sentinel)
 
 
-def test_what_holds_for_all_is_read_first() -> None:
+def test_global_settings_are_applied_first() -> None:
     text = "sentinel monitor m localhost 5 1\nsentinel resolve-hostnames yes"
     group = load(parse(text)).groups["m"]
     assert group.primary.host == "localhost"
 
 
-def test_settings_of_our_own_are_written_where_they_are_used() -> None:
+def test_pyredis_settings_are_written_only_if_set() -> None:
     text = "\n".join(line for _, line in write(load(parse(M))))
     assert "fast-fail" not in text
     changed = M + "sentinel fast-fail m yes\nsentinel fast-fail-grace m 50"

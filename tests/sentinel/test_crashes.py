@@ -1,4 +1,4 @@
-"""A vote that was told survives the end of its voter, at every step of writing sentinel.conf."""
+"""A vote that was sent survives a crash of the voter at every step of writing sentinel.conf."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def voter(seed: int) -> SimSentinelNode:
     return node
 
 
-def gives_vote(node: SimSentinelNode, candidate: bytes) -> bool:
-    """Whether it tells that candidate that he has its vote in epoch 1."""
+def grants_vote(node: SimSentinelNode, candidate: bytes) -> bool:
+    """Return whether the Sentinel grants that candidate its vote in epoch 1."""
     told: list[Reply] = []
     node.ask([*b"SENTINEL IS-MASTER-DOWN-BY-ADDR 10.9.9.9 1 1".split(), candidate], told.append)
     node.world.run(node.world.now_us + 5000)
@@ -39,7 +39,7 @@ def gives_vote(node: SimSentinelNode, candidate: bytes) -> bool:
 
 
 def crash_before(node: SimSentinelNode, step: int, loses_power: bool) -> None:
-    """End it when so many more changes have been made on its disk."""
+    """Crash the Sentinel after that number of further disk operations."""
     steps = itertools.count()
 
     def on_action(action: str) -> None:
@@ -53,35 +53,35 @@ def crash_before(node: SimSentinelNode, step: int, loses_power: bool) -> None:
 
 
 @pytest.mark.parametrize(("loses_power", "seeds"), [(False, 1), (True, 8)])
-def test_in_the_simulator(loses_power: bool, seeds: int) -> None:
+def test_a_sent_vote_survives_a_crash_at_each_disk_operation(loses_power: bool, seeds: int) -> None:
     for seed in range(seeds):
         twin = voter(seed)
         old, before = twin.files.read(twin.path), twin.files.disk.actions
-        assert gives_vote(twin, b"one")
+        assert grants_vote(twin, b"one")
         new, steps = twin.files.read(twin.path), twin.files.disk.actions - before
         assert steps >= 5
         for step in range(steps + 1):
             node = voter(seed)
             crash_before(node, step, loses_power)
-            was_told = gives_vote(node, b"one")
+            was_told = grants_vote(node, b"one")
             assert was_told is (step == steps) is (node.state is ProcessState.UP)
             if was_told:
                 (node.power_off if loses_power else node.kill)()
             found = node.files.read(node.path)
             assert found in ((new,) if was_told else (old, new))
             node.boot()
-            assert gives_vote(node, b"other") is (found == old)
+            assert grants_vote(node, b"other") is (found == old)
 
 
-def test_a_vote_that_cannot_be_saved_is_not_given() -> None:
+def test_a_vote_that_cannot_be_saved_is_not_granted() -> None:
     node = voter(1)
     node.fill_disk(True)
-    assert not gives_vote(node, b"one")
-    assert not gives_vote(node, b"one"), "a repeated request reveals it"
+    assert not grants_vote(node, b"one")
+    assert not grants_vote(node, b"one"), "a repeated request reveals it"
     node.kill()
     node.fill_disk(False)
     node.boot()
-    assert gives_vote(node, b"other")
+    assert grants_vote(node, b"other")
 
 
 KILLED_WHILE_WRITING = """
@@ -109,7 +109,7 @@ for step in itertools.count():
 """
 
 
-def test_a_real_process_that_is_killed_before_each_line(tmp_path: Path) -> None:
+def test_a_sent_vote_survives_a_real_process_killed_at_each_line(tmp_path: Path) -> None:
     command = [sys.executable, "-c", KILLED_WHILE_WRITING, str(tmp_path)]
     *killed, last = map(int, subprocess.check_output(command, cwd=ROOT).split())
     assert (set(killed), last) == ({signal.SIGKILL}, 0)

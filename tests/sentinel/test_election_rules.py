@@ -38,7 +38,7 @@ def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
     assert rig.a.is_down
 
 
-def test_a_peer_gets_the_state_of_this_millisecond(rig: Rig) -> None:
+def test_a_reply_includes_an_sdown_that_is_due_now(rig: Rig) -> None:
     rig.a.link.ping_pending_since_ms = rig.now - 1000
     rig.group.wake()
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")[0]
@@ -146,7 +146,7 @@ def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
     assert not rig.p.reports_sdown
 
 
-def test_an_answer_tells_a_vote_and_its_epoch(rig: Rig) -> None:
+def test_a_reply_carries_a_vote_and_its_epoch(rig: Rig) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
     for _ in range(2):
@@ -200,7 +200,7 @@ def test_only_votes_of_our_epoch_count(rig: Rig) -> None:
     assert election.tally(rig.group, rig.now).winner == "x"
 
 
-def test_a_question_makes_us_ask_again_only_while_odown_is_open(rig: Rig) -> None:
+def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
     rig.p.asked_ms, rig.q.asked_ms = rig.now - 100, rig.now
     election.ask_again(rig.group, rig.now)
     rig.a.down_since_ms = rig.group.odown_since_ms = rig.now - 200
@@ -275,7 +275,7 @@ def test_no_election_starts_without_enough_voters_or_during_backoff(rig: Rig) ->
     assert (rig.group.schedule.failures, rig.group.schedule.retry_ms) == (0, 0)
 
 
-def test_redis_sentinels_have_no_place_in_the_order(rig: Rig) -> None:
+def test_redis_sentinels_are_not_ranked(rig: Rig) -> None:
     rig.shared.settings.my_id = "z"
     assert election.rank(rig.group, rig.now) == 2
     rig.p.link.is_pyredis = False
@@ -290,7 +290,7 @@ def hello_of(rig: Rig, **changes: Any) -> Hello:
     return message._replace(**changes)
 
 
-def test_a_hello_without_news_changes_nothing(rig: Rig) -> None:
+def test_a_repeated_hello_changes_nothing(rig: Rig) -> None:
     hello.receive(rig.group, rig.now, hello_of(rig))
     hello.receive(rig.group, rig.now, hello_of(rig, primary_port=rig.b.port))
     rig.group.config_epoch = 1
@@ -380,7 +380,7 @@ def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> 
     assert rig.shared.duplicate_id_address == "10.0.0.1:1"
 
 
-def test_a_question_is_no_request_for_a_vote(rig: Rig) -> None:
+def test_a_query_without_an_id_requests_no_vote(rig: Rig) -> None:
     rig.a.link.ping_pending_since_ms = rig.a.down_since_ms = rig.p.asked_ms = rig.now - 2000
     rig.q.asked_ms = rig.now
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "*") == (True, "", 0)
@@ -391,7 +391,7 @@ def test_a_question_is_no_request_for_a_vote(rig: Rig) -> None:
     assert [each.candidate for each in rig.group.vote_history] == ["x", "y"]
 
 
-def test_only_peers_that_say_down_count_for_odown(rig: Rig) -> None:
+def test_only_peers_that_report_sdown_count_for_odown(rig: Rig) -> None:
     rig.a.down_since_ms = rig.p.answered_ms = rig.q.answered_ms = rig.now
     detection.check_odown(rig.group, rig.now)
     assert not rig.events

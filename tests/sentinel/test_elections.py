@@ -13,14 +13,14 @@ from pyredis.sentinel.model.votes import EPOCH_CEILING
 from pyredis.sentinel.rules import election
 from tests.sentinel.scenes import play
 from tests.sentinel.test_failover import leader, names, ready
-from tests.sentinel.test_rules import asked_why
-from tests.sentinel.world import NAME, Data, Watcher, World
+from tests.sentinel.test_rules import why_reply
+from tests.sentinel.world import NAME, SentinelHost, StubNode, World
 
 DOWN_AFTER_MS = 1000
 
 
 class ManyGroups(World):
-    """Three Sentinels that watch many groups of two servers."""
+    """Three Sentinels that monitor many groups of two servers."""
 
     def __init__(self, seed: int, groups: int, delay_ms: int) -> None:
         self.longest_ms = delay_ms
@@ -31,40 +31,40 @@ class ManyGroups(World):
             options.append(f"down-after-milliseconds g{number} {DOWN_AFTER_MS}")
         super().__init__(seed, replicas=1, options=tuple(options))
         for port in range(8002, 8000 + 2 * groups, 2):
-            self.data.append(Data(self, "10.0.0.1", port))
-            self.data.append(Data(self, "10.0.0.1", port + 1, ("10.0.0.1", port)))
+            self.data.append(StubNode(self, "10.0.0.1", port))
+            self.data.append(StubNode(self, "10.0.0.1", port + 1, ("10.0.0.1", port)))
 
     def delay_ms(self) -> int:
         return self.rng.randint(0, self.longest_ms)
 
-    def heard(self, watcher: Watcher, event: str, payload: str) -> None:
+    def check_notification(self, sentinel: SentinelHost, event: str, payload: str) -> None:
         if event == "+elected-leader":
             self.elected.append(payload)
 
-    def saved(self, watcher: Watcher) -> None:
+    def check_saved_state(self, sentinel: SentinelHost) -> None:
         """The base class checks the epochs of a single group."""
 
     def served(self) -> int:
         """Return the number of groups whose live primary every Sentinel names."""
         live = {data.port for data in self.data if data.is_up and data.primary is None}
-        for watcher in self.watchers:
-            live &= {group.primary.port for group in watcher.machine.groups.values()}
+        for sentinel in self.sentinels:
+            live &= {group.primary.port for group in sentinel.machine.groups.values()}
         return len(live)
 
 
-def refuse_like_redis(watcher: Watcher) -> None:
+def refuse_like_redis(sentinel: SentinelHost) -> None:
     """Make it a voter with Redis' rule: no vote in an epoch below its current one."""
-    answer = watcher.answer
+    answer = sentinel.answer
 
     def strict(wire: Any, argv: list[str]) -> Any:
         if argv[0] == "INFO":
             return b"redis_mode:sentinel\r\n"
         is_request = argv[:2] == ["SENTINEL", "is-master-down-by-addr"]
-        if is_request and int(argv[4]) < watcher.machine.shared.current_epoch:
+        if is_request and int(argv[4]) < sentinel.machine.shared.current_epoch:
             argv = [*argv[:5], "*"]
         return answer(wire, argv)
 
-    watcher.answer = strict  # type: ignore[method-assign]
+    sentinel.answer = strict  # type: ignore[method-assign]
 
 
 @pytest.mark.sample(1)
@@ -73,8 +73,8 @@ def refuse_like_redis(watcher: Watcher) -> None:
 )
 def test_thirty_groups_fail_over_at_once(seed: int, delay_ms: int, strict_voters: int) -> None:
     world = ManyGroups(seed, 30, delay_ms)
-    for watcher in world.watchers[:strict_voters]:
-        refuse_like_redis(watcher)
+    for sentinel in world.sentinels[:strict_voters]:
+        refuse_like_redis(sentinel)
     world.run(2500)
     for primary in world.data[::2]:
         world.kill(primary)
@@ -83,19 +83,19 @@ def test_thirty_groups_fail_over_at_once(seed: int, delay_ms: int, strict_voters
     assert len(world.elected) <= (30 if delay_ms == 2 else 60)
 
 
-def test_a_voter_waits_for_as_long_as_the_leader_is_at_work() -> None:
+def test_a_voter_waits_while_the_failover_is_in_progress() -> None:
     world = ready(replicas=1)
     world.kill(world.primary())
-    assert world.run(2000, lambda: any(each.group.failover.is_leading for each in world.watchers))
+    assert world.run(2000, lambda: any(each.group.failover.is_leading for each in world.sentinels))
     busy = leader(world)
-    busy.group.settings.down_after_ms = 60_000  # only the leader has patience with the replica
-    world.part([busy], [world.data[1]])
+    busy.group.settings.down_after_ms = 60_000  # only the leader keeps waiting for the replica
+    world.partition([busy], [world.data[1]])
     world.run(5000)
     assert busy.group.failover.is_leading
-    for voter in world.watchers:
+    for voter in world.sentinels:
         if voter is not busy:
             assert "+try-failover" not in names(voter)
-            assert b"while it is at work" in asked_why(voter)[b"failover"]
+            assert b"waiting for the failover of" in why_reply(voter)[b"failover"]
 
 
 @pytest.mark.parametrize(
@@ -110,19 +110,19 @@ def test_a_voter_waits_for_as_long_as_the_leader_is_at_work() -> None:
         (None, False),
     ],
 )
-def test_what_shows_that_a_leader_has_stopped(reply: Any, is_idle: bool) -> None:
-    assert election.is_idle(World().watchers[0].group, reply) is is_idle
+def test_which_replies_show_an_idle_leader(reply: Any, is_idle: bool) -> None:
+    assert election.is_idle(World().sentinels[0].group, reply) is is_idle
 
 
-def test_a_vote_for_a_candidate_that_nobody_knows_delays_no_failover_for_long() -> None:
+def test_a_vote_for_an_unknown_candidate_delays_a_failover_only_briefly() -> None:
     world = ready()
     old = world.primary()
-    for watcher in world.watchers:
-        watcher.machine.is_master_down(world.now_ms, *old.address, 1, "x" * 40)
-        watcher.serve()
+    for sentinel in world.sentinels:
+        sentinel.machine.is_master_down(world.now_ms, *old.address, 1, "x" * 40)
+        sentinel.serve()
     world.kill(old)
-    assert not world.run(3900, world.agree)
-    assert world.run(300, world.agree)
+    assert not world.run(3900, world.has_converged)
+    assert world.run(300, world.has_converged)
 
 
 @pytest.mark.sample(2)
@@ -140,15 +140,15 @@ def test_a_huge_epoch_does_not_end_all_elections(message: str, epoch: int) -> No
     play(f'at 2500ms {command}\nat 3s kill a\nexpect at 4s primary m in "b|c"\nend 4s')
 
 
-def test_a_sentinel_in_tilt_does_not_say_that_the_primary_is_down() -> None:
+def test_a_sentinel_in_tilt_does_not_report_sdown() -> None:
     world = ready(quorum=4)
-    watcher, primary = world.watchers[0], world.primary()
+    sentinel, primary = world.sentinels[0], world.primary()
     world.kill(primary)
     world.run(1500)
-    assert watcher.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
-    watcher.wall_offset_ms += 60_000
-    assert not watcher.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
-    assert watcher.group.primary.is_down
+    assert sentinel.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
+    sentinel.wall_offset_ms += 60_000
+    assert not sentinel.machine.is_master_down(world.now_ms, *primary.address, 0, "*")[0]
+    assert sentinel.group.primary.is_down
 
 
 @pytest.mark.parametrize("limit", [1, 2, 4])
@@ -158,13 +158,13 @@ def test_parallel_syncs_limits_the_replicas_that_are_redirected_at_once(limit: i
     counts = [0]
 
     def count() -> bool:
-        for watcher in world.watchers:
-            states = [node.reconf for node in watcher.group.replicas.values()]
+        for sentinel in world.sentinels:
+            states = [node.reconf for node in sentinel.group.replicas.values()]
             counts.append(states.count(Reconf.SENT) + states.count(Reconf.IN_PROGRESS))
         return False
 
     world.run(1500, count)
-    assert world.agree()
+    assert world.has_converged()
     assert max(counts) == limit
 
 
@@ -199,7 +199,7 @@ def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None
     old, best, other = world.data
     best.priority = 1
     world.kill(old)
-    assert world.run(2000, lambda: any(each.group.failover.target for each in world.watchers))
+    assert world.run(2000, lambda: any(each.group.failover.target for each in world.sentinels))
     run_id = best.run_id
     world.kill(best)
     world.start(best)
@@ -207,13 +207,13 @@ def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None
         best.primary = None  # its configuration file makes it a primary
     else:
         best.run_id = run_id
-    assert world.run(300, world.agree)
+    assert world.run(300, world.has_converged)
     assert world.primary() is (other if trouble == "restart" else best)
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("full", ["s", "t"])
-def test_a_sentinel_with_a_full_disk_is_no_part_of_a_majority(full: str) -> None:
+def test_a_sentinel_with_a_full_disk_does_not_count_toward_a_majority(full: str) -> None:
     play(f"""
 at 3s kill u
 at 3s fill-disk {full}

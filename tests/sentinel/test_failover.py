@@ -1,4 +1,4 @@
-"""Failovers as stories: groups of Sentinels over servers of paper, in virtual time."""
+"""Whole failovers: several Sentinels with stub servers, in virtual time."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.failover import TRANSITIONS, State, diagram
 from pyredis.sentinel.rules import election
 from pyredis.sentinel.server.admin import failover, remove, reset
-from tests.sentinel.world import NAME, Data, Watcher, World
+from tests.sentinel.world import NAME, SentinelHost, StubNode, World
 from tests.support import ROOT
 
 
 def ready(**settings: object) -> World:
-    """A group in which everybody knows everybody."""
+    """Return a world in which each Sentinel has discovered all other members."""
     world = World(**settings)  # type: ignore[arg-type]
     assert world.run(5000, world.is_ready)
     world.run(2500)
     return world
 
 
-def names(watcher: Watcher) -> list[str]:
-    return [name for _, name, _ in watcher.events]
+def names(sentinel: SentinelHost) -> list[str]:
+    return [name for _, name, _ in sentinel.events]
 
 
-def leader(world: World) -> Watcher:
-    return next(watcher for watcher in world.watchers if "+elected-leader" in names(watcher))
+def leader(world: World) -> SentinelHost:
+    return next(sentinel for sentinel in world.sentinels if "+elected-leader" in names(sentinel))
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -36,10 +36,10 @@ def test_a_dead_primary_is_replaced_right_after_down_after(seed: int) -> None:
     old = world.primary()
     world.kill(old)
     killed_ms = world.now_ms
-    assert world.run(1100, world.agree)
+    assert world.run(1100, world.has_converged)
     assert world.now_ms - killed_ms >= 1000
     assert world.primary() is not old
-    assert {watcher.group.config_epoch for watcher in world.watchers} == {1}
+    assert {sentinel.group.config_epoch for sentinel in world.sentinels} == {1}
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -51,10 +51,10 @@ def test_a_primary_that_restarts_within_down_after_stays(seed: int) -> None:
     world.start(primary)
     world.run(2000)
     assert world.primary() is primary
-    assert not any("+sdown" in names(watcher) for watcher in world.watchers)
+    assert not any("+sdown" in names(sentinel) for sentinel in world.sentinels)
 
 
-def test_what_the_leader_publishes() -> None:
+def test_the_order_of_the_leaders_notifications() -> None:
     world = ready()
     world.kill(world.primary())
     world.run(1500)
@@ -83,29 +83,31 @@ def test_what_the_leader_publishes() -> None:
     ]
 
 
-def test_a_frozen_primary_is_told_to_follow_before_it_can_take_writes() -> None:
+def test_a_frozen_primary_is_demoted_before_it_accepts_writes() -> None:
     world = ready(down_after_ms=1000)
     old = world.primary()
     world.freeze(old)
     frozen_ms = world.now_ms
-    assert world.run(3000, lambda: old.address not in {one.knows for one in world.watchers})
+    assert world.run(
+        3000, lambda: old.address not in {one.primary_address for one in world.sentinels}
+    )
     assert world.now_ms - frozen_ms <= 1600
     world.run(1000)
     world.thaw(old)
     assert old.primary == world.primary().address
 
 
-def test_a_former_primary_that_comes_back_is_told_at_once() -> None:
+def test_a_returning_primary_is_demoted_at_once() -> None:
     world = ready()
     old = world.primary()
     world.kill(old)
     world.run(5000)
     world.start(old)
     assert old.primary is None
-    assert world.run(1200, world.agree)
+    assert world.run(1200, world.has_converged)
 
 
-def restart_as(server: Data, run_id: str) -> None:
+def restart_as(server: StubNode, run_id: str) -> None:
     server.world.kill(server)
     server.world.start(server)
     server.run_id = run_id
@@ -144,57 +146,59 @@ def test_no_failover_without_the_quorum() -> None:
     old = world.primary()
     world.kill(old)
     world.run(15_000)
-    assert all("+odown" not in names(watcher) for watcher in world.watchers)
+    assert all("+odown" not in names(sentinel) for sentinel in world.sentinels)
     assert world.primary() is old
 
 
 def test_no_failover_without_a_majority_but_right_after_it_is_back() -> None:
     world = ready(sentinels=5)
-    gone = world.watchers[2:]
-    for watcher in gone:
-        world.kill(watcher)
+    gone = world.sentinels[2:]
+    for sentinel in gone:
+        world.kill(sentinel)
     old = world.primary()
     world.kill(old)
     world.run(30_000)
     assert world.primary() is old
-    assert world.watchers[0].machine.shared.current_epoch == 0, "elections that nobody can win"
+    assert world.sentinels[0].machine.shared.current_epoch == 0, (
+        "elections were started that cannot be won"
+    )
     world.start(gone[0])
     assert world.run(5000, lambda: world.primary() is not old)
 
 
 def test_a_sentinel_that_was_away_learns_of_the_new_primary() -> None:
     world = ready()
-    away = world.watchers[0]
+    away = world.sentinels[0]
     world.kill(away)
     old = world.primary()
     world.kill(old)
     world.run(3000)
     world.start(away)
-    assert away.knows == old.address
-    assert world.run(3000, world.agree)
+    assert away.primary_address == old.address
+    assert world.run(3000, world.has_converged)
 
 
 def test_a_sentinel_that_has_lost_its_file_replaces_itself() -> None:
-    """The same address, another id: nobody counts it as two voters."""
+    """It has the same address and a new ID, and must not count as two voters."""
     world = ready()
-    away = world.watchers[0]
+    away = world.sentinels[0]
     world.kill(away)
     away.file = [line for line in away.file if "myid" not in line]
     world.start(away)
     world.run(3000)
-    for watcher in world.watchers:
-        assert len(watcher.group.peers) == 2
-    assert "+sentinel-invalid-addr" in names(world.watchers[1])
+    for sentinel in world.sentinels:
+        assert len(sentinel.group.peers) == 2
+    assert "+sentinel-invalid-addr" in names(world.sentinels[1])
 
 
 def test_a_sentinel_that_has_moved_is_followed() -> None:
     world = ready()
-    away = world.watchers[0]
+    away = world.sentinels[0]
     world.kill(away)
     away.port = 5099
     world.start(away)
     assert world.run(3000, world.is_ready)
-    assert "+sentinel-address-switch" in names(world.watchers[1])
+    assert "+sentinel-address-switch" in names(world.sentinels[1])
 
 
 def test_a_replica_that_was_away_follows_the_new_primary() -> None:
@@ -206,52 +210,52 @@ def test_a_replica_that_was_away_follows_the_new_primary() -> None:
     world.run(5000)
     world.start(away)
     assert away.primary == old.address
-    assert world.run(2000, world.agree)
+    assert world.run(2000, world.has_converged)
 
 
 @pytest.mark.parametrize("when", ["election", "promotion"])
 def test_a_leader_that_crashes_is_replaced(when: str) -> None:
     world = ready()
-    for watcher in world.watchers:
-        setattr(watcher.machine.shared, f"crash_after_{when}", True)
+    for sentinel in world.sentinels:
+        setattr(sentinel.machine.shared, f"crash_after_{when}", True)
     old = world.primary()
     world.kill(old)
-    assert world.run(2000, lambda: any(watcher.exit_status for watcher in world.watchers))
-    crashed = next(watcher for watcher in world.watchers if not watcher.is_up)
+    assert world.run(2000, lambda: any(sentinel.exit_status for sentinel in world.sentinels))
+    crashed = next(sentinel for sentinel in world.sentinels if not sentinel.is_up)
     assert crashed.exit_status == 99
-    for watcher in world.watchers:
-        setattr(watcher.machine.shared, f"crash_after_{when}", False)
-    assert world.run(5000, world.agree), "the others wait for a leader that is gone"
+    for sentinel in world.sentinels:
+        setattr(sentinel.machine.shared, f"crash_after_{when}", False)
+    assert world.run(5000, world.has_converged), "the others wait for a leader that is gone"
     assert world.primary() is not old
     world.start(crashed)
-    assert world.run(3000, world.agree)
+    assert world.run(3000, world.has_converged)
 
 
 def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two Sentinels are left, and both take themselves for the first in the row."""
+    """Two Sentinels are left, and both believe that they have rank 0."""
     monkeypatch.setattr(election, "rank", lambda group, now_ms: 0)
     splits = 0
     for seed in range(10):
         world = ready(seed=seed)
-        world.kill(world.watchers[2])
+        world.kill(world.sentinels[2])
         world.kill(world.primary())
-        assert world.run(1500, world.agree)
-        splits += world.watchers[0].machine.shared.current_epoch > 1
-    assert splits > 2, "too few for a test of what follows"
+        assert world.run(1500, world.has_converged)
+        splits += world.sentinels[0].machine.shared.current_epoch > 1
+    assert splits > 2, "too few split votes to test the retry"
 
 
-def test_nobody_fails_over_twice() -> None:
-    """What was said about the old primary does not count against the new one."""
+def test_one_failure_causes_one_failover() -> None:
+    """SDOWN reports about the old primary do not count against the new one."""
     for seed in range(5):
         world = ready(seed=seed, down_after_ms=200)
         world.kill(world.primary())
         world.run(10_000)
-        assert max(watcher.machine.shared.current_epoch for watcher in world.watchers) == 1
+        assert max(sentinel.machine.shared.current_epoch for sentinel in world.sentinels) == 1
 
 
-def test_a_frozen_sentinel_does_not_judge() -> None:
+def test_a_stalled_sentinel_marks_no_server_as_down() -> None:
     world = ready()
-    one = world.watchers[0]
+    one = world.sentinels[0]
     world.freeze(one)
     world.run(3000)
     world.thaw(one)
@@ -263,38 +267,38 @@ def test_a_frozen_sentinel_does_not_judge() -> None:
 
 
 @pytest.mark.parametrize("hours", [-1, 1])
-def test_a_calendar_that_jumps_causes_no_failover(hours: int) -> None:
+def test_a_wall_clock_jump_causes_no_failover(hours: int) -> None:
     world = ready()
-    one = world.watchers[0]
+    one = world.sentinels[0]
     one.wall_offset_ms += hours * 3_600_000
     world.run(40_000)
     assert names(one)[-2:] == ["+tilt", "-tilt"]
-    assert world.watchers[1].machine.shared.current_epoch == 0
+    assert world.sentinels[1].machine.shared.current_epoch == 0
 
 
-def test_a_minority_elects_nobody() -> None:
+def test_a_minority_elects_no_leader() -> None:
     world = ready()
-    one, old = world.watchers[0], world.primary()
-    world.part([one, old], [*world.watchers[1:], *world.data[1:]])
+    one, old = world.sentinels[0], world.primary()
+    world.partition([one, old], [*world.sentinels[1:], *world.data[1:]])
     world.run(5000)
-    assert one.knows == old.address
-    assert world.watchers[1].knows != old.address
+    assert one.primary_address == old.address
+    assert world.sentinels[1].primary_address != old.address
     world.heal()
-    assert world.run(60_000, world.agree)
+    assert world.run(60_000, world.has_converged)
 
 
-def test_a_sentinel_that_cannot_speak_to_its_peers() -> None:
+def test_a_sentinel_that_cannot_reach_its_peers() -> None:
     world = ready()
-    world.part([world.watchers[0]], [*world.watchers[1:]])
+    world.partition([world.sentinels[0]], [*world.sentinels[1:]])
     world.kill(world.primary())
     world.run(5000)
     world.heal()
-    assert world.run(60_000, world.agree)
+    assert world.run(60_000, world.has_converged)
 
 
 def test_a_coordinated_failover_loses_nothing() -> None:
     world = ready()
-    old, one = world.primary(), world.watchers[0]
+    old, one = world.primary(), world.sentinels[0]
     failover(one.machine, world.now_ms, NAME, "COORDINATED")
     one.serve()
     while world.primary() is old:
@@ -304,28 +308,28 @@ def test_a_coordinated_failover_loses_nothing() -> None:
         world.run(1)
     assert old.offset
     assert world.primary().offset == old.offset
-    assert world.run(100, world.agree)
+    assert world.run(100, world.has_converged)
     world.run(100)
     assert not old.is_paused
 
 
-def test_a_primary_that_refuses_to_hand_over_stays_what_it_is() -> None:
+def test_a_primary_that_rejects_the_handover_keeps_its_role() -> None:
     world = ready()
-    old, one = world.primary(), world.watchers[0]
+    old, one = world.primary(), world.sentinels[0]
     old.refuses_hand_over = True
     failover(one.machine, world.now_ms, NAME, "coordinated")
     one.serve()
     world.run(2000)
     assert names(one)[-1] == "-failover-abort-master-timeout"
     assert not old.is_paused
-    assert world.agree()
+    assert world.has_converged()
     assert world.primary() is old
 
 
-def test_a_primary_hands_over_only_to_one_that_follows_it() -> None:
-    """A replica that still waits for its copy would be refused by the primary."""
+def test_a_primary_hands_over_only_to_a_synchronized_replica() -> None:
+    """A replica that still waits for its full sync would be refused by the primary."""
     world = ready()
-    one = world.watchers[0]
+    one = world.sentinels[0]
     for node in one.group.replicas.values():
         node.report = node.report._replace(is_synced=False)
     with pytest.raises(Error, match="NOGOODSLAVE"):
@@ -336,18 +340,18 @@ def test_a_primary_hands_over_only_to_one_that_follows_it() -> None:
 
 def test_a_primary_that_dies_while_it_hands_over() -> None:
     world = ready()
-    old, one = world.primary(), world.watchers[0]
+    old, one = world.primary(), world.sentinels[0]
     failover(one.machine, world.now_ms, NAME, "coordinated")
     one.serve()
     world.run(8000, lambda: old.is_paused)
     world.kill(old)
-    assert world.run(3000, world.agree)
+    assert world.run(3000, world.has_converged)
     assert world.primary() is not old
 
 
-def test_a_forced_failover_loses_next_to_nothing() -> None:
+def test_a_forced_failover_loses_almost_no_writes() -> None:
     world = ready()
-    old, one = world.primary(), world.watchers[0]
+    old, one = world.primary(), world.sentinels[0]
     failover(one.machine, world.now_ms, NAME)
     one.serve()
     while world.primary() is old:
@@ -355,7 +359,7 @@ def test_a_forced_failover_loses_next_to_nothing() -> None:
             old.write()
         world.run(1)
     assert world.primary().offset == old.offset > 0
-    assert world.run(100, world.agree)
+    assert world.run(100, world.has_converged)
     assert not old.is_paused
 
 
@@ -363,18 +367,18 @@ def test_a_forced_failover_loses_next_to_nothing() -> None:
 def test_two_forced_failovers_at_once_make_one_primary(sentinels: int) -> None:
     for seed in range(5):
         world = ready(seed=seed, sentinels=sentinels, quorum=1)
-        for watcher in world.watchers[:2]:
-            failover(watcher.machine, world.now_ms, NAME)
-            watcher.serve()
+        for sentinel in world.sentinels[:2]:
+            failover(sentinel.machine, world.now_ms, NAME)
+            sentinel.serve()
         assert world.run(1000, lambda: world.primary() is not world.data[0])  # noqa: B023
-        assert world.run(1000, world.agree)
+        assert world.run(1000, world.has_converged)
 
 
 def test_a_forced_failover_needs_no_majority() -> None:
     world = ready()
-    for watcher in world.watchers[1:]:
-        world.kill(watcher)
-    one = world.watchers[0]
+    for sentinel in world.sentinels[1:]:
+        world.kill(sentinel)
+    one = world.sentinels[0]
     failover(one.machine, world.now_ms, NAME)
     one.serve()
     assert world.run(500, lambda: world.primary() is not world.data[0])
@@ -385,11 +389,11 @@ def test_fast_fail_does_not_wait_for_down_after() -> None:
     world = ready(down_after_ms=30_000, options=(f"fast-fail {NAME} yes",))
     old = world.primary()
     world.kill(old)
-    assert world.run(400, world.agree)
+    assert world.run(400, world.has_converged)
     assert world.primary() is not old
 
 
-def test_fast_fail_forgives_a_restart_within_the_grace_time() -> None:
+def test_fast_fail_tolerates_a_restart_within_the_grace_time() -> None:
     options = (f"fast-fail {NAME} yes", f"fast-fail-grace {NAME} 3000")
     world = ready(down_after_ms=30_000, options=options)
     old = world.primary()
@@ -400,13 +404,13 @@ def test_fast_fail_forgives_a_restart_within_the_grace_time() -> None:
     assert world.primary() is old
 
 
-def test_every_vote_is_on_disk_before_it_is_told() -> None:
-    """Power is lost right before a file is saved: what was not saved was not told either."""
+def test_every_vote_is_on_disk_before_it_is_sent() -> None:
+    """Power is lost right before a file is saved: a vote that was not saved was not sent either."""
     world = ready()
-    one = world.watchers[0]
+    one = world.sentinels[0]
     _, _, epoch = one.machine.is_master_down(world.now_ms, *world.primary().address, 1, "x" * 40)
     assert epoch == 1
-    one.machine.take()  # lost with the power, and with it the answer
+    one.machine.take()  # the power failure loses these actions and the reply
     world.kill(one)
     world.start(one)
     answer = one.machine.is_master_down(world.now_ms, *world.primary().address, 1, "y" * 40)
@@ -420,48 +424,48 @@ def test_every_vote_is_on_disk_before_it_is_told() -> None:
     assert answer[1:] == ("", 1)
 
 
-def test_the_table_is_complete() -> None:
-    """Every state can be reached, and has a way out; the diagram shows all moves."""
+def test_the_transition_table_is_complete() -> None:
+    """Every state can be reached, and has a way out; the diagram shows all transitions."""
     reached = {after for moves in TRANSITIONS.values() for after in moves.values()}
     assert reached == set(State) == set(TRANSITIONS)
     assert diagram().count("-->") == sum(map(len, TRANSITIONS.values()))
     assert diagram() in (ROOT / "sentinel" / "README.md").read_text()
 
 
-def test_a_seed_tells_one_story() -> None:
-    stories = []
+def test_a_seed_reproduces_its_run() -> None:
+    commands = []
     for _ in range(2):
         world = ready(seed=5)
         world.kill(world.primary())
         world.run(3000)
-        stories.append([watcher.log for watcher in world.watchers])
-    assert stories[0] == stories[1]
+        commands.append([sentinel.log for sentinel in world.sentinels])
+    assert commands[0] == commands[1]
 
 
-def test_who_awaits_a_change_asks_for_one_section_and_still_sees_a_restart() -> None:
-    world = World(sentinels=1, quorum=2)  # no failover: the replicas are asked on and on
+def test_frequent_polls_request_one_section_and_still_detect_a_restart() -> None:
+    world = World(sentinels=1, quorum=2)  # no failover: the replicas are polled indefinitely
     assert world.run(5000, world.is_ready)
-    (watcher,), replica = world.watchers, world.data[1]
-    node = watcher.group.find(*replica.address)
+    (sentinel,), replica = world.sentinels, world.data[1]
+    node = sentinel.group.find(*replica.address)
     world.kill(world.data[0])
     world.run(5000)
     assert node.info_ms > node.full_info_ms + 3000
     assert replica.run_id.encode() in node.info
-    assert "+reboot" not in names(watcher)
+    assert "+reboot" not in names(sentinel)
     world.run(30_000)
     assert world.now_ms - node.full_info_ms < 11_100
     world.kill(replica)
     world.start(replica)
     world.run(100)
     assert node.run_id == replica.run_id
-    assert names(watcher).count("+reboot") == 1
+    assert names(sentinel).count("+reboot") == 1
 
 
-def test_lost_time_is_forgiven_once_however_many_events_have_waited() -> None:
+def test_a_stall_is_discounted_once_however_many_events_are_queued() -> None:
     world = ready()
     world.freeze(world.data[0])
     world.run(900)
-    machine, link = world.watchers[0].machine, world.watchers[0].group.primary.link
+    machine, link = world.sentinels[0].machine, world.sentinels[0].group.primary.link
     since_ms, due_ms = link.ping_pending_since_ms, machine.deadline()
     assert due_ms is not None
     world.now_ms = due_ms + 50
@@ -471,12 +475,12 @@ def test_lost_time_is_forgiven_once_however_many_events_have_waited() -> None:
 
 
 @pytest.mark.parametrize("command", ["RESET", "REMOVE"])
-def test_writes_wait_no_more_when_a_switch_is_forgotten(command: str) -> None:
+def test_writes_resume_when_the_group_is_reset_or_removed(command: str) -> None:
     world = ready()
-    watcher, old = world.watchers[0], world.primary()
-    machine, node = watcher.machine, watcher.group.primary
+    sentinel, old = world.sentinels[0], world.primary()
+    machine, node = sentinel.machine, sentinel.group.primary
     failover(machine, world.now_ms, NAME, "COORDINATED")
-    watcher.serve()
+    sentinel.serve()
     assert world.run(1000, lambda: old.is_paused)
     (reset if command == "RESET" else remove)(machine, world.now_ms, NAME)
     assert not node.writes_paused  # or it would never get a hello again
@@ -485,13 +489,13 @@ def test_writes_wait_no_more_when_a_switch_is_forgotten(command: str) -> None:
 
 def test_failed_promotions_are_retried_with_exponential_backoff() -> None:
     world = ready(sentinels=1, quorum=1, replicas=1)
-    (watcher,), (primary, replica) = world.watchers, world.data
+    (sentinel,), (primary, replica) = world.sentinels, world.data
     replica.priority = 0
     world.kill(primary)
-    assert world.run(3000, lambda: "-failover-abort-no-good-slave" in names(watcher))
+    assert world.run(3000, lambda: "-failover-abort-no-good-slave" in names(sentinel))
     replica.priority = 100
     replica.follow = lambda primary: None  # type: ignore[method-assign]
-    assert world.run(25_000, lambda: "-failover-abort-slave-timeout" in names(watcher))
+    assert world.run(25_000, lambda: "-failover-abort-slave-timeout" in names(sentinel))
     world.run(10_000)
-    tries = [at_ms for at_ms, name, _ in watcher.events if name == "+try-failover"][1:]
+    tries = [at_ms for at_ms, name, _ in sentinel.events if name == "+try-failover"][1:]
     assert [(after - before) // 1000 for before, after in pairwise(tries)] == [1, 2, 4]

@@ -20,7 +20,7 @@ from pyredis.sentinel.server import admin
 from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 
-OUTSIDER = ("10.9.9.9", 1)
+EXTERNAL = ("10.9.9.9", 1)
 EMPTY = {"is_empty": True, "has_never_synced": True}
 
 
@@ -59,7 +59,7 @@ def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
         ({"replids": ("ours",), "has_never_synced": True}, DataEvidence.PROVEN),
         ({"has_never_synced": True}, DataEvidence.UNKNOWN),
         ({"is_primary": True}, DataEvidence.UNKNOWN),
-        ({"primary": OUTSIDER}, DataEvidence.FOREIGN),
+        ({"primary": EXTERNAL}, DataEvidence.FOREIGN),
         ({"primary": ("", 0)}, DataEvidence.LIKELY),
     ],
     ids=str,
@@ -105,7 +105,7 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
         ({"offset": 1, "is_synced": False}, True),
         ({"offset": 5, "has_never_synced": True}, True),
         ({"offset": 9, "has_never_synced": True}, False),
-        ({"offset": 9, "primary": OUTSIDER}, True),
+        ({"offset": 9, "primary": EXTERNAL}, True),
     ],
     ids=str,
 )
@@ -172,7 +172,7 @@ def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
     assert selection.has_fresh_info(rig.group, rig.now, 0), "it cannot answer"
 
 
-def test_a_hand_over_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
+def test_a_handover_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
     rig.report(rig.b, is_synced=False)
     assert selection.candidates(rig.group, rig.now, Mode.COORDINATED) == [rig.c]
     assert selection.candidates(rig.group, rig.now) == [rig.b, rig.c]
@@ -225,7 +225,7 @@ def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> N
 
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
-def test_the_choice_waits_only_briefly(rig: Rig, mode: Mode) -> None:
+def test_the_selection_waits_only_briefly_for_info(rig: Rig, mode: Mode) -> None:
     reach(rig, State.SELECT_SLAVE, mode)
     rig.c.info_ms = rig.now - 1
     assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
@@ -359,7 +359,7 @@ def test_a_stranded_primary_is_restored_in_a_new_epoch(rig: Rig) -> None:
 @pytest.mark.parametrize(
     "state", [State.SELECT_SLAVE, State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION]
 )
-def test_a_hand_over_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State) -> None:
+def test_a_handover_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State) -> None:
     reach(rig, state, Mode.COORDINATED)
     rig.clear()
     rig.fail_primary()
@@ -370,7 +370,7 @@ def test_a_hand_over_becomes_an_ordinary_failover_at_odown(rig: Rig, state: Stat
     assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF NO ONE"]
 
 
-def test_a_late_hand_over_is_aborted_once_and_then_fails_without_backoff(rig: Rig) -> None:
+def test_a_late_handover_is_aborted_once_and_then_fails_without_backoff(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     rig.clear()
     assert run_failover(rig.group, rig.now) == rig.now + 6000
@@ -381,7 +381,7 @@ def test_a_late_hand_over_is_aborted_once_and_then_fails_without_backoff(rig: Ri
     assert (rig.events, rig.group.schedule.failures) == (["-failover-abort-master-timeout"], 0)
 
 
-def test_a_hand_over_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
+def test_a_handover_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     for target, state in ((rig.c, "no-failover"), (rig.b, "failover-in-progress")):
         rig.report(rig.a, is_primary=False, primary=address(target), failover=state)
@@ -393,7 +393,7 @@ def test_a_hand_over_is_complete_when_the_primary_follows_the_target(rig: Rig) -
 
 
 @pytest.mark.parametrize("end", ["acknowledged", "late", "given up"])
-def test_clients_are_sent_away_once_the_peers_know_the_new_primary(rig: Rig, end: str) -> None:
+def test_clients_are_disconnected_once_the_peers_know_the_new_primary(rig: Rig, end: str) -> None:
     reach(rig, State.RECONF_SLAVES, Mode.COORDINATED)
     rig.p.acknowledged_epoch = 1
     assert run_failover(rig.group, rig.now) == rig.now + 200
@@ -410,17 +410,17 @@ def test_clients_are_sent_away_once_the_peers_know_the_new_primary(rig: Rig, end
     assert rig.sent(rig.b) == ["CONFIG REWRITE"]
 
 
-# Corrections
+# Reconfiguration
 
 
-def wayward(rig: Rig) -> None:
+def misconfigure(rig: Rig) -> None:
     """Have ``b`` report the primary role for long enough to be corrected."""
     rig.b.role_since_ms = rig.b.up_since_ms = rig.now - 8000
     rig.report(rig.b, is_primary=True)
 
 
-def test_a_wayward_replica_is_corrected_once_for_each_info_and_ping_period(rig: Rig) -> None:
-    wayward(rig)
+def test_a_misconfigured_replica_is_corrected_once_per_info_and_ping_period(rig: Rig) -> None:
+    misconfigure(rig)
     assert reconfigure.fix_servers(rig.group, rig.now - 1) == rig.now
     reconfigure.fix_servers(rig.group, rig.now)
     assert (rig.events, rig.group.is_awake, rig.b.info_requested_ms) == (
@@ -449,16 +449,16 @@ DOUBTS = {
 
 
 @pytest.mark.parametrize("doubt", DOUBTS)
-def test_no_replica_is_corrected_in_doubt(rig: Rig, doubt: str) -> None:
+def test_no_replica_is_corrected_on_uncertain_information(rig: Rig, doubt: str) -> None:
     rig.a.info_ms = rig.now - 1
-    wayward(rig)
+    misconfigure(rig)
     DOUBTS[doubt](rig)
     reconfigure.fix_servers(rig.group, rig.now)
     assert "+convert-to-slave" not in rig.events
 
 
 @pytest.mark.parametrize("has_latest_history", [False, True])
-def test_a_deposed_primary_is_corrected_early_only_by_a_current_sentinel(
+def test_an_old_primary_is_demoted_early_only_from_the_majority(
     rig: Rig, has_latest_history: bool
 ) -> None:
     rig.b.awaits_demotion, rig.b.role_since_ms = True, rig.now
@@ -469,7 +469,7 @@ def test_a_deposed_primary_is_corrected_early_only_by_a_current_sentinel(
 
 
 def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> None:
-    rig.report(rig.b, primary=OUTSIDER)
+    rig.report(rig.b, primary=EXTERNAL)
     assert not reconfigure.is_outdated(rig.group, rig.b)
     rig.report(rig.b, primary=address(rig.c))
     assert not reconfigure.is_outdated(rig.group, rig.b)
@@ -479,7 +479,7 @@ def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> No
     assert not reconfigure.is_outdated(rig.group, rig.b), "the leader is responsible for it"
 
 
-def test_a_connection_that_a_blocked_hello_holds_up_is_renewed_once(rig: Rig) -> None:
+def test_a_connection_blocked_by_a_hello_is_reopened_once(rig: Rig) -> None:
     rig.group.switched_ms = rig.now - 1
     rig.report(rig.a)
     for node in (rig.b, rig.c):
@@ -497,7 +497,7 @@ def test_a_replica_is_not_corrected_while_its_primary_is_unknown(rig: Rig, host:
     assert reconfigure.fix_servers(rig.group, rig.now) == NEVER
 
 
-# What a failover reports, and rare turns
+# Notifications, and rare cases
 
 
 def test_the_events_of_a_failover(rig: Rig) -> None:
@@ -517,7 +517,7 @@ def test_the_events_of_a_failover(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize("has_result", [False, True])
-def test_giving_up_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool) -> None:
+def test_abandoning_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool) -> None:
     reach(rig, State.RECONF_SLAVES if has_result else State.WAIT_PROMOTION)
     transitions.abandon(rig.group, rig.now)
     assert ("superseded" in rig.group.failover.outcome) != has_result
@@ -539,7 +539,7 @@ def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) ->
 
 
 @pytest.mark.parametrize(("error", "unpauses"), [("ERR no", True), ("already in progress", False)])
-def test_a_refused_hand_over_ends_only_its_own_pause(rig: Rig, error: str, unpauses: bool) -> None:
+def test_a_refused_handover_ends_only_its_own_pause(rig: Rig, error: str, unpauses: bool) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     assert rig.sent(rig.a, "FAILOVER") == ["FAILOVER TO 10.0.0.1 7001 TIMEOUT 5000"]
     rig.reply(rig.a, "EXEC", [b"OK", Failure(error)])
@@ -549,7 +549,7 @@ def test_a_refused_hand_over_ends_only_its_own_pause(rig: Rig, error: str, unpau
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
-def test_an_ended_hand_over_is_tried_again_only_if_its_target_was_lost(
+def test_an_ended_handover_is_tried_again_only_if_its_target_was_lost(
     rig: Rig, is_lost: bool
 ) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)

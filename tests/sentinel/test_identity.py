@@ -7,7 +7,7 @@ import pytest
 from pyredis.sentinel.model.actions import Outbox
 from pyredis.sentinel.model.names import NAMES_MAX, UNUSED_MS, Names
 from pyredis.sentinel.server import admin, explain
-from tests.sentinel.world import NAME, Data, Watcher, World
+from tests.sentinel.world import NAME, SentinelHost, StubNode, World
 
 IP = "10.0.0.1"
 NAMES = ("resolve-hostnames yes", "announce-hostnames yes")
@@ -22,12 +22,12 @@ def started(
     world.lookup_ms = lookup_ms
     for data in world.data:
         data.other_ips = ["10.0.0.2", "10.0.0.3", "::1"]
-    for watcher, host in zip(world.watchers, spellings, strict=True):
-        world.kill(watcher)
-        watcher.file = [line.replace(f"{IP} 7000", f"{host} 7000") for line in watcher.file]
+    for sentinel, host in zip(world.sentinels, spellings, strict=True):
+        world.kill(sentinel)
+        sentinel.file = [line.replace(f"{IP} 7000", f"{host} 7000") for line in sentinel.file]
     world.run(10)
-    for watcher in world.watchers:
-        world.start(watcher)
+    for sentinel in world.sentinels:
+        world.start(sentinel)
     return world
 
 
@@ -41,16 +41,16 @@ def ready(
 
 
 def events(world: World, *names: str) -> list[str]:
-    return [text for each in world.watchers for _, name, text in each.events if name in names]
+    return [text for each in world.sentinels for _, name, text in each.events if name in names]
 
 
-def assert_fails_over(world: World, within_ms: int = 1500) -> Data:
+def assert_fails_over(world: World, within_ms: int = 1500) -> StubNode:
     """Kill the primary; another takes over in time, and is still the primary much later."""
     old = world.primary()
     world.kill(old)
 
     def is_replaced() -> bool:
-        named = {world.find(each.knows) for each in world.watchers if each.is_up}
+        named = {world.find(each.primary_address) for each in world.sentinels if each.is_up}
         return len(named) == 1 and old not in named
 
     assert world.run(within_ms, is_replaced)
@@ -62,10 +62,12 @@ def assert_fails_over(world: World, within_ms: int = 1500) -> Data:
     return new
 
 
-def hello(watcher: Watcher, host: str, primary: str, epoch: int = 0, port: int = 7000) -> None:
+def hello(
+    sentinel: SentinelHost, host: str, primary: str, epoch: int = 0, port: int = 7000
+) -> None:
     text = f"{host},5009,{'9' * 40},{epoch},{NAME},{primary},{port},{epoch}"
-    watcher.machine.on_hello(watcher.world.now_ms, text.encode())
-    watcher.serve()
+    sentinel.machine.on_hello(sentinel.world.now_ms, text.encode())
+    sentinel.serve()
 
 
 # One server, several addresses
@@ -83,7 +85,7 @@ def test_a_replica_that_announces_another_address_has_one_entry(
     replica.announced, replica.priority = announced, 1
     world.start(replica)
     world.run(25_000)
-    assert [len(each.group.replicas) for each in world.watchers] == [2, 2, 2]
+    assert [len(each.group.replicas) for each in world.sentinels] == [2, 2, 2]
     assert len(events(world, "-dup-slave")) <= 3, "it is not added again with every INFO"
     assert assert_fails_over(world) is replica
 
@@ -96,18 +98,18 @@ def test_a_hello_with_another_address_of_a_known_server(spelling: str, port: int
     for data in world.data:
         data.follow(None if data is new else new.address)
     world.configurations.clear()
-    hello(world.watchers[0], IP, spelling, epoch=5, port=port)
+    hello(world.sentinels[0], IP, spelling, epoch=5, port=port)
     world.run(25_000)
     assert world.primary() is new
     assert new.primary is None
-    assert [len(each.group.replicas) for each in world.watchers] == [2, 2, 2]
+    assert [len(each.group.replicas) for each in world.sentinels] == [2, 2, 2]
 
 
 def test_duplicates_in_the_file_are_merged() -> None:
     lines = [f"known-replica {NAME} {each}" for each in (f"{IP} 7001", "db1 7001", "db0 7000")]
     world = started(options=(*NAMES, *lines))
     world.run(5000)
-    assert all(str(each.file).count("known-replica") == 2 for each in world.watchers)
+    assert all(str(each.file).count("known-replica") == 2 for each in world.sentinels)
     assert_fails_over(world)
 
 
@@ -131,25 +133,25 @@ def test_sentinels_that_spell_the_primary_differently_agree(
 
 def test_a_different_primary_under_the_same_group_name_is_no_alias() -> None:
     world = ready()
-    world.data.append(Data(world, "10.0.0.9", 7009))
-    watcher = world.watchers[0]
-    hello(watcher, IP, "10.0.0.9", port=7009)
+    world.data.append(StubNode(world, "10.0.0.9", 7009))
+    sentinel = world.sentinels[0]
+    hello(sentinel, IP, "10.0.0.9", port=7009)
     world.run(15_000)
-    assert not any(each.aliases for each in watcher.group.nodes())
-    assert not watcher.group.probes
+    assert not any(each.aliases for each in sentinel.group.nodes())
+    assert not sentinel.group.probes
 
 
 def test_a_different_primary_under_the_same_group_name_does_not_replace_a_dead_one() -> None:
     world = ready()
-    world.data.append(Data(world, "10.0.0.9", 7009))
-    watcher, primary = world.watchers[0], world.watchers[0].group.primary
-    for server in (world.data[0], *world.watchers[1:]):
+    world.data.append(StubNode(world, "10.0.0.9", 7009))
+    sentinel, primary = world.sentinels[0], world.sentinels[0].group.primary
+    for server in (world.data[0], *world.sentinels[1:]):
         world.kill(server)
     assert world.run(60_000, lambda: primary.is_down)
-    hello(watcher, IP, "10.0.0.9", port=7009)
+    hello(sentinel, IP, "10.0.0.9", port=7009)
     world.run(1000)
-    assert watcher.group.probes
-    assert watcher.group.primary is primary
+    assert sentinel.group.probes
+    assert sentinel.group.primary is primary
 
 
 def test_a_planned_switch_and_back_with_a_primary_known_by_name() -> None:
@@ -158,9 +160,9 @@ def test_a_planned_switch_and_back_with_a_primary_known_by_name() -> None:
     third.priority = 0
     world.run(11_000)
     for expected in (second, first):
-        watcher = world.watchers[0]
-        admin.failover(watcher.machine, world.now_ms, NAME, "coordinated")
-        watcher.serve()
+        sentinel = world.sentinels[0]
+        admin.failover(sentinel.machine, world.now_ms, NAME, "coordinated")
+        sentinel.serve()
         world.run(3000)
         assert world.primary() is expected
 
@@ -198,22 +200,22 @@ def test_the_last_known_address_is_used_while_lookups_fail() -> None:
 def test_a_name_without_an_address_is_down_until_it_has_one() -> None:
     world = started(("late", "late", "late"))
     world.run(2000)
-    assert all(each.group.primary.is_down for each in world.watchers)
+    assert all(each.group.primary.is_down for each in world.sentinels)
     world.names["late"] = ("10.0.0.77", IP)  # nothing listens at the first address
     world.run(4000)
-    assert [each.group.primary.ip for each in world.watchers] == [IP] * 3
-    assert not any(each.group.primary.is_down for each in world.watchers)
+    assert [each.group.primary.ip for each in world.sentinels] == [IP] * 3
+    assert not any(each.group.primary.is_down for each in world.sentinels)
 
 
 def test_servers_that_exchange_their_addresses_are_followed_by_name() -> None:
     world = World(sentinels=0, replicas=0)
-    primary, replica = world.data[0], Data(world, "10.0.0.2", 7000, ("db0", 7000))
+    primary, replica = world.data[0], StubNode(world, "10.0.0.2", 7000, ("db0", 7000))
     replica.announced = "db1"
     world.data.append(replica)
     world.names, world.lookup_ms = {"db0": (IP,), "db1": ("10.0.0.2",)}, 300
     lines = [f"sentinel {each}" for each in (*NAMES, f"monitor {NAME} db0 7000 1")]
-    watcher = Watcher(world, IP, 5000, lines)
-    world.watchers.append(watcher)
+    sentinel = SentinelHost(world, IP, 5000, lines)
+    world.sentinels.append(sentinel)
     world.run(5000)
     for data in world.data:
         world.kill(data)
@@ -221,7 +223,7 @@ def test_servers_that_exchange_their_addresses_are_followed_by_name() -> None:
     primary.host, replica.host = replica.host, primary.host
     world.names = {"db0": (primary.host,), "db1": (replica.host,)}
     world.run(2000)
-    assert [each.run_id for each in watcher.group.nodes()] == [primary.run_id, replica.run_id]
+    assert [each.run_id for each in sentinel.group.nodes()] == [primary.run_id, replica.run_id]
 
 
 def test_a_name_that_is_gone_loses_its_address_to_another_name() -> None:
@@ -247,15 +249,15 @@ def test_the_cache_is_bounded() -> None:
 def test_announced_names_change_no_setting_and_delay_nothing(name: str) -> None:
     world = ready(options=(), lookup_ms=3000)
     world.data[2].announced = name
-    for watcher in world.watchers:
-        hello(watcher, IP, name)
+    for sentinel in world.sentinels:
+        hello(sentinel, IP, name)
     world.run(15_000)
     assert_fails_over(world)
-    hello(world.watchers[0], name, IP)
+    hello(world.sentinels[0], name, IP)
     world.run(4000)
-    for watcher in world.watchers:
-        assert "resolve-hostnames" not in str(watcher.file)
-        assert name not in str(watcher.file)
+    for sentinel in world.sentinels:
+        assert "resolve-hostnames" not in str(sentinel.file)
+        assert name not in str(sentinel.file)
     assert not events(world, "+tilt")
 
 
@@ -264,8 +266,8 @@ def test_announced_names_change_no_setting_and_delay_nothing(name: str) -> None:
 
 def test_a_copied_file_does_not_give_a_sentinel_two_votes() -> None:
     world = ready(options=())
-    first, second, copy = world.watchers
-    for each in world.watchers:
+    first, second, copy = world.sentinels
+    for each in world.sentinels:
         world.kill(each)
     copy.file = [line for line in first.file if "myid" not in line]
     world.start(copy)
@@ -278,7 +280,7 @@ def test_a_copied_file_does_not_give_a_sentinel_two_votes() -> None:
 
 def test_a_sentinel_listed_under_two_ids_votes_once() -> None:
     world = ready(options=())
-    first, second, third = world.watchers
+    first, second, third = world.sentinels
     second.other_ips = ["10.0.0.2"]
     for each in (first, third):
         world.kill(each)
@@ -296,15 +298,15 @@ def test_a_sentinel_listed_under_two_ids_votes_once() -> None:
 
 def test_a_sentinel_that_announces_a_name_keeps_its_entry() -> None:
     world = ready()
-    world.watchers[1].machine.settings.announce_ip = "s1"
+    world.sentinels[1].machine.settings.announce_ip = "s1"
     world.run(5000)
     assert not events(world, "+sentinel-address-switch", "+sentinel-invalid-addr")
 
 
 def test_two_sentinels_with_one_id_warn_once() -> None:
     world = ready(options=())
-    first, second, third = world.watchers
-    assert not any("same ID" in line for each in world.watchers for line in each.log)
+    first, second, third = world.sentinels
+    assert not any("same ID" in line for each in world.sentinels for line in each.log)
     world.kill(second)
     second.file = list(first.file)
     world.start(second)

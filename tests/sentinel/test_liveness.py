@@ -91,7 +91,7 @@ def test_an_empty_replica_must_be_promoted_if_all_others_are_proven_dead(
     "obstacle",
     ["at 3s kill t", "at 3s kill b\nat 3s kill c", "config {b,c}: replica-priority 0"],
 )
-def test_a_group_that_cannot_recover_is_not_judged(obstacle: str) -> None:
+def test_a_group_that_cannot_recover_is_not_checked(obstacle: str) -> None:
     outcome = run(f"{obstacle}\nat 3500ms kill a\nend 4s")
     assert outcome.succeeded, outcome.violations[0]
     assert not outcome.checks_made["liveness"]

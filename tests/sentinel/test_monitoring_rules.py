@@ -1,4 +1,4 @@
-"""Each condition of monitoring, identity, lost time and reconfiguration, tested alone."""
+"""Each condition of monitoring, identity, stalls and reconfiguration, tested alone."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from pyredis.sentinel.rules.switch import switch_primary
 from pyredis.sentinel.server import admin
 from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
-from tests.sentinel.test_links import Story
+from tests.sentinel.test_links import LinkHarness
 from tests.sentinel.world import NAME
 
 
@@ -28,8 +28,10 @@ def rig() -> Rig:
     return Rig()
 
 
-def inform(rig: Rig, node: Node, follows: Node | None, run_id: str = "", more: str = "") -> None:
-    """Answer a request for the whole INFO of a node."""
+def reply_to_info(
+    rig: Rig, node: Node, follows: Node | None, run_id: str = "", more: str = ""
+) -> None:
+    """Answer a request for the full INFO of a node."""
     node.info_requested_ms, node.info = 0, b""
     monitoring.send_info_and_hello(rig.group, rig.now)
     lines = [f"run_id:{run_id or node.run_id}", f"role:{'slave' if follows else 'master'}"]
@@ -107,7 +109,7 @@ def test_a_new_run_id_is_a_reboot(rig: Rig, period_ms: int) -> None:
     rig.b.aliases.add(("10.0.0.2", 1))
     rig.c.run_id = ""
     for node in rig.group.nodes():
-        inform(rig, node, None if node is rig.a else rig.a, f"new{node.port}")
+        reply_to_info(rig, node, None if node is rig.a else rig.a, f"new{node.port}")
     assert (rig.events, rig.b.aliases) == (["+reboot"] * 2, set())
     assert (rig.a.is_rebooting, rig.b.is_rebooting) == (bool(period_ms), False)
 
@@ -117,13 +119,13 @@ def test_a_change_of_role_is_a_promotion_only_during_an_outage(rig: Rig, doubt: 
     rig.a.down_since_ms = None if doubt == "primary is up" else rig.now
     rig.report(rig.b, is_empty=doubt == "empty", has_never_synced=True)
     for _ in range(2):
-        inform(rig, rig.b, None, "new" if doubt == "restart" else "")
+        reply_to_info(rig, rig.b, None, "new" if doubt == "restart" else "")
         assert rig.b.promoted_while_down == (not doubt)
     assert (rig.events.count("-role-change"), rig.b.role_since_ms) == (1, rig.now)
     rig.b.awaits_demotion = True
-    inform(rig, rig.b, None)
+    reply_to_info(rig, rig.b, None)
     assert rig.b.awaits_demotion
-    inform(rig, rig.b, rig.a)
+    reply_to_info(rig, rig.b, rig.a)
     assert (rig.b.promoted_while_down, rig.b.awaits_demotion, rig.events[-1]) == (
         False,
         False,
@@ -140,7 +142,7 @@ def test_a_replica_is_reconfigured_when_its_link_to_the_primary_is_up(rig: Rig) 
         (rig.a, "up", Reconf.DONE),
     ):
         rig.now += 1
-        inform(rig, rig.b, follows, more=f"master_link_status:{link}")
+        reply_to_info(rig, rig.b, follows, more=f"master_link_status:{link}")
         assert (rig.b.reconf, rig.b.follows_since_ms) == (expected, rig.now)
         assert (rig.b.change_since_ms is None) == (expected is Reconf.DONE)
     assert rig.events == ["+slave-reconf-inprog", "+slave-reconf-done"]
@@ -152,7 +154,7 @@ def test_info_stays_frequent_during_trouble(rig: Rig, trouble: str) -> None:
         rig.fail_primary()
     else:
         election.become_candidate(rig.group, rig.now)
-    inform(rig, rig.b, rig.a, more="master_link_status:up")
+    reply_to_info(rig, rig.b, rig.a, more="master_link_status:up")
     assert rig.b.change_since_ms is not None
 
 
@@ -269,7 +271,7 @@ def test_a_full_cache_evicts_only_unused_names(rig: Rig, monkeypatch: pytest.Mon
 # Links
 
 
-def test_a_pong_wakes_the_group_only_if_it_was_missed_or_is_bad(rig: Rig) -> None:
+def test_a_ping_reply_wakes_the_group_only_if_late_or_invalid(rig: Rig) -> None:
     for silence_ms, reply, wakes in ((0, "PONG", False), (500, "PONG", True), (0, "OK", True)):
         rig.b.link.ping(rig.now - silence_ms)
         rig.group.is_awake = False
@@ -279,7 +281,7 @@ def test_a_pong_wakes_the_group_only_if_it_was_missed_or_is_bad(rig: Rig) -> Non
     assert rig.b.link.ping_pending_since_ms is not None
 
 
-def test_a_silent_subscription_is_renewed(rig: Rig) -> None:
+def test_a_silent_subscription_is_reopened(rig: Rig) -> None:
     link = rig.b.link
     assert link.messages is not None
     link.messages.received_ms = rig.now + 10_000
@@ -319,10 +321,10 @@ def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) 
     assert rig.b.order_error == "NOPERM / EXECABORT"
 
 
-# Lost time
+# Stalls
 
 
-def test_lost_time_is_forgiven_except_to_servers_that_are_down(rig: Rig) -> None:
+def test_a_stall_is_discounted_except_for_servers_that_are_down(rig: Rig) -> None:
     due_ms = rig.machine.deadline()
     assert due_ms is not None
     rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.c.down_since_ms = 1
@@ -374,7 +376,7 @@ def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, ev
     assert failover.is_active == rig.a.link.is_open == rig.b.link.is_open == is_kept
 
 
-def test_new_credentials_renew_the_links_that_use_them(rig: Rig) -> None:
+def test_new_credentials_reconnect_the_links_that_use_them(rig: Rig) -> None:
     admin.set_settings(rig.machine, rig.now, ["announce-port", "1"])
     assert (rig.p.link.is_open, rig.p.hello_sent_ms, rig.is_saved) == (True, 0, True)
     admin.set_settings(rig.machine, rig.now, ["sentinel-pass", "x"])
@@ -536,12 +538,12 @@ def test_entries_are_not_merged_by_an_address_that_may_be_out_of_date(rig: Rig) 
             assert rig.events == ["-dup-slave"] * merges
 
 
-def test_a_replica_with_our_data_that_follows_an_outsider_starts_a_probe(rig: Rig) -> None:
-    inform(rig, rig.a, None, more="master_replid:ours")
+def test_a_replica_with_our_data_and_an_unknown_primary_starts_a_probe(rig: Rig) -> None:
+    reply_to_info(rig, rig.a, None, more="master_replid:ours")
     for replid, count in (("other", 0), ("ours", 1)):
-        inform(rig, rig.c, rig.a, more=f"master_replid:{replid}")
+        reply_to_info(rig, rig.c, rig.a, more=f"master_replid:{replid}")
         assert not rig.group.probes
-        inform(rig, rig.b, rig.p, more=f"master_replid:{replid}")  # type: ignore[arg-type]
+        reply_to_info(rig, rig.b, rig.p, more=f"master_replid:{replid}")  # type: ignore[arg-type]
         assert len(rig.group.probes) == count
 
 
@@ -549,14 +551,14 @@ def test_a_replica_with_our_data_that_follows_an_outsider_starts_a_probe(rig: Ri
     "push", [b":1", b"*1\r\n:1", b"*3\r\n+a\r\n+b\r\n$1\r\nc", b"*3\r\n$7\r\nmessage\r\n+b\r\n:1"]
 )
 def test_only_a_message_on_the_subscription_is_a_hello(push: bytes) -> None:
-    story = Story()
+    story = LinkHarness()
     assert story.link.messages is not None
     story.link.received(story.now_ms, story.link.messages, push + b"\r\n")
     assert not story.heard
 
 
 @pytest.mark.parametrize("is_right", [False, True])
-def test_a_link_to_a_peer_checks_its_id_and_make(rig: Rig, is_right: bool) -> None:
+def test_a_link_to_a_peer_checks_its_id_and_implementation(rig: Rig, is_right: bool) -> None:
     link = rig.p.link
     link.connected(rig.now, link.commands, None)
     rig.reply(rig.p, "INFO", b"redis_version:7\r\n" + b"pyredis_version:1" * is_right)

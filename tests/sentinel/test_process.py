@@ -79,7 +79,7 @@ def test_the_path_of_a_script_is_relative_to_dir(option: str, tmp_path: Path) ->
         load_config([str(path)], SentinelProcess)
 
 
-def test_no_start_without_a_file_to_keep_things_in(
+def test_startup_requires_a_writable_configuration_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for arguments, reason in (
@@ -105,7 +105,7 @@ def test_no_start_without_a_file_to_keep_things_in(
 
 @pytest.fixture
 def sentinel(tmp_path: Path) -> Iterator[Process]:
-    """A Sentinel of ours that watches a closed port, not started yet."""
+    """Return a pyredis Sentinel that monitors a closed port, not started yet."""
     lines = [
         f"sentinel monitor {NAME} {HOST} 1 1",
         f"sentinel down-after-milliseconds {NAME} 100",
@@ -117,7 +117,7 @@ def sentinel(tmp_path: Path) -> Iterator[Process]:
     process.close()
 
 
-def test_start_and_end(sentinel: Process) -> None:
+def test_startup_and_shutdown(sentinel: Process) -> None:
     sentinel.command = [*OURS_COMMANDS["--sentinel"], str(sentinel.config_path), "--sentinel"]
     sentinel.start()
     assert sentinel.info("server")["redis_mode"] == "sentinel"
@@ -149,7 +149,7 @@ test "$1" != +odown || exit 3
 """
 
 
-def test_programs_are_told_of_events(sentinel: Process) -> None:
+def test_scripts_are_run_for_events(sentinel: Process) -> None:
     script = sentinel.folder / "notify"
     script.write_text(SCRIPT.format(folder=sentinel.folder))
     script.chmod(0o755)
@@ -216,7 +216,7 @@ def test_both_programs_read_the_file_of_the_other(first: str, sentinel: Process)
 
 @pytest.mark.needs("redis-sentinel")
 def test_tls_on_all_links(tmp_path: Path) -> None:
-    """Nodes and Sentinels of both kinds that speak nothing else to each other."""
+    """Nodes and Sentinels of both kinds that use only TLS with each other."""
     authority = trustme.CA()
     certificate = authority.issue_cert(HOST)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")

@@ -9,10 +9,10 @@ import pytest
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.server import admin
 from tests.sentinel.test_identity import IP, NAMES, assert_fails_over, events, ready
-from tests.sentinel.world import NAME, Data, Watcher, World
+from tests.sentinel.world import NAME, SentinelHost, StubNode, World
 
 
-class Historied(Data):
+class NodeWithReplid(StubNode):
     """A server that reports a replication ID."""
 
     replid = "a" * 40
@@ -22,14 +22,14 @@ class Historied(Data):
 
 
 class Pods(World):
-    def saved(self, watcher: Watcher) -> None:
+    def check_saved_state(self, sentinel: SentinelHost) -> None:
         """The base class checks the epochs of a single group."""
 
 
 def pods(count: int, by_name: bool = True) -> World:
     """Return one Sentinel with servers ``db0``, ``db1``, ... on one port; db0 is primary."""
     world = Pods(sentinels=0)
-    world.data = [Historied(world, f"10.0.1.{number}", 7000) for number in range(count)]
+    world.data = [NodeWithReplid(world, f"10.0.1.{number}", 7000) for number in range(count)]
     world.names = {f"db{number}": (data.host,) for number, data in enumerate(world.data)}
     for name, data in zip(world.names, world.data, strict=True):
         data.announced = name if by_name else data.host
@@ -37,29 +37,29 @@ def pods(count: int, by_name: bool = True) -> World:
     for data in world.data[1:]:
         data.primary = (first, 7000)
     options = (*NAMES, f"monitor {NAME} {first} 7000 1", f"down-after-milliseconds {NAME} 1000")
-    world.watchers.append(Watcher(world, IP, 5000, [f"sentinel {each}" for each in options]))
+    world.sentinels.append(SentinelHost(world, IP, 5000, [f"sentinel {each}" for each in options]))
     world.run(3000)
     return world
 
 
-def replace_by_stranger(world: World, old: Data) -> Data:
+def replace_by_unrelated_server(world: World, old: StubNode) -> StubNode:
     """Delete a server with its name, and give its address to the primary of other data."""
     world.kill(old)
     world.data.remove(old)
     world.names.pop(old.announced, None)
     world.run(600)
-    stranger = Historied(world, old.host, old.port)
+    stranger = NodeWithReplid(world, old.host, old.port)
     stranger.replid = "f" * 40
     world.data.append(stranger)
     return stranger
 
 
-def test_a_stranger_at_the_address_of_a_deleted_primary_is_not_demoted() -> None:
+def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted() -> None:
     world = pods(2)
     old, replica = world.data
     world.kill(old)
     world.run(1500)
-    stranger = replace_by_stranger(world, old)
+    stranger = replace_by_unrelated_server(world, old)
     world.run(15_000)
     assert world.primary() is replica
     assert stranger.primary is None
@@ -70,28 +70,28 @@ def test_a_stranger_at_the_address_of_a_deleted_primary_is_not_demoted() -> None
 
 @pytest.mark.parametrize("by_name", [True, False])
 @pytest.mark.parametrize("replicas", [1, 2])
-def test_a_stranger_at_the_address_of_a_deleted_replica_gets_no_order(
+def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_order(
     by_name: bool, replicas: int
 ) -> None:
     world = pods(1 + replicas, by_name)
-    watcher, primary = world.watchers[0], world.data[0]
-    stranger = replace_by_stranger(world, world.data[-1])
+    sentinel, primary = world.sentinels[0], world.data[0]
+    stranger = replace_by_unrelated_server(world, world.data[-1])
     if not by_name:
-        admin.monitor(watcher.machine, world.now_ms, "other", stranger.host, "7000", "1")
-        watcher.serve()
+        admin.monitor(sentinel.machine, world.now_ms, "other", stranger.host, "7000", "1")
+        sentinel.serve()
     world.run(15_000)
     world.kill(primary)
     world.run(15_000)
     assert stranger.primary is None
     assert world.primary() is world.data[replicas - 1]
-    assert not watcher.group.failover.is_active
+    assert not sentinel.group.failover.is_active
 
 
 def test_two_groups_may_monitor_the_same_servers() -> None:
     world = pods(2)
-    watcher, (primary, replica) = world.watchers[0], world.data
-    admin.monitor(watcher.machine, world.now_ms, "other", "db0", "7000", "1")
-    watcher.serve()
+    sentinel, (primary, replica) = world.sentinels[0], world.data
+    admin.monitor(sentinel.machine, world.now_ms, "other", "db0", "7000", "1")
+    sentinel.serve()
     world.run(3000)
     world.kill(replica)
     world.start(replica)
@@ -111,7 +111,7 @@ def test_a_replica_that_gets_the_address_of_the_dead_primary_is_promoted() -> No
     world.start(replica)
     world.run(30_000)
     assert replica.primary is None
-    assert world.watchers[0].knows == ("db1", 7000)
+    assert world.sentinels[0].primary_address == ("db1", 7000)
     primary.host = "10.0.1.9"
     world.names["db0"] = (primary.host,)
     world.data.append(primary)
@@ -125,8 +125,8 @@ def test_a_replica_is_monitored_at_the_address_that_it_announces_now() -> None:
     replica = world.data[1]
     replica.announced = "10.0.0.2"  # CONFIG SET replica-announce-ip, for clients behind NAT
     world.run(25_000)
-    for watcher in world.watchers:
-        assert sorted(watcher.group.replicas) == ["10.0.0.1:7002", "10.0.0.2:7001"]
+    for sentinel in world.sentinels:
+        assert sorted(sentinel.group.replicas) == ["10.0.0.1:7002", "10.0.0.2:7001"]
 
 
 def test_a_merged_replica_is_found_again_when_its_monitored_address_fails() -> None:
@@ -136,7 +136,7 @@ def test_a_merged_replica_is_found_again_when_its_monitored_address_fails() -> N
     assert_fails_over(world)
     world.start(old)
     world.run(25_000)
-    assert all("10.0.0.1:7000" in each.group.replicas for each in world.watchers)
+    assert all("10.0.0.1:7000" in each.group.replicas for each in world.sentinels)
     old.host = "10.0.0.2"  # it loses the interface that the Sentinels were configured with
     for wire in world.wires:
         if wire.server is old:
@@ -147,28 +147,28 @@ def test_a_merged_replica_is_found_again_when_its_monitored_address_fails() -> N
 
 def test_a_working_connection_survives_the_loss_of_its_name() -> None:
     world = pods(2)
-    watcher = world.watchers[0]
+    sentinel = world.sentinels[0]
     world.names["new"] = world.names.pop("db0")  # one host, renamed while its server runs
     world.run(12_000)
-    admin.monitor(watcher.machine, world.now_ms, "other", "new", "7001", "1")
-    watcher.serve()
+    admin.monitor(sentinel.machine, world.now_ms, "other", "new", "7001", "1")
+    sentinel.serve()
     world.run(5000)
     assert not events(world, "+sdown")
 
 
-def deny_myid(watcher: Watcher) -> None:
-    answer = watcher.answer
+def deny_myid(sentinel: SentinelHost) -> None:
+    answer = sentinel.answer
 
     def restricted(wire: Any, argv: list[str]) -> Any:
         return Error("NOPERM") if argv[1:] == ["MYID"] else answer(wire, argv)
 
-    watcher.answer = restricted  # type: ignore[method-assign]
+    sentinel.answer = restricted  # type: ignore[method-assign]
 
 
 @pytest.mark.parametrize("allows_myid", [True, False])
 def test_a_sentinel_that_lost_its_file_learns_the_group_from_its_peers(allows_myid: bool) -> None:
     world = ready(options=())
-    fresh, dead, _ = world.watchers
+    fresh, dead, _ = world.sentinels
     template = [line for line in fresh.file if "monitor" in line or "down-after" in line]
     assert_fails_over(world)
     del world.data[0]
@@ -186,10 +186,10 @@ def test_a_sentinel_that_lost_its_file_learns_the_group_from_its_peers(allows_my
 def test_a_sentinel_that_moves_to_the_address_of_another_votes_once_without_myid() -> None:
     world = World(sentinels=5)
     world.run(5000)
-    first, moved, *dead = world.watchers
-    for watcher in (moved, *dead):
-        world.kill(watcher)
-    world.watchers[2:] = []
+    first, moved, *dead = world.sentinels
+    for sentinel in (moved, *dead):
+        world.kill(sentinel)
+    world.sentinels[2:] = []
     moved.port = dead[0].port
     deny_myid(moved)
     world.start(moved)
@@ -200,13 +200,13 @@ def test_a_sentinel_that_moves_to_the_address_of_another_votes_once_without_myid
     assert not events(world, "+elected-leader")
 
 
-def test_no_hello_is_exchanged_with_the_sentinels_of_a_stranger() -> None:
+def test_no_hello_is_exchanged_with_the_sentinels_of_an_unrelated_server() -> None:
     world = pods(2)
-    ours, primary = world.watchers[0], world.data[0]
-    stranger = replace_by_stranger(world, world.data[1])
+    ours, primary = world.sentinels[0], world.data[0]
+    stranger = replace_by_unrelated_server(world, world.data[1])
     lines = [f"sentinel monitor {NAME} {stranger.host} 7000 1", f"sentinel config-epoch {NAME} 9"]
-    theirs = Watcher(world, IP, 5001, lines)  # another deployment with the same group name
-    world.watchers.append(theirs)
+    theirs = SentinelHost(world, IP, 5001, lines)  # another deployment with the same group name
+    world.sentinels.append(theirs)
     world.run(15_000)
     assert world.primary() is primary
     assert not ours.group.peers

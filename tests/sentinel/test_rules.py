@@ -1,4 +1,4 @@
-"""The rules one by one: who is down, who is chosen, who stands when, who is corrected."""
+"""The rules in a running group: detection, selection, elections, reconfiguration and WHY."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ from pyredis.sentinel.server.explain import why
 from pyredis.sentinel.server.status import flags
 from pyredis.timers import NEVER, next_retry_ms
 from tests.sentinel.test_failover import names, ready
-from tests.sentinel.world import NAME, Watcher, World
+from tests.sentinel.world import NAME, SentinelHost, World
 
 
-def asked_why(watcher: Watcher) -> Any:
-    return why(watcher.group, watcher.machine.tilt, watcher.world.now_ms)
+def why_reply(sentinel: SentinelHost) -> Any:
+    return why(sentinel.group, sentinel.machine.tilt, sentinel.world.now_ms)
 
 
 def first(world: World) -> Group:
-    group = world.watchers[0].machine.groups[NAME]
+    group = world.sentinels[0].machine.groups[NAME]
     assert isinstance(group, Group)
     return group
 
 
-def test_the_pace_of_questions() -> None:
+def test_the_backoff_of_repeated_requests() -> None:
     asked = [0]
     while asked[-1] < 100_000:
         asked.append(next_retry_ms(0, asked[-1], 1000))
@@ -43,24 +43,24 @@ def test_the_pace_of_questions() -> None:
     assert asked[-1] - asked[-2] == 1000
 
 
-def test_nothing_happens_before_its_time() -> None:
-    """The deadline is exact: an earlier turn finds nothing to do, whatever goes on."""
+def test_nothing_happens_before_the_deadline() -> None:
+    """The deadline is exact: an earlier tick finds nothing to do, in any state."""
     world = ready()
     world.kill(world.primary())
     for _ in range(2500):
         world.run(1)
-        for watcher in world.watchers:
-            machine = watcher.machine
+        for sentinel in world.sentinels:
+            machine = sentinel.machine
             due_ms = machine.deadline()
             assert due_ms is not None
             assert due_ms > world.now_ms
             assert machine.step(world.now_ms, Tick()) == []
 
 
-# Health
+# Failure detection
 
 
-def test_reasons_to_be_down() -> None:
+def test_the_conditions_for_sdown() -> None:
     world = ready(down_after_ms=1000, options=(f"fast-fail {NAME} yes",))
     group, now_ms = first(world), world.now_ms
     primary = group.primary
@@ -82,11 +82,11 @@ def test_reasons_to_be_down() -> None:
     assert down_at_ms(group, primary) == NEVER
 
 
-def test_a_primary_that_turns_into_a_replica_of_nobody() -> None:
+def test_a_primary_that_follows_an_unknown_server_is_replaced() -> None:
     world = ready()
     primary = world.primary()
     primary.primary = ("10.0.0.1", 9)
-    assert not world.run(19_000, lambda: "+odown" in names(world.watchers[0]))
+    assert not world.run(19_000, lambda: "+odown" in names(world.sentinels[0]))
     assert world.run(15_000, lambda: world.primary() is not primary)
 
 
@@ -95,17 +95,17 @@ def test_answers_about_the_old_primary_do_not_count() -> None:
     world.kill(world.primary())
     world.run(1200)
     assert all(
-        not peer.reports_sdown for one in world.watchers for peer in one.group.peers.values()
+        not peer.reports_sdown for one in world.sentinels for peer in one.group.peers.values()
     )
 
 
-# Choice
+# Replica selection
 
 
-def test_what_peers_have_said_of_the_primary_is_forgotten_in_time() -> None:
+def test_sdown_reports_of_peers_expire() -> None:
     world = ready()
-    for watcher in world.watchers:
-        watcher.group.settings.quorum = 4
+    for sentinel in world.sentinels:
+        sentinel.group.settings.quorum = 4
     primary, group = world.primary(), first(world)
 
     def seen() -> set[str]:
@@ -119,7 +119,7 @@ def test_what_peers_have_said_of_the_primary_is_forgotten_in_time() -> None:
     assert seen() == {"sentinel"}
 
 
-def test_who_cannot_be_promoted() -> None:
+def test_why_a_replica_is_ineligible() -> None:
     world = ready()
     group, now_ms = first(world), world.now_ms
     replica = next(iter(group.replicas.values()))
@@ -170,11 +170,11 @@ def test_the_order_of_replicas() -> None:
 
 @pytest.mark.parametrize("is_alone", [False, True])
 def test_a_primary_with_data_of_its_own_is_the_last_choice(is_alone: bool) -> None:
-    """The old primary comes back, and the new one dies before the old one was told to follow."""
+    """The old primary comes back, and the new one dies before the old one is demoted."""
     world = ready()
     old, one, two = world.data
     world.kill(old)
-    assert world.run(1500, world.agree)
+    assert world.run(1500, world.has_converged)
     new, other = (one, two) if world.primary() is one else (two, one)
     old.offset = 1_000_000
     world.start(old)
@@ -187,35 +187,35 @@ def test_a_primary_with_data_of_its_own_is_the_last_choice(is_alone: bool) -> No
     assert world.run(5000, lambda: world.primary() is (old if is_alone else other))
 
 
-def test_an_operator_has_the_primary_hand_over() -> None:
-    """FAILOVER, without a word to the Sentinels: they keep to what the servers have agreed."""
+def test_a_failover_command_on_the_primary_is_accepted() -> None:
+    """An operator sends FAILOVER to the primary directly, and the Sentinels adopt its result."""
     world = ready()
     old, new, other = world.data
     other.priority, other.offset = 1, 1_000_000  # it would be the first choice
     old.hand_over(new)
     other.follow(new.address)
-    assert world.run(10_000, lambda: world.primary() is new and world.agree())
+    assert world.run(10_000, lambda: world.primary() is new and world.has_converged())
 
 
 # Elections
 
 
-def test_a_row_that_turns() -> None:
+def test_election_ranks_rotate_with_the_epoch() -> None:
     world = ready()
-    groups = [watcher.machine.groups[NAME] for watcher in world.watchers]
+    groups = [sentinel.machine.groups[NAME] for sentinel in world.sentinels]
     for epoch in range(4):
-        for watcher in world.watchers:
-            watcher.group.config_epoch = epoch
+        for sentinel in world.sentinels:
+            sentinel.group.config_epoch = epoch
         places = [election.rank(group, world.now_ms) for group in groups]
         assert sorted(places) == [0, 1, 2]
         assert places.index(0) != (places.index(1) if epoch else None)
-    groups[0].peers[world.watchers[1].machine.settings.my_id].link.is_pyredis = False
+    groups[0].peers[world.sentinels[1].machine.settings.my_id].link.is_pyredis = False
     assert election.rank(groups[0], world.now_ms) < 2
 
 
-def test_a_leader_at_work_does_not_vote_against_itself() -> None:
+def test_an_active_leader_votes_for_no_other_candidate() -> None:
     world = ready()
-    one = world.watchers[0]
+    one = world.sentinels[0]
     my_id = one.machine.settings.my_id
     failover(one.machine, world.now_ms, NAME)
     one.serve()
@@ -224,33 +224,33 @@ def test_a_leader_at_work_does_not_vote_against_itself() -> None:
     assert answer == (False, my_id, 1)
 
 
-# Corrections
+# Reconfiguration
 
 
-def test_a_replica_that_follows_another_is_put_right_after_failover_timeout() -> None:
+def test_a_replica_of_the_wrong_server_is_corrected_after_failover_timeout() -> None:
     world = ready()
     _, one, two = world.data
     one.primary = two.address
-    assert not world.run(19_000, world.agree)
-    assert world.run(12_000, world.agree)
-    assert any("+fix-slave-config" in names(watcher) for watcher in world.watchers)
+    assert not world.run(19_000, world.has_converged)
+    assert world.run(12_000, world.has_converged)
+    assert any("+fix-slave-config" in names(sentinel) for sentinel in world.sentinels)
 
 
-def test_a_replica_that_makes_itself_a_primary_is_put_right_after_four_hellos() -> None:
+def test_a_replica_in_the_primary_role_is_corrected_after_four_hello_periods() -> None:
     world = ready()
     one = world.data[1]
     one.primary = None
-    assert not world.run(7900, world.agree)
-    assert world.run(12_000, world.agree)
-    assert any("+convert-to-slave" in names(watcher) for watcher in world.watchers)
+    assert not world.run(7900, world.has_converged)
+    assert world.run(12_000, world.has_converged)
+    assert any("+convert-to-slave" in names(sentinel) for sentinel in world.sentinels)
 
 
-# Changes
+# Administration
 
 
 def test_a_new_password_takes_effect_at_once() -> None:
     world = ready()
-    one = world.watchers[0]
+    one = world.sentinels[0]
     before = set(one.wires)
     set_options(one.machine, world.now_ms, NAME, ["auth-pass", "x"])
     one.serve()
@@ -261,14 +261,14 @@ def test_a_new_password_takes_effect_at_once() -> None:
 
 def _peers(world: World) -> set[int]:
     """The numbers of links to other Sentinels, which have a password of their own."""
-    outbox = world.watchers[0].machine.shared.outbox
+    outbox = world.sentinels[0].machine.shared.outbox
     links = {peer.link for peer in first(world).peers.values()}
     return {number for number, each in outbox.connections.items() if each.link in links}
 
 
-def test_reset_forgets_and_finds_again() -> None:
+def test_members_are_rediscovered_after_a_reset() -> None:
     world = ready()
-    one = world.watchers[0]
+    one = world.sentinels[0]
     assert reset(one.machine, world.now_ms, "my*") == 1
     one.serve()
     assert not one.group.peers
@@ -276,74 +276,74 @@ def test_reset_forgets_and_finds_again() -> None:
     assert world.run(5000, world.is_ready)
 
 
-# Explaining
+# SENTINEL WHY
 
 
 @pytest.mark.parametrize(
     ("sentinels", "kill", "answer"),
     [
         (3, 0, b"the primary answers"),
-        (3, 2, b"1 of 3 Sentinels see the primary down, the quorum is 2"),
-        (5, 3, b"2 of 5 Sentinels can vote, 3 votes are needed"),
+        (3, 2, b"1 of 3 Sentinels see the primary as down; the quorum is 2"),
+        (5, 3, b"2 of 5 Sentinels can vote; 3 votes are needed"),
     ],
 )
 def test_why_there_is_no_failover(sentinels: int, kill: int, answer: bytes) -> None:
     world = ready(sentinels=sentinels)
-    for watcher in world.watchers[sentinels - kill :]:
-        world.kill(watcher)
+    for sentinel in world.sentinels[sentinels - kill :]:
+        world.kill(sentinel)
     if kill:
         world.kill(world.primary())
     world.run(3000)
-    found = asked_why(world.watchers[0])[b"failover"]
+    found = why_reply(world.sentinels[0])[b"failover"]
     assert isinstance(found, bytes)
     assert answer in found
 
 
-def test_a_primary_that_lets_nobody_in_is_told_from_a_dead_one() -> None:
+def test_a_primary_that_replies_noauth_is_distinguished_from_a_dead_one() -> None:
     world = ready()
     primary = world.primary()
     answer = "answers PING with: NOAUTH needed"
     run, error = primary.run, Error("NOAUTH needed")
     primary.run = lambda wire, argv: error if argv[0] == "PING" else run(wire, argv)  # type: ignore[method-assign]
     assert world.run(3000, lambda: first(world).primary.is_down)
-    assert world.watchers[0].log[-1].endswith(f"10.0.0.1 7000 is there, but {answer}")
-    found = asked_why(world.watchers[0])[b"failover"]
+    assert world.sentinels[0].log[-1].endswith(f"10.0.0.1 7000 is reachable, but {answer}")
+    found = why_reply(world.sentinels[0])[b"failover"]
     assert isinstance(found, bytes)
     assert found.endswith(f"; the primary {answer}".encode())
 
 
-def test_why_tells_of_an_address_at_which_nobody_has_ever_answered() -> None:
+def test_why_reports_a_primary_that_has_never_answered() -> None:
     world = World(sentinels=1, quorum=1)
     world.kill(world.data[0])
     world.run(3000)
-    assert asked_why(world.watchers[0])[b"failover"] == (
+    assert why_reply(world.sentinels[0])[b"failover"] == (
         b"no replica can be promoted: none is known; "
-        b"10.0.0.1:7000 has not answered since this Sentinel began to watch it"
+        b"10.0.0.1:7000 has not answered since this Sentinel started monitoring it"
     )
 
 
-def test_why_tells_the_cause_and_the_end_of_tilt() -> None:
+def test_why_reports_the_cause_and_the_end_of_tilt() -> None:
     world = ready()
-    frozen, misled, _ = world.watchers
+    frozen, misled, _ = world.sentinels
     misled.wall_offset_ms = -60_000
     world.freeze(frozen)
     world.run(4000)
     world.thaw(frozen)
     world.run(1000)
     expected = b"for 29.0 s: this Sentinel is in TILT mode, because it did not run for 3"
-    assert expected in asked_why(frozen)[b"failover"]
-    assert asked_why(misled)[b"failover"].endswith(b"its wall clock jumped by 60000 ms")
+    assert expected in why_reply(frozen)[b"failover"]
+    assert why_reply(misled)[b"failover"].endswith(b"its wall clock jumped by 60000 ms")
 
 
-def test_why_tells_afterwards_who_has_voted_and_why_this_replica() -> None:
+def test_why_reports_the_votes_and_the_ranking_of_the_last_failover() -> None:
     world = ready()
     primary, one, two = world.data
     one.priority, two.offset = 0, 7
     world.kill(primary)
     world.run(3000)
-    (answer,) = [each for each in map(asked_why, world.watchers) if each[b"last-choice"]]
+    (answer,) = [each for each in map(why_reply, world.sentinels) if each[b"last-choice"]]
     assert answer[b"last-choice"] == [
-        f"1. 10.0.0.1:7002: priority 100, offset 7, run id {two.run_id}".encode(),
+        f"1. 10.0.0.1:7002: priority 100, offset 7, run ID {two.run_id}".encode(),
         b"-. 10.0.0.1:7001: its priority is 0",
     ]
     assert [line.endswith(b"and granted its vote") for line in answer[b"votes"]] == [True, True]
@@ -352,7 +352,7 @@ def test_why_tells_afterwards_who_has_voted_and_why_this_replica() -> None:
 
 def test_an_event_is_logged_and_published() -> None:
     world = ready()
-    one = world.watchers[0].machine
+    one = world.sentinels[0].machine
     find(one, NAME).notify("warning", "+x", find(one, NAME).primary)
     text = "master mymaster 10.0.0.1 7000"
     assert one.take() == [Log("warning", f"+x {text}"), Publish("+x", text)]
@@ -360,6 +360,6 @@ def test_an_event_is_logged_and_published() -> None:
 
 def test_no_two_sentinels_force_the_same_epoch() -> None:
     drawn = [
-        {manual_failover.forced_epoch(each.group) for _ in range(200)} for each in ready().watchers
+        {manual_failover.forced_epoch(each.group) for _ in range(200)} for each in ready().sentinels
     ]
     assert len(set().union(*drawn)) == sum(map(len, drawn))

@@ -1,7 +1,6 @@
-"""Every safeguard is good for something: without it, a check finds what goes wrong.
+"""Every safeguard is needed: without it a check fails, and with it the same run succeeds.
 
-Random groups find most of them soon; what needs a rare case has a scenario here. With the safeguard
-the same runs go well.
+Random scenarios find most of these failures quickly. The rare ones have a scenario here.
 """
 
 from __future__ import annotations
@@ -60,7 +59,7 @@ expect at 9s b: ROLE contains master
 end 9s
 """,
     ),
-    "persist-vote": (  # u votes for s, crashes, and is asked by t, which has heard of nothing
+    "persist-vote": (  # u votes for s, crashes, and is asked by t, which has missed that election
         "vote",
         f"""{USUAL}
 at 4999ms partition t from {{a,b,c,s}}
@@ -145,7 +144,7 @@ at 5s kill a
 end 8s
 """,
     ),
-    "config-order": (  # u has not heard of the new primary, and tells of the old one
+    "config-order": (  # u has missed the failover, and announces the old primary
         "config-epoch",
         f"""{USUAL}
 at 5s partition u from {{a,b,c,s,t}}
@@ -192,7 +191,7 @@ eventually from 8s within 10s agree mymaster
 
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("name", CASES)
-def test_without_it_something_goes_wrong(name: str) -> None:
+def test_a_check_fails_without_the_safeguard(name: str) -> None:
     assert_needed(SENTINELS, name, *CASES[name], SEEDS)
 
 

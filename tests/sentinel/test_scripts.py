@@ -1,4 +1,4 @@
-"""Programs that are told of events: order, retries, limits."""
+"""Notification scripts: order, retries, limits."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def new() -> tuple[Scripts, Outbox, list[tuple[str, ...]]]:
     return Scripts(outbox, Periods(), lambda *event: events.append(event)), outbox, events
 
 
-def test_so_many_run_and_so_many_wait() -> None:
+def test_the_limits_of_running_and_queued_scripts() -> None:
     scripts, outbox, _ = new()
     for number in range(QUEUE_MAX):
         scripts.schedule("/x", str(number))
@@ -25,14 +25,14 @@ def test_so_many_run_and_so_many_wait() -> None:
     scripts.schedule("/x", "new")
     assert len(scripts.jobs) == QUEUE_MAX
     assert scripts.jobs[RUNNING_MAX].argv[1] == str(RUNNING_MAX + 1), (
-        "the oldest that waits is gone"
+        "the oldest queued job is dropped"
     )
     scripts.ended(0, ScriptEnded(1, 0))
     scripts.run_due(0)
     assert len(outbox.take()) == 1
 
 
-def test_a_failure_is_tried_again_ever_later() -> None:
+def test_a_failed_script_is_retried_with_exponential_backoff() -> None:
     scripts, outbox, events = new()
     scripts.schedule("/x")
     now_ms, delays = 0, []
@@ -51,7 +51,7 @@ def test_a_failure_is_tried_again_ever_later() -> None:
     assert events[-1] == ("warning", "-script-error", "/x 0 1")
 
 
-def test_other_ends() -> None:
+def test_other_exit_statuses_are_not_retried() -> None:
     scripts, _, events = new()
     for status, errors in ((0, 0), (2, 1)):
         scripts.schedule("/x")
@@ -61,7 +61,7 @@ def test_other_ends() -> None:
         assert sum(event[1] == "-script-error" for event in events) == errors
 
 
-def test_whoever_takes_a_minute_is_killed() -> None:
+def test_a_script_is_killed_after_a_minute() -> None:
     scripts, outbox, events = new()
     scripts.schedule("/x")
     scripts.run_due(0)

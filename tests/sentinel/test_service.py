@@ -1,4 +1,4 @@
-"""The Sentinel inside a server: writes of its file, lookups, shared commands, lost time."""
+"""The Sentinel inside a server: writes of its file, lookups, shared commands, stalls."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.sentinel.world import World
 OTHER = "6" * 40
 
 
-class Bench:
+class ServiceHarness:
     """A Sentinel with groups g0, g1, ... at the ports 100, 101, ..."""
 
     def __init__(self, groups: int = 0) -> None:
@@ -47,7 +47,7 @@ def hello(group: int, epoch: int = 0) -> str:
 
 
 def test_the_changes_of_a_batch_are_saved_once_before_it_ends() -> None:
-    bench = Bench(30)
+    bench = ServiceHarness(30)
     bench.feed(*(hello(number, epoch=number + 1) for number in range(30)))
     bench.engine.end_batch()
     assert bench.shell.saves == 1
@@ -55,7 +55,7 @@ def test_the_changes_of_a_batch_are_saved_once_before_it_ends() -> None:
 
 
 def test_a_shutdown_in_the_batch_of_a_vote_saves_the_vote() -> None:
-    bench = Bench(1)
+    bench = ServiceHarness(1)
     bench.feed(f"SENTINEL IS-MASTER-DOWN-BY-ADDR 127.0.0.1 100 7 {OTHER}", "SHUTDOWN")
     bench.engine.end_batch()
     assert bench.engine.exit_status == 0
@@ -63,7 +63,7 @@ def test_a_shutdown_in_the_batch_of_a_vote_saves_the_vote() -> None:
 
 
 def test_discovered_members_are_saved_together() -> None:
-    bench = Bench(30)
+    bench = ServiceHarness(30)
     for number in range(30):
         bench.feed(hello(number))
         bench.engine.end_batch()
@@ -75,7 +75,7 @@ def test_discovered_members_are_saved_together() -> None:
 
 
 def test_only_groups_that_changed_are_rendered(monkeypatch: pytest.MonkeyPatch) -> None:
-    bench = Bench(5)
+    bench = ServiceHarness(5)
     rendered, render = [], configuration._group_lines
 
     def counting(group: Any) -> Any:
@@ -91,7 +91,7 @@ def test_only_groups_that_changed_are_rendered(monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.mark.parametrize(("answer", "reply"), [(("10.0.0.1",), b"+OK"), ((), b"-ERR Invalid IP")])
 def test_monitor_with_a_name_blocks_only_its_client(answer: tuple[str, ...], reply: bytes) -> None:
-    bench = Bench()
+    bench = ServiceHarness()
     bench.client("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
     bench.feed("SENTINEL MONITOR new Db0 6379 2")
     bench.engine.end_batch()
@@ -104,7 +104,7 @@ def test_monitor_with_a_name_blocks_only_its_client(answer: tuple[str, ...], rep
 
 
 def test_monitor_stores_the_canonical_form_of_an_address() -> None:
-    client = Bench().client
+    client = ServiceHarness().client
     client("SENTINEL", "MONITOR", "new", "0:0::1", 6379, 2)
     assert client("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "new") == [b"::1", b"6379"]
 
@@ -112,8 +112,8 @@ def test_monitor_stores_the_canonical_form_of_an_address() -> None:
 @pytest.mark.parametrize("resp", [2, 3])
 def test_no_command_fails_with_an_internal_error(resp: int) -> None:
     arguments = ("", NAME, "sentinel", "default", "1", "on", "sentinel myid", f"{NAME} 1 1 1")
-    for entry in list(Bench().engine.table.all()):
-        bench = Bench()
+    for entry in list(ServiceHarness().engine.table.all()):
+        bench = ServiceHarness()
         bench.client("HELLO", resp)
         for words in arguments:
             bench.feed(f"{entry.spec.name} {words}")
@@ -122,7 +122,7 @@ def test_no_command_fails_with_an_internal_error(resp: int) -> None:
 
 
 def test_command_describes_the_commands_of_a_sentinel() -> None:
-    client = Bench().client
+    client = ServiceHarness().client
     assert len(client("COMMAND")) == client("COMMAND", "COUNT")
     assert client("COMMAND", "INFO", "sentinel", "get")[0][0] == b"sentinel"
     assert client("COMMAND", "DOCS", "sentinel")[0] == b"sentinel"
@@ -132,28 +132,28 @@ def test_command_describes_the_commands_of_a_sentinel() -> None:
 def test_replies_of_any_type_are_tolerated(body: bytes) -> None:
     world = World()
     world.run(3000)
-    watcher = world.watchers[0]
+    sentinel = world.sentinels[0]
     message = b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n%s\r\n" % body
-    for member in watcher.group.nodes():
+    for member in sentinel.group.nodes():
         member.expect_change(world.now_ms)
-    watcher.group.send_hello_now()
-    watcher.serve()
-    for number in list(watcher.machine.shared.outbox.connections):
-        watcher.event(Received(number, (body + b"\r\n") * 3 + message))
-    assert watcher.group.config_epoch == 0
+    sentinel.group.send_hello_now()
+    sentinel.serve()
+    for number in list(sentinel.machine.shared.outbox.connections):
+        sentinel.event(Received(number, (body + b"\r\n") * 3 + message))
+    assert sentinel.group.config_epoch == 0
 
 
 @pytest.mark.parametrize(
     ("busy_ms", "loop_turns", "is_tilt"),
     [(1800, False, False), (2500, False, True), (9000, True, False)],
 )
-def test_time_without_reading_the_links_is_lost_time(
+def test_time_without_reading_the_links_counts_as_a_stall(
     busy_ms: int, loop_turns: bool, is_tilt: bool
 ) -> None:
     """The Sentinel meets every deadline, but is too busy to read the replies to its PINGs."""
     world = World(sentinels=1, quorum=1)
     world.run(3000)
-    machine = world.watchers[0].machine
+    machine = world.sentinels[0].machine
     machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
     for now_ms in range(world.now_ms, world.now_ms + busy_ms, 10):
         if loop_turns:
@@ -167,22 +167,22 @@ def test_time_without_reading_the_links_is_lost_time(
 def test_a_backlog_does_not_hide_a_refused_connection() -> None:
     world = World(sentinels=1, quorum=2)
     world.run(3000)
-    watcher = world.watchers[0]
-    watcher.machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
+    sentinel = world.sentinels[0]
+    sentinel.machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
     world.kill(world.data[0])
     for _ in range(11):
         world.run(100)
-        watcher.machine.on_loop_iteration(world.now_ms, 100, has_read_all=False)
-    assert watcher.group.primary.is_down
+        sentinel.machine.on_loop_iteration(world.now_ms, 100, has_read_all=False)
+    assert sentinel.group.primary.is_down
 
 
-def test_lost_time_does_not_bring_a_dead_server_back() -> None:
+def test_a_stall_does_not_clear_sdown() -> None:
     world = World(sentinels=1, quorum=2)
     world.run(3000)
-    watcher = world.watchers[0]
+    sentinel = world.sentinels[0]
     world.kill(world.data[0])
-    assert world.run(2000, lambda: watcher.group.primary.is_down)
-    watcher.machine.on_loop_iteration(world.now_ms, 10, has_read_all=True)
-    watcher.machine.step(world.now_ms + 1500, Tick())
-    watcher.machine.on_loop_iteration(world.now_ms + 1500, 10, has_read_all=True)
-    assert watcher.group.primary.is_down
+    assert world.run(2000, lambda: sentinel.group.primary.is_down)
+    sentinel.machine.on_loop_iteration(world.now_ms, 10, has_read_all=True)
+    sentinel.machine.step(world.now_ms + 1500, Tick())
+    sentinel.machine.on_loop_iteration(world.now_ms + 1500, 10, has_read_all=True)
+    assert sentinel.group.primary.is_down

@@ -1,4 +1,4 @@
-"""Votes and their arithmetic."""
+"""The voting rule, and vote counting."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_two_majorities_share_a_voter() -> None:
 
 
 @given(st.lists(st.sampled_from("abc"), max_size=5), st.integers(0, 3), st.integers(1, 6))
-def test_split_means_that_no_way_to_count_on_has_a_winner(
+def test_a_vote_is_split_if_no_outstanding_votes_can_produce_a_winner(
     votes: list[str], outstanding: int, needed: int
 ) -> None:
     possible = any(

@@ -1,14 +1,13 @@
-"""A world in memory: several Sentinels, servers of paper, virtual time, seeded delays.
+"""A small in-memory world: several Sentinels, stub servers, virtual time and seeded delays.
 
-The servers answer what Sentinel asks of them, and nothing more; their data is a number that grows
-with each write. Everything that happens is in one heap, so a seed gives the same story each
-time.
+The stub servers implement only the commands that Sentinel sends; their data is a number that grows
+with each write. All events are in one heap, so a seed reproduces its run. The invariants are
+checked at each notification and each write of a configuration file.
 
     world = World(seed=1)
     world.run(3000)
     world.kill(world.primary())
-    world.run(3000)
-    world.check()
+    assert world.run(3000, until=world.has_converged)
 """
 
 from __future__ import annotations
@@ -25,6 +24,7 @@ from pyredis.ports.machine import (
     Close,
     Connect,
     Connected,
+    Decision,
     Log,
     Lost,
     Persist,
@@ -45,13 +45,13 @@ REFUSED = "Connection refused"
 
 
 class Server:
-    """Somebody at an address. Knows how to be killed, frozen and cut off."""
+    """A process at an address, which can be killed, frozen and partitioned."""
 
     def __init__(self, world: World, host: str, port: int) -> None:
         self.world, self.host, self.port = world, host, port
         self.is_up = True
         self.is_frozen = False
-        self.backlog: list[Callable[[], None]] = []  # what waits while it is frozen
+        self.backlog: list[Callable[[], None]] = []  # the work that waits while it is frozen
         self.other_ips: list[str] = []  # of further network interfaces
         self.readers: dict[Any, RequestReader] = {}
 
@@ -65,13 +65,13 @@ class Server:
         ips = self.world.names.get(address[0], (address[0],))
         return any(ip in ips for ip in (self.host, *self.other_ips))
 
-    def when_awake(self, job: Callable[[], None]) -> None:
+    def when_running(self, job: Callable[[], None]) -> None:
         if self.is_frozen:
             self.backlog.append(job)
         elif self.is_up:
             job()
 
-    def received(self, wire: Wire, data: bytes) -> None:
+    def received(self, wire: Connection, data: bytes) -> None:
         reader = self.readers.setdefault(wire, RequestReader())
         reader.receive(data)
         while (argv := reader.next()) is not None:
@@ -79,14 +79,14 @@ class Server:
             if reply is not None:
                 wire.to_client(encode(reply))
 
-    def answer(self, wire: Wire, argv: list[str]) -> Any:
+    def answer(self, wire: Connection, argv: list[str]) -> Any:
         raise NotImplementedError
 
 
-class Wire:
-    """A connection: a Sentinel at one end, a server at the other. Keeps the order."""
+class Connection:
+    """A connection: a Sentinel at one end, a server at the other. Data arrives in order."""
 
-    def __init__(self, client: Watcher, number: int, server: Server) -> None:
+    def __init__(self, client: SentinelHost, number: int, server: Server) -> None:
         self.client, self.number, self.server = client, number, server
         self.is_open = True
         self.next_ms = [0, 0]
@@ -96,7 +96,7 @@ class Wire:
         if world.is_cut(self.client, self.server):
             return
         self.next_ms[way] = max(self.next_ms[way], world.now_ms + world.delay_ms())
-        world.at(self.next_ms[way], lambda: target.when_awake(lambda: self.is_open and job()))
+        world.at(self.next_ms[way], lambda: target.when_running(lambda: self.is_open and job()))
 
     def to_server(self, data: bytes) -> None:
         self._send(0, self.server, lambda: self.server.received(self, data))
@@ -105,7 +105,7 @@ class Wire:
         self._send(1, self.client, lambda: self.client.event(Received(self.number, data)))
 
     def cut(self, reason: str = "") -> None:
-        """The server's end is gone."""
+        """Close the server's end."""
         if self.is_open:
             self._send(1, self.client, lambda: self._lost(reason))
 
@@ -114,8 +114,8 @@ class Wire:
         self.client.event(Lost(self.number, reason, reason == REFUSED))
 
 
-class Data(Server):
-    """A server with data, as far as Sentinel can see."""
+class StubNode(Server):
+    """A stub data node that implements only the commands that Sentinel sends."""
 
     def __init__(
         self, world: World, host: str, port: int, primary: tuple[str, int] | None = None
@@ -126,16 +126,16 @@ class Data(Server):
         self.offset = 0
         self.announced = host  # replica-announce-ip
         self.priority = 100
-        self.subscribers: list[Wire] = []
-        self.queued: dict[Wire, list[list[str]]] = {}
+        self.subscribers: list[Connection] = []
+        self.queued: dict[Connection, list[list[str]]] = {}
         self.refuses_hand_over = False
         self.is_paused = self.is_handing_over = False
 
-    def replicas(self) -> list[Data]:
+    def replicas(self) -> list[StubNode]:
         return [data for data in self.world.data if self.is_at(data.primary) and data.is_up]
 
     def write(self) -> None:
-        """A client writes; the replicas get it unless they are cut off."""
+        """Apply a client's write, and replicate it to the replicas that can be reached."""
         self.offset += 1
         for replica in self.replicas():
             if not replica.is_frozen and not self.world.is_cut(self, replica):
@@ -149,7 +149,7 @@ class Data(Server):
                 lines.append(f"slave{number}:ip={each.announced},port={each.port},state=online")
         else:
             source = self.world.find(self.primary)
-            is_linked = isinstance(source, Data) and source.is_up and not source.is_frozen
+            is_linked = isinstance(source, StubNode) and source.is_up and not source.is_frozen
             lines += [
                 "role:slave",
                 f"master_host:{self.primary[0]}",
@@ -162,7 +162,7 @@ class Data(Server):
         lines.append(f"master_failover_state:{state}")
         return "\r\n".join(lines).encode()
 
-    def answer(self, wire: Wire, argv: list[str]) -> Any:
+    def answer(self, wire: Connection, argv: list[str]) -> Any:
         name = argv[0].upper()
         if name == "MULTI":
             self.queued[wire] = []
@@ -175,7 +175,7 @@ class Data(Server):
             return self.run(wire, argv)
         return Simple(b"OK")
 
-    def run(self, wire: Wire, argv: list[str]) -> Any:
+    def run(self, wire: Connection, argv: list[str]) -> Any:
         name = argv[0].upper()
         if name == "PING":
             return Simple(b"PONG")
@@ -191,14 +191,14 @@ class Data(Server):
             return 1
         if name == "SLAVEOF":
             is_alone = argv[1:] == ["NO", "ONE"]
-            self.world.story(f"{self.port} SLAVEOF {argv[1]} {argv[2]}")
+            self.world.record_command(f"{self.port} SLAVEOF {argv[1]} {argv[2]}")
             self.follow(None if is_alone else (argv[1], int(argv[2])))
         elif name == "FAILOVER" and argv[1] == "TO":
             listed = [[each.announced, str(each.port)] for each in self.replicas()]
             if self.refuses_hand_over or self.primary is not None or argv[2:4] not in listed:
                 return Error("ERR FAILOVER target HOST and PORT is not a replica.")
             target = self.world.find((argv[2], int(argv[3])))
-            assert isinstance(target, Data)
+            assert isinstance(target, StubNode)
             self.is_handing_over = True
             self.world.at(self.world.now_ms + 5, lambda: self.hand_over(target))
         elif name == "CLIENT" and argv[1] == "PAUSE":
@@ -207,7 +207,7 @@ class Data(Server):
             self.is_paused = False
         return Simple(b"OK")
 
-    def hand_over(self, target: Data) -> None:
+    def hand_over(self, target: StubNode) -> None:
         self.is_handing_over = False
         if self.is_up and target.is_up:
             target.offset = self.offset
@@ -217,19 +217,20 @@ class Data(Server):
     def follow(self, primary: tuple[str, int] | None) -> None:
         self.primary = primary
         source = self.world.find(primary) if primary else None
-        if isinstance(source, Data) and source.is_up:
+        if isinstance(source, StubNode) and source.is_up:
             self.offset = source.offset
 
 
-class Watcher(Server):
-    """A Sentinel with its file; it survives both being killed and losing power."""
+class SentinelHost(Server):
+    """A Sentinel state machine with its configuration file, which survives a crash."""
 
     def __init__(self, world: World, host: str, port: int, lines: list[str]) -> None:
         super().__init__(world, host, port)
         self.file = lines
-        self.wires: dict[int, Wire] = {}
+        self.wires: dict[int, Connection] = {}
         self.events: list[tuple[int, str, str]] = []
         self.log: list[str] = []
+        self.decisions: list[Decision] = []
         self.saves = 0
         self.wall_offset_ms = 0
         self.exit_status: int | None = None
@@ -238,7 +239,7 @@ class Watcher(Server):
     def start(self) -> None:
         self.is_up = True
         self.wires, self.readers = {}, {}
-        self.alarm_ms = 0
+        self.timer_ms = 0
         self.machine = Sentinel(
             Settings(port=self.port), self, Random(self.world.rng.random()), Environment()
         )
@@ -255,8 +256,8 @@ class Watcher(Server):
         return self.machine.groups[NAME]
 
     @property
-    def knows(self) -> tuple[str, int]:
-        """The primary's address, as a client is told."""
+    def primary_address(self) -> tuple[str, int]:
+        """The primary's address that this Sentinel gives to clients."""
         return self.group.primary.host, self.group.primary.port
 
     def event(self, event: Any) -> None:
@@ -264,7 +265,7 @@ class Watcher(Server):
             self.perform(self.machine.step(self.world.now_ms, event))
 
     def now_ms(self) -> int:
-        """Its calendar: it is the clock of its own machine."""
+        """Return the wall clock time; this object is the state machine's ``Clock``."""
         return self.world.now_ms + self.wall_offset_ms
 
     def now_us(self) -> int:
@@ -274,7 +275,7 @@ class Watcher(Server):
         return self.world.now_ms * 1_000_000
 
     def serve(self) -> None:
-        """A client's command has run on the machine: do what has come of it."""
+        """Run the rules and perform the actions, after a client's command."""
         self.machine.run_rules(self.world.now_ms)
         self.perform(self.machine.take())
 
@@ -298,16 +299,18 @@ class Watcher(Server):
                 self.saves += 1
                 self.file = [line for _, line in action.content]
                 self.machine.saved()
-                world.saved(self)
+                world.check_saved_state(self)
             elif isinstance(action, Publish):
                 self.events.append((world.now_ms, action.channel, action.message))
-                world.heard(self, action.channel, action.message)
+                world.check_notification(self, action.channel, action.message)
             elif isinstance(action, Log):
                 self.log.append(f"{world.now_ms} {action.text}")
+            elif isinstance(action, Decision):
+                self.decisions.append(action)
             elif isinstance(action, Exit):
                 self.exit_status = action.status
                 world.kill(self)
-        self.set_alarm()
+        self.set_timer()
 
     def resolve(self, name: str) -> None:
         world, machine = self.world, self.machine
@@ -316,18 +319,18 @@ class Watcher(Server):
             if machine is self.machine:
                 self.event(Resolved(name, () if world.lookups_fail else world.names.get(name, ())))
 
-        world.at(world.now_ms + world.lookup_ms, lambda: self.when_awake(answer))
+        world.at(world.now_ms + world.lookup_ms, lambda: self.when_running(answer))
 
-    def set_alarm(self) -> None:
+    def set_timer(self) -> None:
         due_ms = self.machine.deadline()
-        if due_ms is not None and due_ms != self.alarm_ms:
-            self.alarm_ms = due_ms
+        if due_ms is not None and due_ms != self.timer_ms:
+            self.timer_ms = due_ms
             machine = self.machine
-            self.world.at(due_ms, lambda: self.when_awake(lambda: self.ring(machine, due_ms)))
+            self.world.at(due_ms, lambda: self.when_running(lambda: self.on_timer(machine, due_ms)))
 
-    def ring(self, machine: Sentinel, due_ms: int) -> None:
+    def on_timer(self, machine: Sentinel, due_ms: int) -> None:
         if machine is self.machine and machine.deadline() == due_ms:
-            self.alarm_ms = 0
+            self.timer_ms = 0
             self.event(Tick())
 
     def connect(self, action: Connect) -> None:
@@ -335,24 +338,24 @@ class Watcher(Server):
         server = world.find((action.host, action.port))
         if server is None:
             refused = Lost(action.link, REFUSED, is_refused=True)
-            world.at(world.now_ms + 1, lambda: self.when_awake(lambda: self.event(refused)))
+            world.at(world.now_ms + 1, lambda: self.when_running(lambda: self.event(refused)))
             return
-        wire = self.wires[action.link] = Wire(self, action.link, server)
+        wire = self.wires[action.link] = Connection(self, action.link, server)
         if world.is_cut(self, server):
             return
 
         def arrive() -> None:
             if not server.is_up:
-                self.when_awake(lambda: wire._lost(REFUSED))
+                self.when_running(lambda: wire._lost(REFUSED))
                 return
             world.wires.append(wire)
             address = Address(f"{server.host}:{server.port}", f"{self.host}:5000")
-            self.when_awake(lambda: wire.is_open and self.event(Connected(action.link, address)))
+            self.when_running(lambda: wire.is_open and self.event(Connected(action.link, address)))
 
         world.at(world.now_ms + world.delay_ms(), arrive)
 
-    def answer(self, wire: Wire, argv: list[str]) -> Any:
-        """What other Sentinels ask."""
+    def answer(self, wire: Connection, argv: list[str]) -> Any:
+        """Return the reply to another Sentinel's command."""
         now_ms, name = self.world.now_ms, argv[0].upper()
         if name == "PING":
             return Simple(b"PONG")
@@ -380,14 +383,14 @@ class Watcher(Server):
 
 
 class Environment:
-    """What a Sentinel's machine may not find out for itself."""
+    """A stub environment in which the scripts under /bin are executable."""
 
     def can_run(self, path: str) -> bool:
         return path.startswith("/bin/")
 
 
 class World:
-    """Time, the network, and what must always hold."""
+    """Virtual time, the network, and the checks of the invariants."""
 
     def __init__(
         self,
@@ -405,25 +408,25 @@ class World:
         self.now_ms = 1_000_000
         self.heap: list[tuple[int, int, Callable[[], None]]] = []
         self.count = 0
-        self.wires: list[Wire] = []
+        self.wires: list[Connection] = []
         self.cuts: set[frozenset[int]] = set()
-        self.stories: list[str] = []
+        self.commands: list[str] = []
         self.votes: dict[tuple[str, int], str] = {}  # (voter, epoch): candidate
-        self.leaders: dict[int, str] = {}  # epoch: who was elected
+        self.leaders: dict[int, str] = {}  # by epoch: the leader
         self.configurations: dict[int, str] = {}  # config epoch: address
         self.epochs: dict[str, int] = defaultdict(int)  # config epoch by Sentinel
         first = ("10.0.0.1", 7000)
-        self.data = [Data(self, *first)]
-        self.data += [Data(self, "10.0.0.1", 7001 + n, first) for n in range(replicas)]
+        self.data = [StubNode(self, *first)]
+        self.data += [StubNode(self, "10.0.0.1", 7001 + n, first) for n in range(replicas)]
         lines = [
             f"sentinel monitor {NAME} 10.0.0.1 7000 {quorum}",
             f"sentinel down-after-milliseconds {NAME} {down_after_ms}",
             f"sentinel failover-timeout {NAME} 20000",
             *(f"sentinel {option}" for option in options),
         ]
-        self.watchers: list[Watcher] = []
+        self.sentinels: list[SentinelHost] = []
         for number in range(sentinels):
-            self.watchers.append(Watcher(self, "10.0.0.1", 5000 + number, lines))
+            self.sentinels.append(SentinelHost(self, "10.0.0.1", 5000 + number, lines))
 
     # Time and network
 
@@ -432,7 +435,7 @@ class World:
         heapq.heappush(self.heap, (max(at_ms, self.now_ms), self.count, job))
 
     def run(self, duration_ms: int, until: Callable[[], bool] | None = None) -> bool:
-        """Let time pass; returns whether the condition was met."""
+        """Advance time. Stop early and return True if ``until`` becomes true."""
         end_ms = self.now_ms + duration_ms
         while self.heap and self.heap[0][0] <= end_ms:
             self.now_ms, _, job = heapq.heappop(self.heap)
@@ -446,13 +449,13 @@ class World:
         return self.rng.choice((0, 0, 1, 1, 2))
 
     def find(self, address: tuple[str, int] | None) -> Server | None:
-        servers: list[Server] = [*self.data, *self.watchers]
+        servers: list[Server] = [*self.data, *self.sentinels]
         return next((server for server in servers if server.is_at(address)), None)
 
     def is_cut(self, one: Server, other: Server) -> bool:
         return frozenset((one.port, other.port)) in self.cuts
 
-    def part(self, some: list[Server], others: list[Server]) -> None:
+    def partition(self, some: list[Server], others: list[Server]) -> None:
         self.cuts |= {frozenset((one.port, other.port)) for one in some for other in others}
 
     def heal(self) -> None:
@@ -467,15 +470,15 @@ class World:
             else:
                 wire.is_open = False
             self.wires.remove(wire)
-        if isinstance(server, Data):
+        if isinstance(server, StubNode):
             server.subscribers.clear()
 
     def start(self, server: Server) -> None:
-        """Again, after a kill: a server with the part that its file gives it."""
+        """Restart a killed server, in the role that its file gives it."""
         server.is_up = True
-        if isinstance(server, Watcher):
+        if isinstance(server, SentinelHost):
             server.start()
-        elif isinstance(server, Data):
+        elif isinstance(server, StubNode):
             server.run_id = f"{self.rng.getrandbits(160):040x}"
 
     def freeze(self, server: Server) -> None:
@@ -485,24 +488,24 @@ class World:
         server.is_frozen = False
         backlog, server.backlog = server.backlog, []
         for job in backlog:
-            server.when_awake(job)
+            server.when_running(job)
 
-    # Looking
+    # Inspection
 
-    def story(self, text: str) -> None:
-        self.stories.append(f"{self.now_ms} {text}")
+    def record_command(self, text: str) -> None:
+        self.commands.append(f"{self.now_ms} {text}")
 
-    def primary(self) -> Data:
-        """The one that the first living Sentinel names."""
-        address = next(watcher for watcher in self.watchers if watcher.is_up).knows
+    def primary(self) -> StubNode:
+        """Return the primary according to the first running Sentinel."""
+        address = next(sentinel for sentinel in self.sentinels if sentinel.is_up).primary_address
         found = self.find(address)
-        assert isinstance(found, Data)
+        assert isinstance(found, StubNode)
         return found
 
-    def agree(self) -> bool:
-        """Whether all living Sentinels name one primary, it is one, and all living data follow."""
-        living = [watcher for watcher in self.watchers if watcher.is_up]
-        if len({watcher.knows for watcher in living}) != 1:
+    def has_converged(self) -> bool:
+        """Return whether all running Sentinels name one primary, and all other nodes follow it."""
+        running = [sentinel for sentinel in self.sentinels if sentinel.is_up]
+        if len({sentinel.primary_address for sentinel in running}) != 1:
             return False
         primary = self.primary()
         return primary.is_up and all(
@@ -512,35 +515,35 @@ class World:
         )
 
     def is_ready(self) -> bool:
-        """Whether everybody knows everybody."""
+        """Return whether each Sentinel has discovered and connected to all other members."""
         return all(
-            len(watcher.group.peers) == len(self.watchers) - 1
-            and len(watcher.group.replicas) == len(self.data) - 1
-            and all(member.link.is_open for member in watcher.group.members())
-            and all(node.info_ms for node in watcher.group.nodes())
-            for watcher in self.watchers
+            len(sentinel.group.peers) == len(self.sentinels) - 1
+            and len(sentinel.group.replicas) == len(self.data) - 1
+            and all(member.link.is_open for member in sentinel.group.members())
+            and all(node.info_ms for node in sentinel.group.nodes())
+            for sentinel in self.sentinels
         )
 
-    # What must always hold
+    # Invariants
 
-    def heard(self, watcher: Watcher, event: str, payload: str) -> None:
-        my_id = watcher.machine.settings.my_id
+    def check_notification(self, sentinel: SentinelHost, event: str, payload: str) -> None:
+        my_id = sentinel.machine.settings.my_id
         if event == "+vote-for-leader":  # one vote per voter and epoch, also over restarts
             candidate, epoch = payload.split(" ")
             assert self.votes.setdefault((my_id, int(epoch)), candidate) == candidate, payload
-        elif event == "+elected-leader" and watcher.group.failover.mode is not Mode.FORCED:
-            epoch_ = watcher.group.failover.epoch
+        elif event == "+elected-leader" and sentinel.group.failover.mode is not Mode.FORCED:
+            epoch_ = sentinel.group.failover.epoch
             assert self.leaders.setdefault(epoch_, my_id) == my_id, f"two leaders in {epoch_}"
 
-    def saved(self, watcher: Watcher) -> None:
-        """A configuration belongs to one election, and a Sentinel never goes back."""
-        my_id = watcher.machine.settings.my_id
-        for group in watcher.machine.groups.values():
+    def check_saved_state(self, sentinel: SentinelHost) -> None:
+        """Check that a config epoch has one primary, and never decreases on a Sentinel."""
+        my_id = sentinel.machine.settings.my_id
+        for group in sentinel.machine.groups.values():
             epoch, address = group.config_epoch, (group.primary.host, group.primary.port)
             server = self.find(address)
             if server is None:
                 continue  # a name without an address
             where = f"the server at port {server.port}"
-            assert epoch >= self.epochs[my_id], "the configuration goes back"
+            assert epoch >= self.epochs[my_id], "the config epoch has decreased"
             self.epochs[my_id] = epoch
             assert self.configurations.setdefault(epoch, where) == where, f"two for epoch {epoch}"

@@ -11,7 +11,7 @@ expect at 9s primary m == b
 expect at 9s b: GET k == new
 end 9s
 """
-AWAY = "at 4s kill t\nat 4s kill u\nat 7s start t\n"  # no majority, while s keeps watching
+AWAY = "at 4s kill t\nat 4s kill u\nat 7s start t\n"  # no majority, while s keeps monitoring
 
 
 @pytest.mark.sample(1)

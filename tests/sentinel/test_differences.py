@@ -1,4 +1,4 @@
-"""Every departure from Redis in the README names tests, and those tests exist."""
+"""Every difference from Redis in the README names tests, and those tests exist."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 from tests.support import ROOT
 
 
-def test_each_departure_names_a_test_that_exists() -> None:
+def test_each_difference_names_a_test_that_exists() -> None:
     text = (ROOT / "sentinel" / "README.md").read_text()
     table = text[text.index("| what differs |") :].split("\n\n")[0]
     rows = [row for row in table.splitlines()[2:] if not row.endswith("| | | |")]

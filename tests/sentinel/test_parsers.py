@@ -1,4 +1,4 @@
-"""INFO and hello: what others say, in any form."""
+"""The parsers for INFO replies and hello messages, with valid and invalid input."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ master_link_down_since_seconds:3\r\nslave_repl_offset:70\r\nslave_priority:0\r
 replica_announced:0\r\nmaster_repl_offset:70\r\n"""
 
 
-def test_a_primary() -> None:
+def test_the_info_of_a_primary() -> None:
     replicas = (("10.0.0.2", 6380), ("10.0.0.3", 6381))
     expected = Report("abc", True, replicas, offset=77, failover="no-failover")
     assert read(PRIMARY) == expected
 
 
-def test_a_replica() -> None:
+def test_the_info_of_a_replica() -> None:
     report = read(REPLICA)
     assert report.primary == ("10.0.0.1", 6379)
     assert (report.is_synced, report.link_down_ms) == (True, 3000)
@@ -34,7 +34,7 @@ def test_a_replica() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_any_text_is_an_info(text: bytes) -> None:
+def test_any_text_parses_as_info(text: bytes) -> None:
     read(text)
     read(text.replace(b"\n", b"\r\n"))
 
@@ -42,7 +42,7 @@ def test_any_text_is_an_info(text: bytes) -> None:
 HELLO = b"10.0.0.5,26379,%b,3,mymaster,10.0.0.1,6379,2" % (b"a" * 40)
 
 
-def test_hello() -> None:
+def test_a_hello_is_parsed() -> None:
     expected = Hello("10.0.0.5", 26379, "a" * 40, 3, "mymaster", "10.0.0.1", 6379, 2)
     assert parse_hello(HELLO) == expected
 
@@ -60,6 +60,6 @@ def test_hello() -> None:
         HELLO.replace(b"10.0.0.5", b""),
     ],
 )
-def test_what_is_no_hello(payload: bytes) -> None:
-    """Nor may it put a line into our configuration file."""
+def test_a_malformed_hello_is_rejected(payload: bytes) -> None:
+    """A hello message must not be able to inject a line into the configuration file."""
     assert parse_hello(payload) is None

@@ -1,0 +1,162 @@
+"""The typed events: which ones the rules emit, with which numbers and reason codes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import pytest
+
+from pyredis.ports.machine import Decision
+from pyredis.sentinel.model import events
+from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReason, SwitchReason
+from pyredis.sentinel.model.failover import Mode, State, Transition
+from pyredis.sentinel.model.votes import Refusal, Vote
+from pyredis.sentinel.rules import detection, election, transitions
+from pyredis.sentinel.rules.timer import run_failover
+from tests.sentinel.rig import Rig
+from tests.sentinel.test_failover import ready
+from tests.sentinel.test_failover_rules import reach
+from tests.sentinel.world import NAME
+
+E = TypeVar("E")
+
+
+def only(kind: type[E], decisions: list[Decision]) -> E:
+    """Return the one event of that type."""
+    (event,) = [each for each in decisions if isinstance(each, kind)]
+    return event
+
+
+def test_the_events_explain_a_whole_failover() -> None:
+    world = ready()
+    primary, never, best = world.data
+    never.priority, best.offset = 0, 7
+    for sentinel in world.sentinels:
+        sentinel.decisions.clear()
+    world.kill(primary)
+    world.run(3000)
+    leader, *voters = sorted(world.sentinels, key=lambda each: not each.group.failover.outcome)
+    decisions, leader_id = leader.decisions, leader.machine.settings.my_id
+
+    expected = """MarkedSdown MarkedOdown ElectionScheduled EpochAdvanced ElectionStarted
+        VoteGranted Elected ReplicaIneligible ReplicaSelected ReplicaPromoted PrimarySwitched
+        ReconfigurationSent""".split()
+    names = dict.fromkeys(type(each).__name__ for each in decisions)
+    assert [name for name in names if name in expected] == expected
+    steps = [each.transition for each in decisions if isinstance(each, events.FailoverStateChanged)]
+    assert steps == [
+        Transition.STARTED,
+        Transition.ELECTED,
+        Transition.REPLICA_SELECTED,
+        Transition.PROMOTION_SENT,
+        Transition.PROMOTED,
+        Transition.RECONFIGURED,
+    ]
+    odown = only(events.MarkedOdown, decisions)
+    assert (len(odown.agreeing), odown.agreeing[0], odown.quorum) == (2, leader_id, 2)
+    started = only(events.ElectionStarted, decisions)
+    assert (started.epoch, started.mode, started.voters, started.needed) == (
+        1,
+        Mode.AUTOMATIC,
+        3,
+        2,
+    )
+    assert only(events.Elected, decisions).tally.winner == leader_id
+    excluded = only(events.ReplicaIneligible, decisions)
+    assert (excluded.replica.port, excluded.reason) == (never.port, Ineligibility.PRIORITY_ZERO)
+    ranking = only(events.ReplicaSelected, decisions).ranking
+    assert [(member.port, rating.offset) for member, rating in ranking] == [(best.port, 7)]
+    assert only(events.PrimarySwitched, decisions).reason is SwitchReason.OWN_FAILOVER
+
+    for voter in voters:
+        assert only(events.VoteGranted, voter.decisions) == events.VoteGranted(NAME, leader_id, 1)
+        switch = only(events.PrimarySwitched, voter.decisions)
+        assert (switch.old.port, switch.new.port) == (primary.port, best.port)
+        assert (switch.old_config_epoch, switch.config_epoch) == (0, 1)
+        assert switch.reason is SwitchReason.NEWER_CONFIG
+
+
+REFUSALS: dict[Refusal, tuple[Callable[[Rig], Any], int]] = {
+    Refusal.ALREADY_VOTED: (lambda rig: election.on_vote_request(rig.group, rig.now, 5, "y"), 5),
+    Refusal.STALE_EPOCH: (lambda rig: setattr(rig.group, "config_epoch", 6), 5),
+    Refusal.LEADING: (lambda rig: reach(rig, State.SELECT_SLAVE), 5),
+    Refusal.EPOCH_TOO_LARGE: (lambda rig: None, 2**63 - 1),
+    Refusal.NOT_SAVED: (lambda rig: None, 5),
+}
+
+
+@pytest.mark.parametrize("reason", Refusal)
+def test_a_refused_vote_has_its_reason(reason: Refusal) -> None:
+    rig, (prepare, epoch) = Rig(), REFUSALS[reason]
+    prepare(rig)
+    election.on_vote_request(rig.group, rig.now, epoch, "x")
+    if reason is Refusal.NOT_SAVED:
+        rig.machine.saved("No space left on device")
+    event = only(events.VoteRefused, rig.decisions)
+    assert (event.candidate, event.epoch, event.reason) == ("x", epoch, reason)
+    assert event.last_vote == rig.group.vote != Vote("x", epoch)
+
+
+def test_a_repeated_request_is_neither_a_second_vote_nor_a_refusal() -> None:
+    rig = Rig()
+    for _ in range(2):
+        election.on_vote_request(rig.group, rig.now, 5, "x")
+    assert rig.decisions == [events.EpochAdvanced(NAME, 5), events.VoteGranted(NAME, "x", 5)]
+
+
+@pytest.mark.parametrize("reason", SdownReason)
+def test_sdown_has_its_reason(reason: SdownReason) -> None:
+    rig = Rig()
+    settings, link = rig.group.settings, rig.a.link
+    if reason is SdownReason.NO_VALID_REPLY:
+        link.ping_pending_since_ms = rig.now - 1000
+    elif reason is SdownReason.PORT_CLOSED:
+        settings.fast_fail, link.refused_connects, link.refused_since_ms = True, 3, rig.now - 200
+    elif reason is SdownReason.REPORTS_REPLICA_ROLE:
+        rig.report(rig.a, is_primary=False)
+        rig.a.role_since_ms = rig.now - 21_000
+    elif reason is SdownReason.SLOW_RESTART:
+        settings.reboot_down_after_ms = 50
+        rig.a.rebooted_ms = link.pong_ms = rig.now - 50
+    else:
+        rig.report(rig.a, is_guarded=True)
+    detection.check_sdown(rig.group, rig.now)
+    silence_ms = 1000 if reason is SdownReason.NO_VALID_REPLY else 0
+    primary = rig.group.member(rig.a)
+    assert rig.decisions == [events.MarkedSdown(NAME, primary, reason, silence_ms, 1000)]
+
+
+def test_a_split_vote_is_reported_with_its_tally() -> None:
+    rig = Rig()
+    election.become_candidate(rig.group, rig.now)
+    for peer in (rig.p, rig.q):
+        peer.reported_vote, peer.answered_epoch = Vote(peer.run_id, 1), 1
+    run_failover(rig.group, rig.now)
+    tally = only(events.ElectionLost, rig.decisions).tally
+    assert (len(set(tally.votes)), tally.needed, tally.is_split) == (3, 2, True)
+    assert only(events.FailoverAborted, rig.decisions).reason is AbortReason.NOT_ELECTED
+    assert only(events.ElectionScheduled, rig.decisions).splits == 1
+
+
+def test_a_superseded_attempt_has_an_event_but_no_notification() -> None:
+    rig = Rig()
+    reach(rig, State.SELECT_SLAVE, Mode.FORCED)
+    rig.clear()
+    transitions.abandon(rig.group, rig.now + 30)
+    expected = events.FailoverAborted(NAME, 1, Mode.FORCED, AbortReason.SUPERSEDED, 30)
+    assert (only(events.FailoverAborted, rig.decisions), rig.events) == (expected, [])
+
+
+def test_tilt_has_its_reason() -> None:
+    world = ready()
+    frozen, misled, _ = world.sentinels
+    misled.wall_offset_ms = -60_000
+    world.freeze(frozen)
+    world.run(4000)
+    world.thaw(frozen)
+    world.run(31_000)
+    stall, jump = (only(events.TiltEntered, each.decisions) for each in (frozen, misled))
+    assert jump == events.TiltEntered(events.TiltReason.CLOCK_JUMP, 60_000, 2000)
+    assert (stall.reason, 3000 < stall.gap_ms <= 4000) == (events.TiltReason.STALL, True)
+    assert only(events.TiltExited, frozen.decisions)

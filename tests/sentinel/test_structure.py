@@ -1,0 +1,65 @@
+"""Each piece of Sentinel's safety state has one writer, and the README names code that exists."""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import re
+
+import pytest
+
+from tests.support import ROOT
+
+PACKAGE = ROOT / "sentinel"
+
+
+def writers(attribute: str) -> set[str]:
+    """Return the modules that assign an attribute of that name, outside a constructor."""
+    found = set()
+    for path in PACKAGE.rglob("*.py"):
+        functions = (
+            node
+            for node in ast.walk(ast.parse(path.read_text()))
+            if isinstance(node, ast.FunctionDef) and node.name != "__init__"
+        )
+        for node in (each for function in functions for each in ast.walk(function)):
+            is_write = isinstance(node, ast.Attribute) and not isinstance(node.ctx, ast.Load)
+            if is_write and node.attr == attribute:
+                found.add(path.relative_to(PACKAGE).as_posix())
+    return found
+
+
+@pytest.mark.parametrize(
+    ("attribute", "module"),
+    [
+        ("current_epoch", "rules/epochs.py"),
+        ("config_epoch", "rules/epochs.py"),
+        ("vote", "rules/epochs.py"),
+        ("epoch", "rules/election.py"),  # of a failover attempt
+        ("state", "rules/transitions.py"),
+        ("primary", "rules/switch.py"),
+    ],
+)
+def test_safety_state_has_one_writer(attribute: str, module: str) -> None:
+    assert writers(attribute) == {module}
+
+
+def test_the_automatic_failover_does_not_refer_to_the_manual_ones() -> None:
+    source = (PACKAGE / "rules" / "failover.py").read_text()
+    assert not re.search(r"Mode\.(FORCED|COORDINATED)|import.*manual_failover", source)
+
+
+def test_the_reading_order_lists_every_module() -> None:
+    text = (PACKAGE / "README.md").read_text()
+    section = text[text.index("## Reading order") :].split("\n## ")[0]
+    listed = set(re.findall(r"`((?!pyredis/)[\w/]+\.py)`", section))
+    modules = {path.relative_to(PACKAGE).as_posix() for path in PACKAGE.rglob("[a-z]*.py")}
+    assert listed == modules
+
+
+def test_the_readme_names_rules_that_exist() -> None:
+    rules = "|".join(path.stem for path in (PACKAGE / "rules").glob("[a-z]*.py"))
+    named = re.findall(rf"`({rules})\.(?!py`)(\w+)`", (PACKAGE / "README.md").read_text())
+    assert len(named) > 10
+    for module, function in named:
+        assert hasattr(importlib.import_module(f"pyredis.sentinel.rules.{module}"), function)
