@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from compat.workshop import (
+from compat.environments import (
     ROOT,
     Outcomes,
     cache,

@@ -6,7 +6,7 @@
 
 The programs are job queues, Django's cache and two Node.js clients. Each has a script in ``jobs/``
 that does some work and checks the result. Pinned versions are installed into the cache folder (see
-``workshop.py``). Each job gets a fresh server, a one-minute timeout, and its own process group,
+``environments.py``). Each job gets a fresh server, a one-minute timeout, and its own process group,
 which is killed afterwards together with any workers.
 """
 
@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from compat.workshop import (
+from compat.environments import (
     new_server,
     node_environment,
     python_environment,

@@ -32,7 +32,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Final
 
-from compat.workshop import (
+from compat.environments import (
     Outcomes,
     cache,
     new_server,

@@ -23,7 +23,7 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from compat.workshop import ROOT, python_environment
+from compat.environments import ROOT, python_environment
 from pyredis.local import free_port
 
 EXAMPLES: Final = ROOT / "examples"

@@ -24,12 +24,12 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+from compat.environments import cache, reference_command
 from compat.tcl.files import QUICK, SUITES, files_of
 from compat.tcl.known import KNOWN
 from compat.tcl.results import Comparison, Results, compare
 from compat.tcl.runner import Runner, pyredis_command
 from compat.tcl.source import tests_folder
-from compat.workshop import cache, reference_command
 from pyredis.tools.console import exit_on_signals
 
 

@@ -21,9 +21,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from compat.environments import ROOT, cache
 from compat.tcl.known import Known
 from compat.tcl.results import Results, parse, pattern
-from compat.workshop import ROOT, cache
 
 PORT_COUNT: Final = 200
 # These ports and their cluster bus ports are below Linux' ephemeral ports.

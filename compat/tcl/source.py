@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from compat.workshop import cache, run
+from compat.environments import cache, run
 
 APT_CONFIG: Final = Path("/etc/apt")
 

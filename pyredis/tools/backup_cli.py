@@ -44,7 +44,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
     create.add_argument(
         "--over-wire",
         action="store_true",
-        help="the node sends its data as to a replica: this needs no access to its folder, and the "
+        help="fetch a snapshot with SYNC: this needs no access to the folder of the node, but the "
         "backup has no append-only file",
     )
     create.add_argument("--data-dir", default="", help="the node's folder on this machine")
@@ -83,7 +83,9 @@ def _parser(program: str) -> argparse.ArgumentParser:
     )
     restoring.add_argument("--host", default="127.0.0.1")
     restoring.add_argument(
-        "--port", type=_port, help="the port of the node that uses the folder (that of the backup)"
+        "--port",
+        type=_port,
+        help="port of the node that uses the folder (default: as in the backup)",
     )
     return parser
 

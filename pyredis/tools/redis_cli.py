@@ -314,7 +314,7 @@ def _describe(name: str) -> str:
 
     family = command_table().catalog.families.get(name.upper())
     if family is None:
-        return f"There is no command {name!r}.\n"
+        return f"Unknown command {name!r}.\n"
     spec = family[0]
     return f"{spec.name} {spec.usage}\n  {spec.summary}\n  Since {spec.since}.\n"
 

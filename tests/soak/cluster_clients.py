@@ -30,8 +30,8 @@ import redis
 from redis.asyncio.cluster import RedisCluster as AsyncCluster
 from redis.cluster import ClusterNode, RedisCluster
 
+from compat.environments import node_environment
 from compat.programs import NODE
-from compat.workshop import node_environment
 from pyredis.local import HOST, Shard
 from pyredis.tools.console import exit_on_signals
 from tests.cluster.groups import cli, is_agreed, my_id, place, settle, shards

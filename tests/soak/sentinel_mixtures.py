@@ -24,8 +24,8 @@ from typing import Any, Final
 
 import redis
 
+from compat.environments import node_environment
 from compat.programs import NODE
-from compat.workshop import node_environment
 from pyredis.local import HOST, WaitTimeoutError
 from pyredis.tools.console import exit_on_signals
 from tests.sentinel.groups import NAME, OURS, REDIS, SENTINELS, Group, until

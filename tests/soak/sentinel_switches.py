@@ -27,8 +27,8 @@ from typing import Any, Final, NamedTuple
 import redis
 import redis.asyncio
 
+from compat.environments import node_environment
 from compat.programs import NODE
-from compat.workshop import node_environment
 from pyredis.tools.console import exit_on_signals
 from tests.sentinel.groups import NAME, OURS, Group, until
 

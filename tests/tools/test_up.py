@@ -208,7 +208,7 @@ def test_screen_shows_events() -> None:
         ("status node-1", "pyredis up status shows all nodes: remove node-1"),
         ("kill", "pyredis up kill: name one node, as in: pyredis up kill node-1"),
         ("--server nowhere", "Program not found: nowhere"),
-        ("node-1", "pyredis up: there is no 'node-1'; see pyredis up --help"),
+        ("node-1", "pyredis up: unknown command 'node-1'; see pyredis up --help"),
         ("--port x", "pyredis up: argument --port: 'x' is not a number from 1 to 65535"),
         ("--replicas 2", "pyredis up: unrecognized arguments: --replicas 2"),
         ("sentinel --quorum 0",

@@ -173,7 +173,7 @@ def test_cluster_starts_and_can_be_operated(
         "node-4 is killed",
         "node-4 is running",
     ]
-    assert captured.err.startswith("There is no node primary, but node-1, ")
+    assert captured.err.startswith("Unknown node primary; choose from node-1, ")
 
 
 @pytest.mark.slow

@@ -84,7 +84,7 @@ def main(arguments: Sequence[str], program: str) -> int:
     if word in KINDS:
         return _start(f"{program} {word}".rstrip(), word, words)
     if word not in (*COMMANDS, "status"):
-        raise ToolError(f"{program}: there is no {word!r}; see {program} --help")
+        raise ToolError(f"{program}: unknown command {word!r}; see {program} --help")
     if "-h" in words or "--help" in words:
         print(HELP, end="")
         return 0

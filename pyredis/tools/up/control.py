@@ -103,7 +103,7 @@ def find(name: str) -> tuple[Path, str]:
             if name in (own_name, address):
                 found.append((home, address))
     if not found:
-        raise ToolError(f"There is no node {name}, but {', '.join(dict.fromkeys(names))}")
+        raise ToolError(f"Unknown node {name}; choose from {', '.join(dict.fromkeys(names))}")
     if len({home for home, _ in found}) > 1:
         addresses = " or ".join(address for _, address in found)
         raise ToolError(f"{name} is in several groups: use {addresses}")
