@@ -1,0 +1,159 @@
+"""``python -m bench.testing``: ``pyredis.testing`` beside fakeredis, in one process.
+
+Needs ``pip install 'fakeredis[lua]'``. Times are CPU time: the median of several rounds in which
+the two libraries alternate. The times of groups, which fakeredis lacks, are wall time.
+"""
+
+import argparse
+import asyncio
+import gc
+import statistics
+import sys
+import time
+import tracemalloc
+from collections.abc import Callable
+from types import ModuleType
+from typing import Any
+
+import pyredis.testing
+from bench.report import Bound, Line, Table, summary
+
+SCRIPT = "return redis.call('incrby', KEYS[1], ARGV[1])"
+PIPELINE = 16
+
+Workload = Callable[[ModuleType, int], object]
+"""Performs an operation a number of times with the clients of a library."""
+
+
+def fresh_server(library: ModuleType, count: int) -> None:
+    for _ in range(count):
+        three_commands(library.FakeRedis())
+
+
+def fresh_server_with_script(library: ModuleType, count: int) -> None:
+    for _ in range(count):
+        library.FakeRedis().eval(SCRIPT, 1, "counter", 1)
+
+
+def three_commands(client: Any) -> Any:
+    client.set("key", "1")
+    client.incr("key")
+    client.get("key")
+    return client
+
+
+def repeated(method: str, *arguments: object) -> Workload:
+    def run(library: ModuleType, count: int) -> None:
+        call = getattr(three_commands(library.FakeRedis()), method)
+        for _ in range(count):
+            call(*arguments)
+
+    return run
+
+
+def repeated_async(method: str, *arguments: object) -> Workload:
+    async def run(library: ModuleType, count: int) -> None:
+        client = library.FakeAsyncRedis()
+        await client.set("key", "1")
+        call = getattr(client, method)
+        for _ in range(count):
+            await call(*arguments)
+
+    return lambda library, count: asyncio.run(run(library, count))
+
+
+def pipelined(library: ModuleType, count: int) -> None:
+    pipeline = library.FakeRedis().pipeline(transaction=False)
+    for _ in range(count // PIPELINE):
+        for number in range(PIPELINE):
+            pipeline.set(f"key:{number}", "value")
+        pipeline.execute()
+
+
+WORKLOADS: list[tuple[str, Workload, int, float]] = [  # name, workload, count, highest ratio
+    ("FakeRedis() and 3 commands", fresh_server, 100, 1.2),
+    ("FakeRedis() and an EVAL", fresh_server_with_script, 100, 1.5),
+    ("SET", repeated("set", "key", "value"), 2000, 1),
+    ("GET", repeated("get", "key"), 2000, 1),
+    ("async SET", repeated_async("set", "key", "value"), 2000, 1),
+    ("async GET", repeated_async("get", "key"), 2000, 1),
+    ("EVAL", repeated("eval", SCRIPT, 1, "key", 1), 1000, 1),
+    (f"SET in a pipeline of {PIPELINE}", pipelined, 4000, 0.5),
+]
+
+
+def cpu_us(workload: Workload, library: ModuleType, count: int) -> float:
+    """Return the CPU time of one operation, including the collection of its garbage."""
+    gc.collect()
+    started = time.process_time()
+    workload(library, count)
+    gc.collect()
+    return (time.process_time() - started) * 1e6 / count
+
+
+def speed(fakeredis: ModuleType, rounds: int) -> Table:
+    lines = []
+    for name, workload, count, ceiling in WORKLOADS:
+        libraries = pyredis.testing, fakeredis
+        for library in libraries:
+            workload(library, PIPELINE)  # imports and caches
+        gc.collect()
+        gc.freeze()  # so that a collection visits only what the workload has created
+        times = [[cpu_us(workload, each, count) for each in libraries] for _ in range(rounds)]
+        ours, theirs = map(statistics.median, zip(*times, strict=True))
+        figures = {"ours µs": ours, "fakeredis µs": theirs, "ratio": ours / theirs}
+        lines.append(Line(name, figures, Bound("<=", ceiling)))
+    return Table("CPU time of one operation", lines)
+
+
+def memory(fakeredis: ModuleType) -> Table:
+    def kilobytes(library: ModuleType) -> float:
+        tracemalloc.start()
+        clients = [three_commands(library.FakeRedis()) for _ in range(50)]
+        gc.collect()
+        used = tracemalloc.get_traced_memory()[0]
+        tracemalloc.stop()
+        return used / len(clients) / 1024
+
+    figures = {"ours KB": kilobytes(pyredis.testing), "fakeredis KB": kilobytes(fakeredis)}
+    return Table("Memory", [Line("a server and its client", figures, Bound("<=", 200), "ours KB")])
+
+
+def groups(rounds: int) -> Table:
+    lines = []
+    for kind in (pyredis.testing.SentinelGroup, pyredis.testing.Cluster):
+        ready, total = map(
+            statistics.median, zip(*(failover(kind) for _ in range(rounds)), strict=True)
+        )
+        lines.append(Line(f"{kind.__name__}: ready", {"ms": ready}, Bound("<=", 500), "ms"))
+        name = f"{kind.__name__}: a test with one failover"
+        lines.append(Line(name, {"ms": total}, Bound("<=", 1000), "ms"))
+    return Table("Groups with the default timeouts", lines)
+
+
+def failover(kind: Callable[[], Any]) -> tuple[float, float]:
+    """Return the milliseconds until a group is ready, and until a failover test has ended."""
+    started = time.perf_counter()
+    with kind() as group:
+        client = group.client()
+        client.set("key", "value")
+        ready = time.perf_counter()
+        KILL_AND_WAIT
+        assert client.get("key") == b"value"
+    return (ready - started) * 1000, (time.perf_counter() - started) * 1000
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="python -m bench.testing", description=__doc__)
+    parser.add_argument("--rounds", type=int, default=5, help="repetitions (default: 5)")
+    rounds = parser.parse_args().rounds
+    try:
+        import fakeredis
+    except ImportError:
+        sys.exit("This benchmark needs fakeredis: pip install 'fakeredis[lua]'")
+    tables = [speed(fakeredis, rounds), memory(fakeredis), groups(rounds)]
+    print(*(table.render() for table in tables), summary(tables), sep="\n")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,205 @@
+"""A running Redis server behind the interface of ``Server``, for ``pytest --pyredis-url``."""
+
+from __future__ import annotations
+
+import contextlib
+import weakref
+from collections.abc import AsyncIterator, Mapping
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
+from urllib.parse import urlsplit
+
+import pytest
+
+from pyredis.protocol.quoting import split_args
+from pyredis.testing.directives import config_text, directive_name
+from pyredis.testing.errors import UsageError, require
+
+if TYPE_CHECKING:
+    import redis
+    import redis.asyncio
+else:
+    redis = require("redis", "--pyredis-url")
+
+_IN_PROCESS_ONLY: Final = frozenset(("time", "faults", "commands", "log", "restart", "kill"))
+_IN_PROCESS_OPTIONS: Final = frozenset(("password", "requirepass", "tls", "host", "port", "bind"))
+_TIMEOUT_S: Final = 10
+
+
+def claim(url: str, *, flush: bool) -> None:
+    """Check that tests may use the server at ``url``; with ``flush``, delete its data first.
+
+    Raises UsageError unless it is a reachable standalone primary without keys or function libraries.
+    """
+    try:
+        with _administrator(url) as client:
+            info = client.info()
+            mode = info.get("redis_mode", info.get("server_mode", "standalone"))
+            if mode != "standalone" or info["role"] != "master":
+                found = "replica" if mode == "standalone" else f"{mode} node"
+                raise UsageError(f"--pyredis-url needs a standalone primary, not a {found}.")
+            keys = sum(each["keys"] for each in client.info("keyspace").values())
+            libraries = info.get("number_of_libraries", 0)
+            if (keys or libraries) and not flush:
+                held = f"{keys} key{'s' * (keys > 1)}" if keys else "function libraries"
+                raise UsageError(
+                    f"The server at --pyredis-url holds {held}, which the tests would delete; "
+                    "pass --pyredis-flush to allow that."
+                )
+            _flush(client)
+    except (redis.RedisError, ValueError) as error:
+        raise UsageError(f"Cannot use --pyredis-url: {str(error).rstrip('.')}.") from None
+
+
+class ExternalServer:
+    """One test's use of the server at ``url``. ``close`` flushes it and restores its settings.
+
+    ``users`` and the directives are those of ``Server``, and are applied with ACL SETUSER and CONFIG
+    SET. What cannot be done to a running server from outside skips the test.
+    """
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        users: Mapping[str, str] | None = None,
+        config: Mapping[str, Any] | None = None,
+        **directives: Any,
+    ) -> None:
+        given = {**(config or {}), **directives}
+        for option in _IN_PROCESS_OPTIONS & given.keys():
+            _skip(f"the option {option}")
+        lines = config_text({directive_name(name): value for name, value in given.items()})
+        self.url = url
+        self.host, self.port = urlsplit(url).hostname, urlsplit(url).port or 6379
+        self._settings = _joined_by_name(lines)
+        self._users = users or {}
+        self._clients: weakref.WeakSet[redis.Redis] = weakref.WeakSet()
+        self._admin = _administrator(url)
+        self._original_settings = self._current_settings()
+        self._original_users = self._current_users()
+        try:
+            self._configure()
+        except BaseException:
+            self.close()
+            raise
+
+    def client(self, **options: Any) -> redis.Redis:
+        """Return a new ``redis.Redis`` for the server. ``options`` override those in the URL."""
+        client = redis.Redis.from_url(self.url, **options)
+        client.connection_pool.connection_kwargs.update(options)
+        self._clients.add(client)
+        return client
+
+    def async_client(self, **options: Any) -> redis.asyncio.Redis:
+        """Return a new ``redis.asyncio.Redis``, whose sockets close when their event loop ends."""
+        from redis.asyncio import Redis
+
+        client: redis.asyncio.Redis = Redis.from_url(self.url, **options)
+        pool = client.connection_pool
+        pool.connection_kwargs.update(options)
+        pool.connection_class = type("Connection", (_ClosedWithLoop, pool.connection_class), {})
+        return client
+
+    def reset(self) -> None:
+        """Delete all data, and return to the settings and users that the test started with."""
+        self._restore()
+        self._configure()
+
+    def close(self) -> None:
+        """Delete all data, and restore the settings and users that the server had before."""
+        with self._admin:
+            for client in list(self._clients):
+                client.connection_pool.disconnect()
+            self._restore()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name in _IN_PROCESS_ONLY:
+            _skip(f"pyredis_server.{name}")
+        raise AttributeError(f"The server has no attribute {name!r}.")
+
+    def _configure(self) -> None:
+        for name, value in self._settings.items():
+            try:
+                self._admin.config_set(name, value)
+            except redis.ResponseError as error:
+                pytest.skip(f"the server at --pyredis-url does not accept {name}: {error}")
+        for name, rules in self._users.items():
+            self._admin.execute_command("ACL SETUSER", name, "reset", *rules.split())
+
+    def _restore(self) -> None:
+        _flush(self._admin)
+        for name, value in self._current_settings().items():
+            if self._original_settings.get(name, value) != value:
+                self._admin.config_set(name, self._original_settings[name])
+        users = self._current_users()
+        for name in users.keys() - self._original_users.keys():
+            self._admin.acl_deluser(name)
+        for name, rules in self._original_users.items():
+            if users.get(name) != rules:
+                self._admin.execute_command("ACL SETUSER", name, "reset", *rules)
+
+    # Hosted services disable CONFIG and ACL. Tests cannot change anything through them either.
+
+    def _current_settings(self) -> dict[str, str]:
+        try:
+            return dict(self._admin.config_get("*"))
+        except redis.ResponseError:
+            return {}
+
+    def _current_users(self) -> dict[str, list[str]]:
+        try:
+            return {name: rules for _, name, *rules in map(str.split, self._admin.acl_list())}
+        except redis.ResponseError:
+            return {}
+
+
+class _ClosedWithLoop:
+    """A mixin that closes an async connection when its event loop shuts down.
+
+    A synchronous fixture is torn down after the test's loop has closed, too late to close a socket.
+    But asyncio, pytest-asyncio and anyio finalize all async generators before they close a loop.
+    """
+
+    async def _connect(self: Any) -> None:
+        await super()._connect()  # type: ignore[misc]
+        self._guard = self._close_at_shutdown(self._writer)
+        await anext(self._guard)
+
+    async def _close_at_shutdown(self: Any, writer: object) -> AsyncIterator[None]:
+        try:
+            yield
+        finally:
+            if self._writer is writer:  # otherwise the connection has been replaced since
+                await self.disconnect()
+
+
+def _administrator(url: str) -> Any:
+    return redis.Redis.from_url(
+        url, decode_responses=True, socket_timeout=_TIMEOUT_S, socket_connect_timeout=_TIMEOUT_S
+    )
+
+
+def _flush(client: Any) -> None:
+    client.flushall()
+    for command in ("SCRIPT FLUSH", "FUNCTION FLUSH", "CONFIG RESETSTAT"):
+        with contextlib.suppress(redis.ResponseError):  # too old for it, or disabled
+            client.execute_command(command)
+
+
+def _joined_by_name(lines: str) -> dict[str, str]:
+    """Convert lines of redis.conf to the names and values that CONFIG SET takes."""
+    values: dict[str, list[str]] = {}
+    for line in lines.splitlines():
+        name, *words = (word.decode() for word in split_args(line.encode()))
+        values.setdefault(name, []).extend(words)
+    return {name: " ".join(words) for name, words in values.items()}
+
+
+def _skip(what: str) -> NoReturn:
+    pytest.skip(f"{what} needs a server inside the test process, not --pyredis-url")
