@@ -47,6 +47,10 @@ $(VENV)/.dev: $(VENV)/.run
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev]'
 	@touch $@
 
+$(VENV)/.frameworks: $(VENV)/.dev
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev,frameworks]'
+	@touch $@
+
 run: $(VENV)/.run  ## start a node; with other settings: make run PORT=7000 ARGS="--appendonly yes"
 	@mkdir -p $(DATA)
 	@echo "Starting a node on port $(PORT), with its data in $(DATA). Ctrl-C stops it."
@@ -64,7 +68,7 @@ test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
 	@$(BIN)/python -m compileall -q pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) -m "not slow" $(ARGS)
 
-test-all: $(VENV)/.dev  ## run all tests; only those that `test` leaves out: ARGS="-m slow"
+test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves out: ARGS="-m slow"
 	@$(BIN)/python -m compileall -q pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) $(ARGS)
 

@@ -138,7 +138,10 @@ def failover(kind: Callable[[], Any]) -> tuple[float, float]:
         client = group.client()
         client.set("key", "value")
         ready = time.perf_counter()
-        KILL_AND_WAIT
+        if isinstance(group, pyredis.testing.Cluster):
+            group.failover(group.primary_of("key"))
+        else:
+            group.failover()
         assert client.get("key") == b"value"
     return (ready - started) * 1000, (time.perf_counter() - started) * 1000
 

@@ -28,7 +28,8 @@ _TIMEOUT_S: Final = 10
 def claim(url: str, *, flush: bool) -> None:
     """Check that tests may use the server at ``url``; with ``flush``, delete its data first.
 
-    Raises UsageError unless it is a reachable standalone primary without keys or function libraries.
+    Raises UsageError unless it is a reachable standalone primary without keys or function
+    libraries.
     """
     try:
         with _administrator(url) as client:
@@ -53,8 +54,8 @@ def claim(url: str, *, flush: bool) -> None:
 class ExternalServer:
     """One test's use of the server at ``url``. ``close`` flushes it and restores its settings.
 
-    ``users`` and the directives are those of ``Server``, and are applied with ACL SETUSER and CONFIG
-    SET. What cannot be done to a running server from outside skips the test.
+    ``users`` and the directives are those of ``Server``, and are applied with ACL SETUSER and
+    CONFIG SET. What cannot be done to a running server from outside skips the test.
     """
 
     def __init__(

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-import textwrap
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Iterator
 
 import pytest
 
 from pyredis.testing import Server
-
-Run = Callable[..., subprocess.CompletedProcess[str]]
+from tests.support import RealRedis
+from tests.testing.conftest import RunPytest
 
 ISOLATED = """
 import asyncio
@@ -56,52 +51,36 @@ def test_cluster(pyredis_cluster):
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Run:
-    """Run pytest on a file with the given source. Any warning, such as a leaked socket, fails."""
-
-    def run(source: str, *options: str) -> subprocess.CompletedProcess[str]:
-        (tmp_path / "test_program.py").write_text(textwrap.dedent(source))
-        command = [sys.executable, "-m", "pytest", "-p", "pyredis.testing.plugin", "-W", "error"]
-        return subprocess.run(
-            [*command, "--strict-markers", "-rs", f"--basetemp={tmp_path / 'temp'}", *options],
-            cwd=tmp_path,
-            env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": ""},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            timeout=100,
-        )
-
-    return run
-
-
-@pytest.fixture
 def server() -> Iterator[Server]:
     with Server(password="secret") as server:
         yield server
 
 
-def test_each_test_gets_fresh_state_with_the_options_of_its_markers(run: Run) -> None:
-    assert " 9 passed in " in run(ISOLATED).stdout
+def test_each_test_gets_fresh_state_with_the_options_of_its_markers(run_pytest: RunPytest) -> None:
+    assert " 9 passed in " in run_pytest(ISOLATED).stdout
 
 
 @pytest.mark.slow
-def test_fixtures_work_under_xdist(run: Run) -> None:
-    assert " 9 passed in " in run(ISOLATED, "-p", "xdist", "-n", "2").stdout
+def test_fixtures_work_under_xdist(run_pytest: RunPytest) -> None:
+    assert " 9 passed in " in run_pytest(ISOLATED, "-p", "xdist", "-n", "2").stdout
 
 
-def test_nothing_is_imported_until_a_fixture_is_used(run: Run) -> None:
+def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> None:
     source = """
         import sys
 
+        PLUGIN = "pyredis.testing.plugin"
+
         def test_modules():
             ours = {name for name in sys.modules if name.startswith(("pyredis", "redis", "lupa"))}
-            assert ours <= {"pyredis", "pyredis.version", "pyredis.testing", "pyredis.testing.plugin"}
+            assert ours - {"pyredis", "pyredis.version", "pyredis.testing"} == {PLUGIN}
     """
-    assert " 1 passed in " in run(source).stdout
+    assert " 1 passed in " in run_pytest(source).stdout
 
 
-def test_failures_show_the_last_commands_and_bad_options_one_sentence(run: Run) -> None:
+def test_failures_show_the_last_commands_and_bad_options_one_sentence(
+    run_pytest: RunPytest,
+) -> None:
     source = """
         import pytest
 
@@ -116,7 +95,7 @@ def test_failures_show_the_last_commands_and_bad_options_one_sentence(run: Run) 
         @pytest.mark.pyredis("1mb")
         def test_positional_argument(pyredis_client): ...
     """
-    output = run(source).stdout
+    output = run_pytest(source).stdout
     assert "Last commands of pyredis_server" in output
     assert "key29" in output
     assert "key9 " not in output
@@ -126,16 +105,16 @@ def test_failures_show_the_last_commands_and_bad_options_one_sentence(run: Run) 
 
 
 def test_url_of_a_server_with_keys_is_refused_unless_flush_is_given(
-    run: Run, server: Server
+    run_pytest: RunPytest, server: Server
 ) -> None:
     other_database = server.client(db=3)
     other_database.set("precious", "data")
-    refused = run(ISOLATED, f"--pyredis-url={server.url}")
+    refused = run_pytest(ISOLATED, f"--pyredis-url={server.url}")
     assert refused.returncode == pytest.ExitCode.USAGE_ERROR
     assert "holds 1 key" in refused.stdout
     assert other_database.get("precious") == b"data"
 
-    output = run(ISOLATED, f"--pyredis-url={server.url}", "--pyredis-flush").stdout
+    output = run_pytest(ISOLATED, f"--pyredis-url={server.url}", "--pyredis-flush").stdout
     assert " 6 passed, 3 skipped in " in output
     assert "pyredis_server.time needs a server inside the test process" in output
     client = server.client()
@@ -144,23 +123,25 @@ def test_url_of_a_server_with_keys_is_refused_unless_flush_is_given(
 
 
 @pytest.mark.slow
-def test_url_that_cannot_be_used_is_reported_in_one_sentence(run: Run, server: Server) -> None:
+def test_url_that_cannot_be_used_is_reported_in_one_sentence(
+    run_pytest: RunPytest, server: Server
+) -> None:
     server.client().replicaof("127.0.0.1", 1)
     for url, expected in [
         (server.url, "needs a standalone primary, not a replica."),
         (server.url.replace("secret", "wrong"), "Cannot use --pyredis-url: invalid username"),
         ("localhost:6379", "Cannot use --pyredis-url: Redis URL must specify"),
     ]:
-        (line,) = run(ISOLATED, f"--pyredis-url={url}").stdout.strip().splitlines()
+        (line,) = run_pytest(ISOLATED, f"--pyredis-url={url}").stdout.strip().splitlines()
         assert expected in line
 
 
-def test_xdist_workers_take_turns_on_redis(run: Run, redis_server: str) -> None:
-    from tests.support import RealRedis
-
+def test_xdist_workers_take_turns_on_redis(run_pytest: RunPytest, redis_server: str) -> None:
     real = RealRedis()
     try:
         url = f"--pyredis-url=redis://127.0.0.1:{real.port}"
-        assert " 6 passed, 3 skipped in " in run(ISOLATED, url, "-p", "xdist", "-n", "2").stdout
+        assert (
+            " 6 passed, 3 skipped in " in run_pytest(ISOLATED, url, "-p", "xdist", "-n", "2").stdout
+        )
     finally:
         real.close()
