@@ -33,7 +33,6 @@ from compat.environments import (
 )
 from pyredis.tools.console import exit_on_signals
 
-FAKEREDIS: Final = "fakeredis[lua]==2.42.0"
 TEST_S: Final = 60
 
 
@@ -52,6 +51,7 @@ class Project:
     code: str = "."
     environment: Mapping[str, str] = field(default_factory=dict)
     edits: Sequence[tuple[str, str, str]] = ()
+    fakeredis: str = "2.42.0"
 
 
 PROJECTS: Final = (
@@ -68,9 +68,10 @@ PROJECTS: Final = (
     Project(
         "pydocket",
         "0.16.0",
-        ["docker", "pytest-asyncio", "pytest-xdist", "opentelemetry-sdk"],
+        ["redis<8", "docker", "pytest-asyncio", "pytest-xdist", "opentelemetry-sdk"],
         [f"tests/test_{name}.py" for name in ("docket", "fundamentals", "results", "striking")],
         code="src",
+        fakeredis="2.32.1",  # later versions lack ``aioredis.FakeServer``
         environment={"REDIS_VERSION": "memory"},
         # The worker relies on a defect: in fakeredis, XREADGROUP with BLOCK 0 returns at once. This
         # selects the code that it uses for a real Redis.
@@ -88,7 +89,8 @@ PROJECTS: Final = (
 def outcomes(project: Project, converted: bool, tests: Sequence[str] = ()) -> Outcomes:
     """Run ``tests`` or all selected tests in a copy of the project, with or without conversion."""
     ours = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    packages = [f"{project.name}=={project.version}", FAKEREDIS, "pytest", "pytest-timeout"]
+    packages = [f"{project.name}=={project.version}", f"fakeredis[lua]=={project.fakeredis}"]
+    packages += ["pytest", "pytest-timeout"]
     python = python_environment(f"dropin-{project.name}", [*packages, *project.requirements, *ours])
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary, project.name)
@@ -115,7 +117,7 @@ def convert(project: Project, folder: Path) -> None:
 def passing_with_fakeredis(project: Project, fresh: bool) -> list[str]:
     """Return the IDs of the tests that pass in the unchanged project."""
     file = cache() / f"dropin-{project.name}.json"
-    key = f"{project} {FAKEREDIS}"
+    key = repr(project)
     known: dict[str, list[str]] = json.loads(file.read_text()) if file.exists() else {}
     if fresh or not known.get(key):
         found = outcomes(project, converted=False)

@@ -6,7 +6,6 @@ import contextlib
 import socket
 import ssl
 import tempfile
-import weakref
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
@@ -46,8 +45,8 @@ class ServerHandle:
         self._sock = sock
         self._host = HOST if host in ("0.0.0.0", "", "localhost") else host
         self._port: int = sock.getsockname()[1]
-        self._tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
-        self._async_tls_clients: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._tls_clients: list[Any] = []
+        self._async_tls_clients: list[Any] = []
         self._uses_tls = "tls-cert-file" in settings
         settings = {**settings, "bind": host or "*", "port": self._port}
         if self._uses_tls:
@@ -112,7 +111,7 @@ class ServerHandle:
 
         client: redis.Redis = self._new_client(Redis, ServerConnection, options)
         if self._uses_tls:
-            self._tls_clients.add(client)
+            self._tls_clients.append(client)
         return client
 
     def async_client(self, **options: Any) -> redis.asyncio.Redis:
@@ -125,7 +124,7 @@ class ServerHandle:
 
         client: redis.asyncio.Redis = self._new_client(AsyncRedis, AsyncServerConnection, options)
         if self._uses_tls:
-            self._async_tls_clients.add(client)
+            self._async_tls_clients.append(client)
         return client
 
     def _new_client(self, client_class: Any, connection: type, options: dict[str, Any]) -> Any:
@@ -219,11 +218,11 @@ class ServerHandle:
             self._node.kill()
 
     def _close_clients(self) -> None:
-        for client in list(self._tls_clients):
+        for client in self._tls_clients:
             client.close()
 
     async def _close_async_clients(self) -> None:
-        for client in list(self._async_tls_clients):
+        for client in self._async_tls_clients:
             await client.connection_pool.disconnect()
 
 
