@@ -118,8 +118,7 @@ def start_failover(group: Group, now_ms: int) -> int:
         schedule.reset_backoff()
     if group.odown_since_ms is None or group.failover.is_active:
         return NEVER
-    # Differs from Redis: an election that cannot be won is not started. It would only use up
-    # epochs.
+    # Differs from Redis: an election that cannot be won would only use up epochs, so none starts.
     if 1 + len(responsive_peers(group, now_ms)) < votes_needed(group):
         return NEVER  # a peer that returns wakes the group
     # The last attempt found no replica to promote; another would end the same way.

@@ -136,7 +136,7 @@ def _request_info(group: Group, now_ms: int, node: Node) -> None:
     since_ms = max(node.link.commands.since_ms, now_ms - group.shared.periods.info_ms)
     is_full = node.change_since_ms is None or not node.info or node.full_info_ms <= since_ms
     # Only a full INFO shows whether an empty server has received keys.
-    if node.report.is_empty and not is_full:  # the choice of a replica depends on the keyspace
+    if node.report.is_empty and not is_full:  # replica selection depends on the keyspace
         is_full = (
             group.primary.is_down
             or lineage.data_evidence(group, node) is lineage.DataEvidence.EMPTY

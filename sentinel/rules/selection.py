@@ -19,7 +19,7 @@ If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary 
 rule 5 if no server with the data answers. A stranded primary (``detection.is_stranded``) is a
 candidate too.
 
-Rule 7 cannot judge a server that has restarted or was detached. If such a server is the best one,
+Rule 7 cannot assess a server that has restarted or was detached. If such a server is the best one,
 the rule is waived for the replicas that are known to have later data (``_is_ahead``).
 
 The eligible servers are sorted by these criteria, the most important first:

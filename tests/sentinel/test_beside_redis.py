@@ -45,20 +45,20 @@ def test_a_redis_candidate_that_does_not_lead_is_not_waited_for() -> None:
 @pytest.mark.parametrize("kind", ["empty", "foreign"])
 def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
     with Group((*NODES, REDIS), (OURS,), quorum=2) as group:  # no failover until the quorum is 1
-        (old, good, bad, outsider), (sentinel,) = group.servers, group.sentinels
-        outsider.kill()
-        outsider.change(lambda lines: [line for line in lines if "replicaof" not in line])
-        outsider.target = outsider.target._replace(port=free_port())
-        outsider.change(lambda lines: [*lines, f"port {outsider.port}", "dbfilename other.rdb"])
+        (old, good, bad, external), (sentinel,) = group.servers, group.sentinels
+        external.kill()
+        external.change(lambda lines: [line for line in lines if "replicaof" not in line])
+        external.target = external.target._replace(port=free_port())
+        external.change(lambda lines: [*lines, f"port {external.port}", "dbfilename other.rdb"])
         write(old, "v", 2)
         old.kill()
         if kind == "empty":
             bad.kill()
             bad.start()
         else:
-            outsider.start()
-            outsider("SET", "k", "foreign")
-            bad("REPLICAOF", *outsider.address)
+            external.start()
+            external("SET", "k", "foreign")
+            bad("REPLICAOF", *external.address)
             until(lambda: bad("GET", "k") == b"foreign", 20, "the foreign data is copied")
         bad("CONFIG", "SET", "replica-priority", 1)
         until(

@@ -32,10 +32,10 @@ def voter(seed: int) -> SimSentinelNode:
 
 def grants_vote(node: SimSentinelNode, candidate: bytes) -> bool:
     """Return whether the Sentinel grants that candidate its vote in epoch 1."""
-    told: list[Reply] = []
-    node.ask([*b"SENTINEL IS-MASTER-DOWN-BY-ADDR 10.9.9.9 1 1".split(), candidate], told.append)
+    replies: list[Reply] = []
+    node.ask([*b"SENTINEL IS-MASTER-DOWN-BY-ADDR 10.9.9.9 1 1".split(), candidate], replies.append)
     node.world.run(node.world.now_us + 5000)
-    return told == [[0, candidate, 1]]
+    return replies == [[0, candidate, 1]]
 
 
 def crash_before(node: SimSentinelNode, step: int, loses_power: bool) -> None:

@@ -58,8 +58,8 @@ def test_the_order_of_the_leaders_notifications() -> None:
     world = ready()
     world.kill(world.primary())
     world.run(1500)
-    story = [name for name in names(leader(world)) if name not in ("+slave", "+sentinel")]
-    assert story == [
+    published = [name for name in names(leader(world)) if name not in ("+slave", "+sentinel")]
+    assert published == [
         "+monitor",
         "+sdown",
         "+odown",

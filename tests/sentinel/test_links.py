@@ -18,9 +18,9 @@ ENDS = Address("10.0.0.1:6379", "10.0.0.9:5000")
 class LinkHarness:
     """A link to a data node, with access to the actions that it queues."""
 
-    def __init__(self, listens: bool = True, password: str = "") -> None:
+    def __init__(self, subscribes: bool = True, password: str = "") -> None:
         self.outbox = Outbox()
-        self.heard: list[bytes] = []
+        self.received: list[bytes] = []
         self.now_ms = 1_000_000
         self.renamed = {"CLIENT": "zz"}
         self.link = Link(
@@ -33,7 +33,7 @@ class LinkHarness:
             "sentinel-12345678",
             lambda: ("user" if password else "", password),
             self.renamed,
-            (lambda now_ms, payload: self.heard.append(payload)) if listens else None,
+            (lambda now_ms, payload: self.received.append(payload)) if subscribes else None,
         )
 
     def run_rules(self, after_ms: int = 0) -> list[Any]:
@@ -114,7 +114,7 @@ def test_silence_begins_with_the_first_ping_without_a_valid_reply() -> None:
 
 def test_the_error_of_an_invalid_reply_is_kept() -> None:
     """The error of AUTH is more specific than the NOAUTH that follows it."""
-    harness = LinkHarness(listens=False, password="wrong")
+    harness = LinkHarness(subscribes=False, password="wrong")
     harness.run_rules()
     harness.connect()
     link = harness.link
@@ -132,7 +132,7 @@ def test_the_error_of_an_invalid_reply_is_kept() -> None:
 
 
 def test_a_lost_link_reconnects_with_backoff() -> None:
-    harness = LinkHarness(listens=False)
+    harness = LinkHarness(subscribes=False)
     harness.run_rules()
     harness.connect()
     harness.answer(b"+OK\r\n+PONG\r\n")
@@ -160,7 +160,7 @@ def test_a_connection_attempt_times_out() -> None:
 
 
 def test_a_silent_connection_is_replaced() -> None:
-    harness = LinkHarness(listens=False)
+    harness = LinkHarness(subscribes=False)
     harness.run_rules()
     harness.connect()
     harness.answer(b"+OK\r\n+PONG\r\n")
@@ -176,7 +176,7 @@ def test_a_silent_connection_is_replaced() -> None:
 
 def test_a_protocol_error_closes_the_connection() -> None:
     for data in (b"HTTP/1.1 400\r\n", b"*1\r\n" * 5000, b":x\r\n"):
-        harness = LinkHarness(listens=False)
+        harness = LinkHarness(subscribes=False)
         harness.run_rules()
         harness.connect()
         harness.answer(data)
@@ -196,7 +196,7 @@ def test_pubsub_messages_are_delivered() -> None:
     data += b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$2\r\nhi\r\n"
     for byte in data:
         harness.link.received(harness.now_ms, messages, bytes((byte,)))
-    assert harness.heard == [b"hi"]
+    assert harness.received == [b"hi"]
 
 
 def test_sends_are_merged_but_never_overtake_another_action() -> None:

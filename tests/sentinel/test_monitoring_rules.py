@@ -551,10 +551,10 @@ def test_a_replica_with_our_data_and_an_unknown_primary_starts_a_probe(rig: Rig)
     "push", [b":1", b"*1\r\n:1", b"*3\r\n+a\r\n+b\r\n$1\r\nc", b"*3\r\n$7\r\nmessage\r\n+b\r\n:1"]
 )
 def test_only_a_message_on_the_subscription_is_a_hello(push: bytes) -> None:
-    story = LinkHarness()
-    assert story.link.messages is not None
-    story.link.received(story.now_ms, story.link.messages, push + b"\r\n")
-    assert not story.heard
+    harness = LinkHarness()
+    assert harness.link.messages is not None
+    harness.link.received(harness.now_ms, harness.link.messages, push + b"\r\n")
+    assert not harness.received
 
 
 @pytest.mark.parametrize("is_right", [False, True])

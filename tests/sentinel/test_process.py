@@ -144,7 +144,7 @@ def test_startup_and_shutdown(sentinel: Process) -> None:
 
 
 SCRIPT = """#!/bin/sh
-echo "$1" "$2" >> {folder}/told
+echo "$1" "$2" >> {folder}/output
 test "$1" != +odown || exit 3
 """
 
@@ -155,9 +155,11 @@ def test_scripts_are_run_for_events(sentinel: Process) -> None:
     script.chmod(0o755)
     sentinel.change(lambda lines: [*lines, f"sentinel notification-script {NAME} {script}"])
     sentinel.start()
-    told = sentinel.folder / "told"
+    output = sentinel.folder / "output"
     expected = {f"+sdown master {NAME} {HOST} 1", f"+odown master {NAME} {HOST} 1 #quorum 1/1"}
-    until(lambda: told.exists() and expected <= set(told.read_text().splitlines()), 20, "it runs")
+    until(
+        lambda: output.exists() and expected <= set(output.read_text().splitlines()), 20, "it runs"
+    )
     until(lambda: f"-script-error {script} 0 3" in sentinel.read_log(), 20, "its end is noticed")
 
 
@@ -168,8 +170,8 @@ def test_events_reach_subscribers(sentinel: Process) -> None:
     assert client("PSUBSCRIBE", "*") == Push([b"psubscribe", b"*", 1])
     sentinel("SENTINEL", "SET", NAME, "down-after-milliseconds", 60_000)
     sentinel("SENTINEL", "RESET", NAME)
-    heard = [client.read()[2:] for _ in range(2)]
-    assert [b"+set", f"master {NAME} {HOST} 1 down-after-milliseconds 60000".encode()] in heard
+    received = [client.read()[2:] for _ in range(2)]
+    assert [b"+set", f"master {NAME} {HOST} 1 down-after-milliseconds 60000".encode()] in received
     client.close()
 
 
@@ -180,7 +182,7 @@ sentinel down-after-milliseconds {NAME} 60000
 sentinel failover-timeout {NAME} 70000
 sentinel parallel-syncs {NAME} 3
 sentinel auth-pass {NAME} secret
-sentinel auth-user {NAME} somebody
+sentinel auth-user {NAME} someuser
 sentinel config-epoch {NAME} 5
 sentinel leader-epoch {NAME} 6
 sentinel known-replica {NAME} {HOST} 2

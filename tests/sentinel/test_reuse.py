@@ -48,10 +48,10 @@ def replace_by_unrelated_server(world: World, old: StubNode) -> StubNode:
     world.data.remove(old)
     world.names.pop(old.announced, None)
     world.run(600)
-    stranger = NodeWithReplid(world, old.host, old.port)
-    stranger.replid = "f" * 40
-    world.data.append(stranger)
-    return stranger
+    unrelated = NodeWithReplid(world, old.host, old.port)
+    unrelated.replid = "f" * 40
+    world.data.append(unrelated)
+    return unrelated
 
 
 def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted() -> None:
@@ -59,13 +59,13 @@ def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted(
     old, replica = world.data
     world.kill(old)
     world.run(1500)
-    stranger = replace_by_unrelated_server(world, old)
+    unrelated = replace_by_unrelated_server(world, old)
     world.run(15_000)
     assert world.primary() is replica
-    assert stranger.primary is None
-    world.names["db0"] = (stranger.host,)  # it is the old primary after all
+    assert unrelated.primary is None
+    world.names["db0"] = (unrelated.host,)  # it is the old primary after all
     world.run(15_000)
-    assert replica.is_at(stranger.primary)
+    assert replica.is_at(unrelated.primary)
 
 
 @pytest.mark.parametrize("by_name", [True, False])
@@ -75,14 +75,14 @@ def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_order(
 ) -> None:
     world = pods(1 + replicas, by_name)
     sentinel, primary = world.sentinels[0], world.data[0]
-    stranger = replace_by_unrelated_server(world, world.data[-1])
+    unrelated = replace_by_unrelated_server(world, world.data[-1])
     if not by_name:
-        admin.monitor(sentinel.machine, world.now_ms, "other", stranger.host, "7000", "1")
+        admin.monitor(sentinel.machine, world.now_ms, "other", unrelated.host, "7000", "1")
         sentinel.serve()
     world.run(15_000)
     world.kill(primary)
     world.run(15_000)
-    assert stranger.primary is None
+    assert unrelated.primary is None
     assert world.primary() is world.data[replicas - 1]
     assert not sentinel.group.failover.is_active
 
@@ -203,8 +203,8 @@ def test_a_sentinel_that_moves_to_the_address_of_another_votes_once_without_myid
 def test_no_hello_is_exchanged_with_the_sentinels_of_an_unrelated_server() -> None:
     world = pods(2)
     ours, primary = world.sentinels[0], world.data[0]
-    stranger = replace_by_unrelated_server(world, world.data[1])
-    lines = [f"sentinel monitor {NAME} {stranger.host} 7000 1", f"sentinel config-epoch {NAME} 9"]
+    unrelated = replace_by_unrelated_server(world, world.data[1])
+    lines = [f"sentinel monitor {NAME} {unrelated.host} 7000 1", f"sentinel config-epoch {NAME} 9"]
     theirs = SentinelHost(world, IP, 5001, lines)  # another deployment with the same group name
     world.sentinels.append(theirs)
     world.run(15_000)

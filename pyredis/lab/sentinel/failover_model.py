@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is eligible again
 
 
-class _Choice(NamedTuple):
+class _Selection(NamedTuple):
     """A ``ReplicaSelected`` event, with the names and times of the simulation."""
 
     time_us: int
@@ -54,72 +54,76 @@ class SentinelFailoverModel(FailoverModel):
     def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
         """Return how ``node``, which has just been promoted, was chosen."""
         plain = super().election(node, old, since_us)
-        choice = self._choice(node, 0)
+        selection = self._selection(node, 0)
         if plain.is_named:
             return plain
-        if choice is None:  # an operator's FAILOVER, or a promotion that has no reason
+        if selection is None:  # an operator's FAILOVER, or a promotion that has no reason
             return plain._replace(is_handover=plain.order is not None)
-        return self._election(node, choice)
+        return self._election(node, selection)
 
     def reelection(self, node: SimDataNode, since_us: int) -> ElectionRecord | None:
         """Return the election that selected ``node`` again after ``since_us``, or None.
 
         This covers a server that was already a primary when a Sentinel selected it.
         """
-        choice = self._choice(node, since_us + 1)
-        return None if choice is None else self._election(node, choice)
+        selection = self._selection(node, since_us + 1)
+        return None if selection is None else self._election(node, selection)
 
-    def _election(self, node: SimDataNode, choice: _Choice) -> ElectionRecord:
-        name, group = choice.sentinel.name, choice.group.upper()
+    def _election(self, node: SimDataNode, selection: _Selection) -> ElectionRecord:
+        name, group = selection.sentinel.name, selection.group.upper()
         order = next(
             (
                 each
                 for each in reversed(self.commands)
-                if (each.node, each.time_us) == (name, choice.begun_us)
+                if (each.node, each.time_us) == (name, selection.begun_us)
                 and each.words[:3] == ("SENTINEL", "FAILOVER", group)
             ),
             None,
         )
         is_handover = order is not None and "COORDINATED" in order.words
-        if is_handover and choice.is_odown:  # an automatic failover now: the order excuses nothing
+        if (
+            is_handover and selection.is_odown
+        ):  # an automatic failover now: the order excuses nothing
             order, is_handover = None, False
-        old = self.run.nodes.get(choice.old)
-        fault_free_us = choice.begun_us - _RECONNECT_US
+        old = self.run.nodes.get(selection.old)
+        fault_free_us = selection.begun_us - _RECONNECT_US
         if old is not None and old.state is ProcessState.DOWN:
-            fault_free_us = max(fault_free_us, min(old.ended_us, choice.begun_us))
-        known = self._replicas_known_to(choice)
+            fault_free_us = max(fault_free_us, min(old.ended_us, selection.begun_us))
+        known = self._replicas_known_to(selection)
         candidates = [
             each
             for each in self.replicas()
             if each not in (node, old)
             and each.name in known
             and each.engine.config.replica_priority
-            and self.faults.since_us(each, [choice.sentinel]) <= max(0, fault_free_us)
+            and self.faults.since_us(each, [selection.sentinel]) <= max(0, fault_free_us)
             and each.last_command_us <= fault_free_us
         ]
         priority = node.engine.config.replica_priority
         return ElectionRecord(
-            {each.name: choice.begun_us for each in candidates},
+            {each.name: selection.begun_us for each in candidates},
             order,
             is_handover=is_handover,
-            replaced=choice.old,
-            suspect=(choice.old, self._suspected_us(choice)),
+            replaced=selection.old,
+            suspect=(selection.old, self._suspected_us(selection)),
             outranked=frozenset(
                 each.name for each in candidates if each.engine.config.replica_priority > priority
             ),
         )
 
-    def _suspected_us(self, choice: _Choice) -> int:
+    def _suspected_us(self, selection: _Selection) -> int:
         """Return the earliest time at which a fault can have caused this failover's SDOWN."""
-        group = choice.sentinel.sentinel.groups.get(choice.group)
+        group = selection.sentinel.sentinel.groups.get(selection.group)
         down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
         times = (
             time_us
-            for time_us, event in choice.sentinel.events
+            for time_us, event in selection.sentinel.events
             if isinstance(event, MarkedSdown)
-            and (event.group, event.member.role) == (choice.group, Role.PRIMARY)
+            and (event.group, event.member.role) == (selection.group, Role.PRIMARY)
         )
-        sdown_us = max((each for each in times if each <= choice.begun_us), default=choice.begun_us)
+        sdown_us = max(
+            (each for each in times if each <= selection.begun_us), default=selection.begun_us
+        )
         return sdown_us - 2 * down_after_us - US_PER_S
 
     def obstacle(self, client: SimClient) -> str:
@@ -141,7 +145,7 @@ class SentinelFailoverModel(FailoverModel):
     def _sentinels(self) -> list[SimSentinelNode]:
         return [cast(SimSentinelNode, self.run.servers[name]) for name in self.run.monitors()]
 
-    def _choice(self, node: SimDataNode, since_us: int) -> _Choice | None:
+    def _selection(self, node: SimDataNode, since_us: int) -> _Selection | None:
         """Return the latest selection of ``node`` by any Sentinel since ``since_us``, or None."""
         found = []
         for sentinel in self._sentinels():
@@ -155,24 +159,26 @@ class SentinelFailoverModel(FailoverModel):
                     and self._name_of(event.replica) == node.name
                 ):
                     group, old = event.group, self._name_of(event.primary)
-                    choice = _Choice(time_us, begun_us[group], sentinel, group, old, event.is_odown)
-                    found.append(choice)
-        return max(found, key=lambda choice: choice.time_us, default=None)
+                    selection = _Selection(
+                        time_us, begun_us[group], sentinel, group, old, event.is_odown
+                    )
+                    found.append(selection)
+        return max(found, key=lambda selection: selection.time_us, default=None)
 
-    def _replicas_known_to(self, choice: _Choice) -> set[str]:
+    def _replicas_known_to(self, selection: _Selection) -> set[str]:
         """Return the names of the replicas that the leader knew when its failover started."""
-        lines = self.run.scenario.directives(choice.sentinel.name)
+        lines = self.run.scenario.directives(selection.sentinel.name)
         known = {
             self.run.node_at(*words[3:5])
             for words in (self.run.resolve(line).split() for line in lines)
-            if words[1:3] in (["known-replica", choice.group], ["known-slave", choice.group])
+            if words[1:3] in (["known-replica", selection.group], ["known-slave", selection.group])
         }
-        for time_us, event in choice.sentinel.events:
-            if time_us >= choice.begun_us:
+        for time_us, event in selection.sentinel.events:
+            if time_us >= selection.begun_us:
                 break
-            if isinstance(event, ReplicaAdded) and event.group == choice.group:
+            if isinstance(event, ReplicaAdded) and event.group == selection.group:
                 known.add(self._name_of(event.replica))
-            elif isinstance(event, GroupReset) and event.group == choice.group:
+            elif isinstance(event, GroupReset) and event.group == selection.group:
                 known.clear()
         return known
 

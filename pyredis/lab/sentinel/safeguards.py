@@ -229,7 +229,7 @@ SAFEGUARDS: Final = (
     ),
     Safeguard(
         "one-identity",
-        "A server has one entry under all its names, or it is told to replicate from itself.",
+        "A server has one entry under all its names, or it is made a replica of itself.",
         *(Instance, "is_at", compare_address_text),
     ),
     Safeguard(
