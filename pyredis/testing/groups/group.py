@@ -18,7 +18,7 @@ from pyredis.node.node import DataNode, Node
 from pyredis.protocol.resp import encode_command
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Fault
-from pyredis.testing.groups.network import FOREVER_MS, Links, Network
+from pyredis.testing.groups.network import FOREVER_MS, Lag, Links, Network, primary_address
 from pyredis.testing.listener import bind
 from pyredis.testing.node import HOST
 from pyredis.testing.runtime import Runtime, Time, milliseconds
@@ -48,14 +48,14 @@ class GroupRuntime(Runtime):
 
     def poll(self) -> None:
         """Deliver lagging data that is due, then run queued work and timers."""
-        if self.network.lags_ms:
+        if self.network.lags:
             self.network.release()
         super().poll()
 
     def due_ms(self) -> int | None:
         """Return the monotonic time of the next timer, cron tick or lagging data, or None."""
         due_ms = super().due_ms()
-        if due_ms is None or not self.network.lags_ms:
+        if due_ms is None or not self.network.lags:
             return due_ms
         return min(due_ms, self.network.due_ms())
 
@@ -153,17 +153,17 @@ class GroupNode(ServerHandle):
 
         Without a duration, the stream is held back until the fault ends. The replica keeps serving
         stale reads, and still looks healthy to the other nodes. If the primary is killed, the
-        writes that are still on their way are lost. As on a real network, a lag beyond
-        ``repl-timeout`` (60 seconds) breaks the replication link.
+        writes that are still on their way are lost. The stream from a new primary is not delayed.
+        As on a real network, a lag beyond ``repl-timeout`` (60 seconds) breaks the link.
         """
         is_endless = duration is None and not units
         lag_ms = FOREVER_MS if is_endless else milliseconds(duration or 0, units)
-        lags_ms = self._group._network.lags_ms
+        lags = self._group._network.lags
         with self._group._changing():
             if self.role != "replica":
                 raise UsageError(f"{self.name} is a {self.role}, and only a replica can lag.")
-            lags_ms[key := object()] = self._node, lag_ms
-        return self._group._fault(lambda: lags_ms.pop(key, None))
+            lags[key := object()] = Lag(self._node, primary_address(self._node), lag_ms)
+        return self._group._fault(lambda: lags.pop(key, None))
 
     def restart(self, *, keep_data: bool = True) -> None:
         """Stop the node if it is running, and start it again on the same port.
@@ -377,7 +377,7 @@ class Group:
         """End all partitions and lags. Call ``settle`` to let the nodes find together again."""
         with self._changing():
             self._network.partitions.clear()
-            self._network.lags_ms.clear()
+            self._network.lags.clear()
 
     # Lifecycle
 

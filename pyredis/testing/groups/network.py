@@ -15,7 +15,7 @@ from __future__ import annotations
 import itertools
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.node.node import DataNode
 from pyredis.ports.host import Line
@@ -44,10 +44,23 @@ FOREVER_MS: Final = 1 << 60
 LOCAL_NAMES: Final = (HOST, "localhost")
 
 
+class Lag(NamedTuple):
+    """A delay of the replication stream from the primary at one address to one replica."""
+
+    replica: InProcessNode
+    primary: object
+    delay_ms: int
+
+
+def primary_address(node: InProcessNode) -> object:
+    """Return the (host, port) that a node replicates, or None."""
+    return node.parts.replication.address if isinstance(node.parts, DataNode) else None
+
+
 class Network:
     """The addresses of a group's nodes, its network faults, and the data that these hold back.
 
-    After a change of ``partitions`` or ``lags_ms``, call ``release``.
+    After a change of ``partitions`` or ``lags``, call ``release``.
     """
 
     def __init__(self, clock: MovableClock) -> None:
@@ -55,7 +68,7 @@ class Network:
         self.bus_ports: dict[int, Links] = {}  # these exist only here, not on the host
         # The keys identify the faults.
         self.partitions: dict[object, frozenset[InProcessNode]] = {}  # one side of each
-        self.lags_ms: dict[object, tuple[InProcessNode, int]] = {}  # a replica and its lag
+        self.lags: dict[object, Lag] = {}
         self._clock = clock
         self._connecting: list[tuple[_LinkEnd, Links]] = []  # waiting for a partition to heal
         self._backlogged: dict[_End, None] = {}  # the ends with data in flight
@@ -66,8 +79,9 @@ class Network:
         return all((one in side) == (other in side) for side in self.partitions.values())
 
     def lag_ms(self, replica: InProcessNode) -> int:
-        """Return the delay of the replication stream to a node."""
-        return sum(lag_ms for node, lag_ms in self.lags_ms.values() if node is replica)
+        """Return the delay of the replication stream to a node from its current primary."""
+        lags = (lag for lag in self.lags.values() if lag.replica is replica)
+        return sum(lag.delay_ms for lag in lags if lag.primary == primary_address(replica))
 
     def new_address(self, port: int, tls: bool) -> Address:
         """Return the addresses of a new connection to ``port``, as its target sees them."""
@@ -118,7 +132,7 @@ class Network:
         assert to.peer is not None
         if self.partitions and not self.reaches(to.peer.node, to.node):
             return FOREVER_MS
-        return self.lag_ms(to.node) if self.lags_ms and to.is_from_primary else 0
+        return self.lag_ms(to.node) if self.lags and to.is_from_primary else 0
 
 
 class _End:
