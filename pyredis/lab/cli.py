@@ -32,8 +32,8 @@ from typing import Any
 from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.display import print_table, status_line, track
-from pyredis.lab.run.kinds import Kind
-from pyredis.lab.run.report import Report
+from pyredis.lab.run.kinds import DeploymentKind
+from pyredis.lab.run.report import CampaignReport
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.runner import KINDS, Runner, reduced_gc
@@ -249,6 +249,7 @@ def _warnings(scenario: Scenario) -> Iterator[str]:
 
 
 def _run(options: argparse.Namespace) -> int:
+    """Implement ``run``: one seed in the simulator or on real processes, or several seeds."""
     if (options.server or options.keep or options.patience is not None) and not options.real:
         raise LabError("--patience, --server and --keep require --real")
     if options.real and options.without:
@@ -311,10 +312,11 @@ def _parse_programs(options: list[str], scenario: Scenario) -> dict[str, list[st
 def _run_real(
     options: argparse.Namespace,
     scenario: Scenario,
-    kind: Kind,
+    kind: DeploymentKind,
     trace: Trace,
     programs: dict[str, list[str]],
 ) -> Outcome:
+    """Run a scenario on real processes. Raises LabError if they cannot run it."""
     from pyredis.lab.real.run import Setup, SimulationOnlyError, run_real
     from pyredis.local import StartError
 
@@ -337,6 +339,7 @@ def _print_record(record: Record) -> None:
 
 
 def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -> int:
+    """Run a scenario with each of ``--seeds``, print the failures, and return the exit status."""
     failed = 0
     outcomes = runner.run_seeds(scenario, options.seeds, options.jobs)
     for outcome in track(outcomes, len(options.seeds), "seeds"):
@@ -354,6 +357,7 @@ def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -
 
 
 def _load_trace(path: Path) -> tuple[dict[str, Any], list[Record]]:
+    """Return the header and the records of a trace file. Raises LabError."""
     try:
         header, records = read_trace(path.read_bytes())
     except OSError as error:
@@ -367,6 +371,7 @@ def _load_trace(path: Path) -> tuple[dict[str, Any], list[Record]]:
 
 
 def _show(options: argparse.Namespace) -> int:
+    """Implement ``show``: print the records of a trace that match the filters."""
     header, records = _load_trace(options.file)
     print(f"# {header['source']}, seed {header['seed']}, trace {header['hash']}")
     kinds = options.kind.split(",") if options.kind else None
@@ -388,10 +393,12 @@ def _show(options: argparse.Namespace) -> int:
 
 
 def _mentions(value: object, name: str) -> bool:
+    """Return whether a record's field names a host, also within a connection name like a-b#1."""
     return isinstance(value, str) and name in value.replace("-", " ").replace("#", " ").split()
 
 
 def _replay(options: argparse.Namespace) -> int:
+    """Implement ``replay``: repeat a recorded run, and print the first event that differs."""
     header, records = _load_trace(options.file)
     if header.get("real"):
         raise LabError(f"{options.file}: a run on real processes cannot be repeated")
@@ -418,6 +425,7 @@ def _replay(options: argparse.Namespace) -> int:
 
 
 def _shrink(options: argparse.Namespace) -> int:
+    """Implement ``shrink``: print or save the smallest scenario that fails in the same way."""
     scenario = _read(options.file)[1]
     runner = _runner(scenario.kind, options.without)
     check_config(scenario, scenario.servers, runner.kind)
@@ -452,6 +460,7 @@ def _shrink(options: argparse.Namespace) -> int:
 
 
 def _campaign(options: argparse.Namespace) -> int:
+    """Implement ``campaign``. It fails if a seed fails, or if a check hardly ever applies."""
     if options.without_each:
         return _campaign_without_each(options)
     runner = _runner(options.kind, options.without)
@@ -459,7 +468,7 @@ def _campaign(options: argparse.Namespace) -> int:
         for seed in options.seeds:
             print(render(runner.draw(seed)))
         return 0
-    report, start_s = Report(), time.perf_counter()
+    report, start_s = CampaignReport(), time.perf_counter()
     for outcome in _run_campaign(runner, options, "campaign"):
         report.add(outcome)
         if not outcome.succeeded:
@@ -504,6 +513,7 @@ def _campaign_without_each(options: argparse.Namespace) -> int:
 
 
 def _list(options: argparse.Namespace) -> int:
+    """Implement ``list``: print the built-in scenarios and the safeguards."""
     paths = sorted(SHIPPED.glob("*.txt"))
     titles = (parse_scenario(path.read_text("utf-8"), path.name).title for path in paths)
     print_table(("scenario", "title"), zip((path.stem for path in paths), titles, strict=True))

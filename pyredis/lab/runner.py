@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.run.kinds import REPLICATION, Kind
+from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.run.safeguards import without
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
@@ -19,14 +19,16 @@ from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.trace import Trace
 
 _BATCH: Final = 20
-KINDS: Final[dict[str, Kind]] = {kind.name: kind for kind in (REPLICATION, SENTINELS, CLUSTERS)}
+KINDS: Final[dict[str, DeploymentKind]] = {
+    kind.name: kind for kind in (REPLICATION, SENTINELS, CLUSTERS)
+}
 """The kinds of deployment, by the value of ``Scenario.kind``."""
 
 
 class Runner(NamedTuple):
     """The settings for a series of runs. It can be pickled for worker processes."""
 
-    kind: Kind = REPLICATION  # of the random scenarios; a given scenario has its own kind
+    kind: DeploymentKind = REPLICATION  # of the random scenarios; a given scenario has its own kind
     disabled: tuple[str, ...] = ()  # names of safeguards
 
     def run(

@@ -8,7 +8,7 @@ import msgpack
 import pytest
 
 from pyredis.lab.cli import SHIPPED, main
-from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.run.report import MIN_SEEDS
 from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
@@ -189,7 +189,7 @@ def test_a_campaign_fails_if_a_check_hardly_applies(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     idle = parse_scenario("nodes a\nend 100ms")
-    monkeypatch.setattr(Kind, "random_scenario", lambda kind, seed: idle)
+    monkeypatch.setattr(DeploymentKind, "random_scenario", lambda kind, seed: idle)
     assert main(["campaign", "--seeds", f"1..{MIN_SEEDS}"]) == 1
     printed = capsys.readouterr()
     *tables, verdict, total = printed.out.splitlines()

@@ -15,7 +15,7 @@ import pytest
 from pyredis.client.replies import Failure
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import main
-from pyredis.lab.real.addresses import PORT, Addresses
+from pyredis.lab.real.addresses import PORT, RealAddresses
 from pyredis.lab.real.proxy import ProxyLink
 from pyredis.lab.real.run import RealRun, Setup, run_real
 from pyredis.lab.run.simulation import Simulation
@@ -180,7 +180,7 @@ def test_a_disk_is_filled_and_erased() -> None:
 
 def test_replies_have_the_addresses_of_the_simulator() -> None:
     scenario = parse_scenario("nodes a")
-    with closing(Addresses(scenario)) as addresses, closing(Addresses(scenario)) as others:
+    with closing(RealAddresses(scenario)) as addresses, closing(RealAddresses(scenario)) as others:
         own, other = addresses["a"].address, others["a"].address
         reply = [own.encode(), PORT, PORT, [f"{own}:{PORT} {own}0 {other}".encode(), b"\xff"]]
         expected = [b"a", 6379, PORT, [f"a:6379 {own}0 {other}".encode(), b"\xff"]]

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.run.report import MIN_SEEDS, Report
+from pyredis.lab.run.report import MIN_SEEDS, CampaignReport
 from pyredis.lab.scenario.model import Scenario
 
 
-def report_of(seeds: int, applied: int) -> Report:
+def report_of(seeds: int, applied: int) -> CampaignReport:
     """Return a report in which the check "rare" applies in ``applied`` seeds; seed 0 has losses."""
-    report = Report()
+    report = CampaignReport()
     for seed in range(seeds):
         outcome = Outcome(seed, Scenario(""))
         outcome.checks_made = {"common": 1, "rare": 1000 * (seed < applied)}

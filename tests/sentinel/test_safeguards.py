@@ -11,7 +11,7 @@ import pytest
 
 from pyredis.lab.cli import main
 from pyredis.lab.run.safeguards import Safeguard
-from pyredis.lab.sentinel.kind import SENTINELS, SentinelKind
+from pyredis.lab.sentinel.kind import SENTINELS, SimSentinelKind
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
 from tests.support.safeguards import assert_complete, assert_needed
 
@@ -204,8 +204,8 @@ def test_without_each_prints_the_first_failing_seed_of_each_safeguard(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     updates = next(each for each in SAFEGUARDS if each.name == "config-updates")
-    no_change = Safeguard("nothing", "None.", SentinelKind, "client", SentinelKind.client)
-    monkeypatch.setattr(SentinelKind, "safeguards", (updates, no_change))
+    no_change = Safeguard("nothing", "None.", SimSentinelKind, "client", SimSentinelKind.client)
+    monkeypatch.setattr(SimSentinelKind, "safeguards", (updates, no_change))
     assert main(["campaign", "--sentinels", "--without-each", "--seeds", "1..3"]) == 1
     header, found, none = capsys.readouterr().out.splitlines()
     assert header.split() == ["safeguard", "seed", "violation"]

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 
 
-def assert_needed(kind: Kind, name: str, check: str, text: str, seeds: Sequence[int]) -> None:
+def assert_needed(
+    kind: DeploymentKind, name: str, check: str, text: str, seeds: Sequence[int]
+) -> None:
     """Assert that a scenario succeeds, but fails ``check`` without the safeguard ``name``."""
     scenario = parse_scenario(text)
     outcome = Runner(kind).run(scenario, 1)
@@ -20,7 +22,7 @@ def assert_needed(kind: Kind, name: str, check: str, text: str, seeds: Sequence[
     assert violation.kind == check, str(violation)
 
 
-def assert_complete(kind: Kind, tested: Iterable[str]) -> None:
+def assert_complete(kind: DeploymentKind, tested: Iterable[str]) -> None:
     """Assert that every safeguard of a kind is tested and documented."""
     names = [each.name for each in kind.safeguards]
     assert len(names) >= 12

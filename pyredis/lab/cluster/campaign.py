@@ -23,7 +23,7 @@ from typing import Final
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import CLUSTER_MIX
 from pyredis.lab.cluster.maintenance import Maintenance
-from pyredis.lab.scenario.model import Directive, Expectation, Scenario, Step
+from pyredis.lab.scenario.model import Expectation, NodeDirective, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.nodes import divide_slots
@@ -104,7 +104,7 @@ class _ScenarioGenerator(Maintenance):
         episodes = [step for step in self._episodes() if step.time_us < self.end_us]
         return with_steps(scenario, [*episodes, *self._repairs()])
 
-    def _config(self) -> Iterator[Directive]:
+    def _config(self) -> Iterator[NodeDirective]:
         lines = [
             f"cluster-node-timeout {self.timeout_ms}",
             f"cluster-replica-validity-factor {self.one_of(10, 10, 1)}",
@@ -121,7 +121,7 @@ class _ScenarioGenerator(Maintenance):
             own = [*lines, *(self.one_of(*_PERSISTENCE) if files is None else files)]
             if self.chance(10):
                 own.append("cluster-replica-no-failover yes")
-            yield from (Directive(node, line) for line in own)
+            yield from (NodeDirective(node, line) for line in own)
 
     def _network(self) -> Iterator[tuple[str, ...]]:
         low_us = self.one_of(50, 200, 2000)

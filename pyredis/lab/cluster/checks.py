@@ -32,7 +32,7 @@ from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import ledgers, seconds
 from pyredis.lab.clients.client import ReplyPosition
 from pyredis.lab.cluster.client import SimClusterClient
-from pyredis.lab.cluster.liveness import Liveness
+from pyredis.lab.cluster.liveness import ClusterLiveness
 from pyredis.lab.cluster.operator import Operator
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
@@ -76,7 +76,7 @@ class ClusterChecks:
         self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
         self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
         self._collided_us: dict[tuple[str, str], int] = {}  # since when a pair has collided
-        self._liveness = Liveness(run, self._faults)
+        self._liveness = ClusterLiveness(run, self._faults)
         self.operator = Operator(run, self._liveness)
         self._imported: dict[str, tuple[SimClusterNode, int]] = {}  # target and time, by task
         for node in self._nodes.values():

@@ -35,9 +35,8 @@ class SimClusterClient(SimClient):
     _redirections = 0  # since the last operation that was served
     _sent: tuple[Operation, Callable[[Reply], None]]  # the last operation, and its callback
     _resend: Operation | None = None  # to resend once connected
-    on_served: Callable[[SimClusterClient, ReplyPosition], None] | None = (
-        None  # a write was acknowledged
-    )
+    on_served: Callable[[SimClusterClient, ReplyPosition], None] | None = None
+    """Called for each acknowledged write."""
 
     def hash_tag(self) -> str:
         """Return the hash tag, with braces, that puts a key into this client's slot."""

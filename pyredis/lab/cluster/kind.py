@@ -12,7 +12,7 @@ from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.failover_model import ClusterFailoverModel
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
-from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.kinds import DeploymentKind
 
 if TYPE_CHECKING:
     from pyredis.lab.real.run import RealRun
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from pyredis.lab.scenario.model import Scenario
 
 
-class ClusterKind(Kind):
+class SimClusterKind(DeploymentKind):
     """The nodes, checks, safeguards, operator procedures and random scenarios of clusters."""
 
     name = "cluster"
@@ -61,4 +61,4 @@ class ClusterKind(Kind):
         return random_scenario(seed)
 
 
-CLUSTERS: Final = ClusterKind()
+CLUSTERS: Final = SimClusterKind()

@@ -73,7 +73,7 @@ def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
     }
 
 
-class Liveness:
+class ClusterLiveness:
     """The liveness checks of one run."""
 
     def __init__(self, run: Simulation, faults: FaultHistory) -> None:

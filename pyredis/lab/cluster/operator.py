@@ -37,7 +37,7 @@ from pyredis.lab.nodes.server import PORT
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
-    from pyredis.lab.cluster.liveness import Liveness
+    from pyredis.lab.cluster.liveness import ClusterLiveness
     from pyredis.lab.cluster.operator_context import Procedure, Request
     from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
@@ -228,7 +228,7 @@ def _cover(views: dict[str, NodeView], uncovered: int) -> Procedure:
 class Operator:
     """The simulated administrator, which runs the procedures of one simulation."""
 
-    def __init__(self, run: Simulation, liveness: Liveness) -> None:
+    def __init__(self, run: Simulation, liveness: ClusterLiveness) -> None:
         self._run = run
         self._liveness = liveness
         self._context = OperatorContext(run, PORT, partial(_views, run), liveness.is_settled)

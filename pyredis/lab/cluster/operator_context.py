@@ -70,9 +70,7 @@ class OperatorContext(NamedTuple):
         return view
 
     def primary_of(self, name: str) -> str:
-        """Return the name of the primary of a node's shard. Raises ProcedureError if it is not
-        running.
-        """
+        """Return the name of the running primary of a node's shard. Raises ProcedureError."""
         view = self.view(name)
         for primary, other in self.primaries().items():
             if other.id == (view.primary_id or view.id):

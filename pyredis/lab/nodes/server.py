@@ -43,9 +43,7 @@ class SimDataNode(SimNode):
     ) -> None:
         """``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
-        self.on_history: Callable[[SimDataNode], None] | None = (
-            None  # new replid, full sync granted
-        )
+        self.on_history: Callable[[SimDataNode], None] | None = None  # new replid or full sync
         self.on_copy: Callable[[SimDataNode], None] | None = None  # a full sync has been received
         self.on_ready: Callable[[SimDataNode], None] | None = None  # the data are loaded
         self.on_end: Callable[[SimDataNode], None] | None = None  # the process ends

@@ -41,7 +41,7 @@ class RealHost(NamedTuple):
     simulated_port: int
 
 
-class Addresses:
+class RealAddresses:
     """The address assignment for all hosts of one run on real processes."""
 
     def __init__(self, scenario: Scenario) -> None:

@@ -11,7 +11,7 @@ import itertools
 from collections.abc import Callable, Iterable
 from typing import Any, cast
 
-from pyredis.lab.real.addresses import PORT, Addresses, RealHost
+from pyredis.lab.real.addresses import PORT, RealAddresses, RealHost
 from pyredis.lab.real.proxy import Proxy, ProxyLink
 from pyredis.lab.real.world import RealWorld
 from pyredis.lab.world.network import NetworkSettings, Route
@@ -24,7 +24,7 @@ class RealNetwork:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        addresses: Addresses,
+        addresses: RealAddresses,
         seed: int,
         note: Callable[..., None],
     ) -> None:

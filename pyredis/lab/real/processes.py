@@ -126,7 +126,7 @@ class ServerProcess(Process):
         self.log_path.write_bytes(self._log)
 
 
-class Connection:
+class DirectConnection:
     """The lab's connection to a server's private address, opened on first use."""
 
     def __init__(self, address: str) -> None:

@@ -30,10 +30,10 @@ from typing import Any, Final, Protocol, cast
 from pyredis.client.replies import NO_ANSWER, Failure, Reply, show
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
-from pyredis.lab.real.addresses import HOSTS_MAX, PORT, Addresses
+from pyredis.lab.real.addresses import HOSTS_MAX, PORT, RealAddresses
 from pyredis.lab.real.ledgers import lost_writes
 from pyredis.lab.real.network import RealNetwork
-from pyredis.lab.real.processes import Connection
+from pyredis.lab.real.processes import DirectConnection
 from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
 from pyredis.lab.real.world import RealWorld
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
@@ -134,7 +134,7 @@ def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = 
     trace = trace or Trace()
     with contextlib.ExitStack() as stack:
         folder = setup.keep or stack.enter_context(tempfile.TemporaryDirectory("", "pyredis-lab-"))
-        addresses = stack.enter_context(contextlib.closing(Addresses(scenario)))
+        addresses = stack.enter_context(contextlib.closing(RealAddresses(scenario)))
         loop = stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop)).get_loop()
         if threading.current_thread() is threading.main_thread():
             for number in (signal.SIGTERM, signal.SIGHUP):
@@ -159,7 +159,7 @@ class RealRun(Servers):
         setup: Setup,
         trace: Trace,
         loop: asyncio.AbstractEventLoop,
-        addresses: Addresses,
+        addresses: RealAddresses,
     ) -> None:
         super().__init__(scenario, RealNetwork(loop, addresses, seed, self._note))
         self.world = RealWorld(loop, seed)
@@ -168,7 +168,7 @@ class RealRun(Servers):
         self._outcome = Outcome(seed, scenario)
         self._clients: list[SimClient] = []
         self._replies: dict[str, Reply] = {}
-        self._connections: dict[str, Connection] = {}  # named connections, such as a/me
+        self._connections: dict[str, DirectConnection] = {}  # named connections, such as a/me
         self._commands: set[asyncio.Task[None]] = set()  # commands that await replies
         self._operations: deque[Iterator[None]] = deque()
         self._restarting: set[str] = set()  # servers to start as soon as they have exited

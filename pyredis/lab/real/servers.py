@@ -18,7 +18,7 @@ from pyredis.client.info import parse_info
 from pyredis.client.replies import NO_ANSWER, Reply, Status, text
 from pyredis.lab.real.addresses import BUS_PORT, PORT
 from pyredis.lab.real.network import RealNetwork
-from pyredis.lab.real.processes import Connection, ServerProcess
+from pyredis.lab.real.processes import DirectConnection, ServerProcess
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, CLUSTER_DEFAULTS, LAB_DIRECTIVES
 from pyredis.lab.scenario.model import Scenario
 from pyredis.local import StartError
@@ -135,9 +135,9 @@ class Servers:
                 line = line.replace(f"{{{name}.id}}", text(self.ask(name, ["CLUSTER", "MYID"])))
         return line
 
-    def connect(self, name: str) -> Connection:
+    def connect(self, name: str) -> DirectConnection:
         """Return a direct connection to a server, which network faults do not affect."""
-        return Connection(self.network.host(name).private_address)
+        return DirectConnection(self.network.host(name).private_address)
 
     def ask_all(self, name: str, requests: Sequence[Sequence[str]]) -> list[Reply]:
         """Send requests and return the raw replies; NO_ANSWER if the server is down or silent."""

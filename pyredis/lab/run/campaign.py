@@ -21,7 +21,7 @@ from typing import Final
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import DEFAULT_MIX
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.model import Directive, Expectation, Faults, Scenario, Step
+from pyredis.lab.scenario.model import Expectation, NodeDirective, RandomFaults, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
@@ -43,7 +43,7 @@ def random_scenario(seed: int) -> Scenario:
     nodes = tuple(_NAMES[:count])
     end_us = rng.randrange(5, 10) * US_PER_S
     kinds = tuple(_KINDS[rng.randrange(len(_KINDS))] for _ in range(1 + rng.randrange(4)))
-    faults = Faults(
+    faults = RandomFaults(
         kinds,
         (100 * US_PER_MS, rng.randrange(1, 4) * US_PER_S),
         _FAULTS_FROM_US,
@@ -51,7 +51,7 @@ def random_scenario(seed: int) -> Scenario:
         (100 * US_PER_MS, rng.randrange(1, 4) * US_PER_S),
         nodes,
     )
-    config = tuple(Directive(*each) for each in _config(nodes, rng))
+    config = tuple(NodeDirective(*each) for each in _config(nodes, rng))
     fault_free_us = end_us + US_PER_S // 2
     bound_us = _bound_us(config, count)
     scenario = Scenario(
@@ -78,7 +78,7 @@ def random_scenario(seed: int) -> Scenario:
     return with_steps(draw_faults(scenario, seed), steps)
 
 
-def _bound_us(config: Iterable[Directive], count: int) -> int:
+def _bound_us(config: Iterable[NodeDirective], count: int) -> int:
     """Return the time limit for recovery: a dead link times out, then a chain syncs top down."""
     timeouts = (each.text.split() for each in config if each.text.startswith("repl-timeout "))
     return max(int(words[1]) for words in timeouts) * US_PER_S + count * _SYNC_US
@@ -151,7 +151,7 @@ def _config(nodes: tuple[str, ...], rng: Random) -> Iterator[tuple[str, str]]:
             yield node, f"save {rng.randrange(1, 4)} 1"
 
 
-def _saved(config: Iterable[Directive]) -> Iterator[Expectation]:
+def _saved(config: Iterable[NodeDirective]) -> Iterator[Expectation]:
     """Yield expectations that each server with save points saves, even after a wall clock jump."""
     for each in config:
         if each.text.startswith("save ") and each.text != 'save ""':

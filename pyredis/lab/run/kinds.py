@@ -1,7 +1,7 @@
 """Kinds of deployment: the parts of a run that differ between replication, Sentinel and cluster.
 
-``Kind`` itself describes plain replication. ``lab/sentinel/kind.py`` and ``lab/cluster/kind.py``
-derive from it, and ``lab/runner.py`` selects the kind of a scenario.
+``DeploymentKind`` itself describes plain replication. ``lab/sentinel/kind.py`` and
+``lab/cluster/kind.py`` derive from it, and ``lab/runner.py`` selects the kind of a scenario.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Checks(Protocol):
         """Make the final checks. ``complete`` is false if a violation stopped the run early."""
 
 
-class Kind:
+class DeploymentKind:
     """The nodes, checks and random scenarios of plain replication; the base of the other kinds.
 
     A kind has no state, so it can be passed to worker processes.
@@ -91,4 +91,4 @@ class Kind:
         return {}
 
 
-REPLICATION: Final = Kind()
+REPLICATION: Final = DeploymentKind()

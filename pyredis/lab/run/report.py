@@ -27,7 +27,7 @@ class Row(NamedTuple):
     total: int  # over all seeds
 
 
-class Report:
+class CampaignReport:
     """The accumulated statistics of a campaign."""
 
     def __init__(self) -> None:

@@ -22,7 +22,7 @@ from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import TIMEOUT_US, SimClient
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
-from pyredis.lab.run.kinds import REPLICATION, Kind
+from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
@@ -67,7 +67,7 @@ class Simulation:
         scenario: Scenario,
         seed: int,
         trace: Trace | None = None,
-        kind: Kind = REPLICATION,
+        kind: DeploymentKind = REPLICATION,
     ) -> None:
         """Build the network, nodes, clients and checkers.
 

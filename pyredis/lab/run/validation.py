@@ -13,16 +13,18 @@ from pyredis.acl.users import Acl, AclError, check_config_user
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config, ConfigError, LineError, encode
 from pyredis.config.file import CommandLine, FatalConfigError, Hook, Loader
-from pyredis.lab.run.kinds import REPLICATION, Kind
+from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.scenario.configuration import resolve
-from pyredis.lab.scenario.model import Directive, Scenario, ScenarioError
+from pyredis.lab.scenario.model import NodeDirective, Scenario, ScenarioError
 from pyredis.lab.world.files import SimFiles
 from pyredis.version import REDIS_VERSION
 
 _PATH = "/node.conf"
 
 
-def check_config(scenario: Scenario, nodes: Iterable[str], kind: Kind = REPLICATION) -> None:
+def check_config(
+    scenario: Scenario, nodes: Iterable[str], kind: DeploymentKind = REPLICATION
+) -> None:
     """Validate the configuration of these nodes. Raises ScenarioError, which names the line.
 
     ``sentinel`` directives are checked by ``kind``.
@@ -45,7 +47,7 @@ def check_config(scenario: Scenario, nodes: Iterable[str], kind: Kind = REPLICAT
             raise _scenario_error(scenario, lines[error.line.number - 1], str(error)) from error
 
 
-def _scenario_error(scenario: Scenario, directive: Directive, reason: str) -> ScenarioError:
+def _scenario_error(scenario: Scenario, directive: NodeDirective, reason: str) -> ScenarioError:
     return ScenarioError(f"{scenario.source}, line {directive.line}: {directive.text}: {reason}")
 
 

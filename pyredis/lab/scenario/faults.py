@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import Final
 
-from pyredis.lab.scenario.model import Faults, Scenario, Step
+from pyredis.lab.scenario.model import RandomFaults, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_S, World
 
@@ -29,7 +29,7 @@ def draw_faults(scenario: Scenario, seed: int) -> Scenario:
     return with_steps(scenario, steps)
 
 
-def _steps(block: Faults, rng: Random) -> Iterator[Step]:
+def _steps(block: RandomFaults, rng: Random) -> Iterator[Step]:
     time_us = block.start_us
     while True:
         time_us += rng.randrange(block.every_us[0], block.every_us[1] + 1)

@@ -76,7 +76,7 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Directive:
+class NodeDirective:
     """A line of a node's configuration file."""
 
     node: str
@@ -85,7 +85,7 @@ class Directive:
 
 
 @dataclass(frozen=True, slots=True)
-class Faults:
+class RandomFaults:
     """A ``faults random`` statement: which kinds of fault to inject, where, and how often."""
 
     kinds: tuple[str, ...]
@@ -118,11 +118,11 @@ class Scenario:
     title: str = ""
     nodes: tuple[str, ...] = ()  # servers with data
     sentinels: tuple[str, ...] = ()
-    config: tuple[Directive, ...] = ()
+    config: tuple[NodeDirective, ...] = ()
     network: tuple[tuple[str, ...], ...] = ()
     loads: tuple[Load, ...] = ()
     steps: tuple[Step, ...] = ()
-    faults: tuple[Faults, ...] = ()
+    faults: tuple[RandomFaults, ...] = ()
     expectations: tuple[Expectation, ...] = ()
     end_us: int = 0
     is_cluster: bool = False  # the servers are nodes of a cluster

@@ -13,7 +13,7 @@ from pyredis.lab.scenario.groups import GroupQueries
 from pyredis.protocol.nodes import SLOTS, read_line
 
 
-class Member(NamedTuple):
+class ReportedNode(NamedTuple):
     """A line of CLUSTER NODES."""
 
     name: str
@@ -23,13 +23,13 @@ class Member(NamedTuple):
     ranges: tuple[str, ...]
 
 
-def members(run: GroupQueries, node: str) -> list[Member]:
+def members(run: GroupQueries, node: str) -> list[ReportedNode]:
     """Return a node's view of the cluster from CLUSTER NODES; [] if it does not reply."""
     reply = run.ask(node, ["CLUSTER", "NODES"])
     lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
     names = {line.id: run.node_at(line.host, str(line.port)) for line in lines}
     return [
-        Member(
+        ReportedNode(
             names[line.id],
             tuple(sorted(line.flags)),
             names.get(line.primary_id, ""),
@@ -64,7 +64,7 @@ def disagreement(run: GroupQueries, nodes: list[str]) -> str:
     and all running replicas are connected.
     """
     running = list(filter(run.is_up, nodes))
-    known: dict[str, tuple[str, Member]] = {}
+    known: dict[str, tuple[str, ReportedNode]] = {}
     for node in running:
         if not _is_ok(run.ask(node, ["CLUSTER", "INFO"])):
             return f"{node} is not in the state ok"
@@ -84,7 +84,7 @@ def disagreement(run: GroupQueries, nodes: list[str]) -> str:
     return "" if running else "no node is running"
 
 
-def _shown(member: Member) -> str:
+def _shown(member: ReportedNode) -> str:
     slots = " ".join(member.ranges)
     return " ".join(filter(None, (member.name, ",".join(member.flags), member.primary, slots)))
 

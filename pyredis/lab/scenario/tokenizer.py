@@ -11,10 +11,11 @@ was expected and what was found; ``fail`` raises an exception.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, NoReturn
 
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.protocol.quoting import split_args
 
 Fail = Callable[[str, str], NoReturn]
 
@@ -26,6 +27,7 @@ UNITS_US: Final = {
     "h": 3600 * US_PER_S,
 }
 TIME_MAX_US: Final = 10_000 * UNITS_US["h"]
+NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
 _TIME: Final = re.compile(r"([+-]?)(\d{1,15})(?:\.(\d{1,9}))?(us|ms|s|m|h)")
 _WORD: Final = re.compile(r'"(?:[^"\\]|\\.)*"(?=\s|$)|(?!")(?:\{[^{}]*\}|[^\s"])+(?=\s|$)')
 
@@ -34,6 +36,21 @@ def split_words(line: str) -> list[str] | None:
     """Split a line into words, keeping quotes. Return None if a quote is unclosed or misplaced."""
     line = _without_comment(line)
     return None if _WORD.sub("", line).strip() else _WORD.findall(line)
+
+
+def unquote(words: Iterable[str]) -> Iterator[str]:
+    """Yield the words with quotes removed and escapes decoded."""
+    for word in words:
+        if word.startswith('"'):
+            wire = word.encode("utf-8", "surrogateescape")
+            yield from (arg.decode("utf-8", "surrogateescape") for arg in split_args(wire))
+        else:
+            yield word
+
+
+def parse_number(text: str) -> float:
+    """Parse a decimal number; return -1 if the text is not one."""
+    return float(text) if len(text) < 20 and NUMBER.fullmatch(text) else -1.0
 
 
 def _without_comment(line: str) -> str:

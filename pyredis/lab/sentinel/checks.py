@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.scenario.model import GROUP_CHECKS
-from pyredis.lab.sentinel.liveness import SLACK_US, Liveness, serves
+from pyredis.lab.sentinel.liveness import SLACK_US, GroupLiveness, serves
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.model.events import (
@@ -59,7 +59,7 @@ class GroupChecks:
         self._checks_made = run.checkers.checks_made
         self._checks_made.update(dict.fromkeys(GROUP_CHECKS, 0))
         self._sentinels = [cast(SimSentinelNode, run.servers[name]) for name in run.monitors()]
-        self._liveness = Liveness(run, self._faults, self._sentinels)
+        self._liveness = GroupLiveness(run, self._faults, self._sentinels)
         self._read: dict[str, int] = {}  # by Sentinel: the number of events processed
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
         self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
@@ -70,11 +70,11 @@ class GroupChecks:
         self._attempts: dict[str, dict[int, int]] = {}  # start times of the epochs without a leader
         self._down: dict[tuple[str, str], int | None] = {}  # end of the SDOWN; None while it lasts
         for node in self._sentinels:
-            node.on_news = self._on_news
+            node.on_change = self._on_change
 
     # Votes, leaders and config epochs
 
-    def _on_news(self, node: SimSentinelNode) -> None:
+    def _on_change(self, node: SimSentinelNode) -> None:
         """Check a Sentinel's new events and its state, which is on disk by now."""
         sentinel = node.sentinel
         known = self._read.get(node.name, 0)
@@ -125,7 +125,7 @@ class GroupChecks:
         if leader in self._candidacies:  # else a client has asked for the vote
             self._checks_made["candidacy"] += 1
             if self._candidacies[leader].get(epoch) != group.name:
-                detail = f"{leader[:8]}, which is no candidate for {group.name} in epoch {epoch}"
+                detail = f"{leader[:8]}, which is not a candidate for {group.name} in epoch {epoch}"
                 self._fail("candidacy", f"{node.name} votes for {detail}")
 
     def _check_config(self, node: SimSentinelNode, group: Group) -> None:
@@ -160,7 +160,7 @@ class GroupChecks:
             if of == group.name and (until_us is None or until_us >= now_us - _SDOWN_VALIDITY_US)
         ]
         if len(agreeing) < group.settings.quorum:
-            detail = f"only {', '.join(agreeing)} of {group.settings.quorum} have seen it down"
+            detail = f"only {', '.join(agreeing)} saw SDOWN (quorum: {group.settings.quorum})"
             self._fail(
                 "quorum", f"{node.name} wants to replace {self._name_of(group)}, but {detail}"
             )

@@ -12,7 +12,7 @@ from typing import Final
 
 from pyredis.lab.clients.client import Load
 from pyredis.lab.scenario.fault_generator import FaultGenerator
-from pyredis.lab.scenario.model import Directive, Step
+from pyredis.lab.scenario.model import NodeDirective, Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 NAME: Final = "mymaster"
@@ -83,13 +83,13 @@ class Deployment(FaultGenerator):
         """Return the timeouts that every group uses, by their names in sentinel.conf."""
         return {"down-after-milliseconds": self.down_after_ms, "failover-timeout": self.timeout_ms}
 
-    def config(self) -> Iterator[Directive]:
+    def config(self) -> Iterator[NodeDirective]:
         """Yield the configuration directives of all hosts."""
         for nodes in self.groups.values():
             has_priorities = len(nodes) > 2 and self.chance(1, 3)
             for node in nodes:
                 lines = self._server_lines(node, nodes[0], has_priorities)
-                yield from (Directive(node, line) for line in lines)
+                yield from (NodeDirective(node, line) for line in lines)
         options = {
             **self.group_options(),
             "parallel-syncs": self.one_of(1, 2),
@@ -97,7 +97,7 @@ class Deployment(FaultGenerator):
         }
         for sentinel in self.sentinels:
             lines = self._sentinel_lines(sentinel, options)
-            yield from (Directive(sentinel, line) for line in lines)
+            yield from (NodeDirective(sentinel, line) for line in lines)
 
     def _server_lines(self, node: str, primary: str, has_priority: bool) -> Iterator[str]:
         if node != primary and node not in self.attached:

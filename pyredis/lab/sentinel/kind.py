@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from pyredis.lab.run.kinds import Kind
+from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.sentinel.campaign import random_scenario
 from pyredis.lab.sentinel.checks import GroupChecks
 from pyredis.lab.sentinel.client import SimSentinelClient
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pyredis.lab.scenario.model import Scenario
 
 
-class SentinelKind(Kind):
+class SimSentinelKind(DeploymentKind):
     """The nodes, checks, safeguards and random scenarios of groups that Sentinels monitor."""
 
     name = "sentinels"
@@ -62,4 +62,4 @@ class _Anything:
         return True
 
 
-SENTINELS: Final = SentinelKind()
+SENTINELS: Final = SimSentinelKind()

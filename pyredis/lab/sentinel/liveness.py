@@ -98,7 +98,7 @@ class _View(NamedTuple):
         return len(self.groups) >= max(map(votes_needed, self.groups.values()), default=1)
 
 
-class Liveness:
+class GroupLiveness:
     """The checker of the recovery time limits in one simulated run."""
 
     def __init__(

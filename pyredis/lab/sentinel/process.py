@@ -44,7 +44,7 @@ class SimSentinelNode(SimNode):
         super().__init__(world, network, trace, name, number, self._run, directives)
         self.events: list[tuple[int, Decision]] = []  # time and typed event, over all restarts
         # Called at the end of a batch in which the Sentinel has logged, saved or decided something.
-        self.on_news: Callable[[SimSentinelNode], None] | None = None
+        self.on_change: Callable[[SimSentinelNode], None] | None = None
         self.current_program: SentinelProgram
 
     def _run(self) -> SentinelProgram:
@@ -65,7 +65,7 @@ class SentinelProgram(EngineProgram):
     def __init__(self, node: SimSentinelNode) -> None:
         """Create the process. Raise FatalConfigError if its configuration is invalid."""
         self._node = node
-        self._has_news = False
+        self._has_changed = False
         super().__init__(node)
         self.service = self.parts.service
         self.machine = self.service.machine
@@ -82,19 +82,19 @@ class SentinelProgram(EngineProgram):
 
     def log(self, level: str, text: str) -> None:
         """Write a line to the log."""
-        self._has_news = True
+        self._has_changed = True
         super().log(level, text)
 
     def _record(self, event: Decision) -> None:
-        self._has_news = True
+        self._has_changed = True
         self._node.events.append((self._node.world.now_us, event))
 
     def report(self) -> None:
-        """Call the host's ``on_news`` callback if anything has happened since the last call."""
-        if self._has_news:
-            self._has_news = False
-            if self._node.on_news is not None:
-                self._node.on_news(self._node)
+        """Call the host's ``on_change`` callback if anything has happened since the last call."""
+        if self._has_changed:
+            self._has_changed = False
+            if self._node.on_change is not None:
+                self._node.on_change(self._node)
 
     # The shell
 

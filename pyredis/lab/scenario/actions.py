@@ -1,0 +1,151 @@
+"""The parser of actions, such as ``kill a`` or ``b: REPLICAOF a``; the README lists them.
+
+Each function returns the words of a ``Step``, with names validated and times in microseconds.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from pyredis.lab.scenario.model import OPERATIONS
+from pyredis.lab.scenario.scope import Scope
+from pyredis.lab.scenario.tokenizer import Words, parse_number, unquote
+from pyredis.protocol.quoting import parse_memory
+
+_NETWORK: Final = "delay, loss, rate, buffer or timeout"
+_LOSS_MAX_PERCENT: Final = 90
+_DRIFT_MAX_PPM: Final = 500_000
+_ACTIONS_ON_NODE: Final = (
+    *("kill", "power-off", "stop", "start", "restart", "pause", "resume", "kill-child"),
+    *("fill-disk", "free-disk", "erase", "new-address", "break-resolver", "repair-resolver"),
+)
+
+
+def parse_action(scope: Scope, words: Words) -> tuple[str, ...]:
+    """Parse one action. Raises ScenarioError."""
+    verb = words.next("an action")
+    if verb.endswith(":"):
+        return _command(scope, verb[:-1], words)
+    if verb == "partition":
+        return _partition(scope, words)
+    if verb == "delay":
+        ones = scope.name_set(words.next("{nodes}"), scope.host)
+        words.require("->")
+        others = scope.name_set(words.next("{nodes}"), scope.host)
+        return verb, ",".join(ones), ",".join(others), str(words.positive_time())
+    if verb == "heal":
+        return ("heal",)
+    if verb == "cut":
+        one = scope.host(words.next("a node"))
+        other = (scope.host(words.next("a node")),) if words.left else ()
+        if other == (one,):
+            scope.fail("two different nodes", one)
+        return ("cut", one, *other)
+    if verb in _ACTIONS_ON_NODE and words.accept("primary"):
+        words.require("of")
+        return verb, "primary", "of", scope.group_name(words.next("a group name"))
+    if verb in _ACTIONS_ON_NODE:
+        return verb, scope.server(words.next("a node"))
+    if verb == "clock":
+        return verb, scope.server(words.next("a node")), str(words.change())
+    if verb == "cut-write":
+        name = scope.server(words.next("a node"))
+        step = words.next("a step number")
+        if not re.fullmatch(r"\d{1,2}", step):
+            scope.fail("a step number, or 0 for none", step)
+        return verb, name, step
+    if verb in ("slow-disk", "slow-resolver"):
+        return verb, scope.server(words.next("a node")), str(words.time())
+    if verb == "drift":
+        name, ppm = scope.server(words.next("a node")), words.next("parts per million")
+        if not re.fullmatch(r"[+-]?\d{1,6}", ppm) or abs(int(ppm)) > _DRIFT_MAX_PPM:
+            scope.fail(f"parts per million up to {_DRIFT_MAX_PPM}, such as 200 or -50", ppm)
+        return verb, name, str(int(ppm))
+    if verb == "network":
+        return ("network", *parse_network(scope, words))
+    if verb in OPERATIONS and scope.is_cluster:
+        return _operation(scope, verb, words)
+    known = ", ".join(("NODE: COMMAND", "partition", "delay", "heal", "cut", *_ACTIONS_ON_NODE))
+    rest = "cut-write, clock, drift, slow-disk, slow-resolver, network"
+    scope.fail(f"an action ({known}, {rest})", verb)
+
+
+def parse_network(scope: Scope, words: Words) -> tuple[str, ...]:
+    """Parse one network parameter; its values become microseconds, bytes or parts per million."""
+    what = words.next(_NETWORK)
+    if what == "delay":
+        low_us, high_us = words.range()
+        return what, str(low_us), str(high_us)
+    if what == "timeout":
+        return what, str(words.positive_time())
+    if what == "loss":
+        value = words.next("a percentage such as 2% or 0.1%")
+        percent = parse_number(value.removesuffix("%"))
+        if not value.endswith("%") or not 0 <= percent <= _LOSS_MAX_PERCENT:
+            scope.fail(f"a percentage up to {_LOSS_MAX_PERCENT}%, such as 2% or 0.1%", value)
+        return what, str(round(percent * 10_000))
+    if what not in ("rate", "buffer"):
+        scope.fail(_NETWORK, what)
+    value = words.next("a size such as 64kb or 10mb")
+    try:
+        size = parse_memory(value)
+    except ValueError:
+        size = -1
+    if size < (what == "buffer"):
+        scope.fail("a size such as 64kb or 10mb", value)
+    return what, str(size)
+
+
+def _operation(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
+    """Parse a cluster operator's action according to its syntax in ``OPERATIONS``."""
+    found = [verb]
+    for part in OPERATIONS[verb]:
+        if part == "SLOTS":
+            first, _, last = words.next("a slot range such as 0-99").partition("-")
+            if scope.slot(first) > scope.slot(last or first):
+                scope.fail("the smaller slot first", last)
+            found.append(f"{int(first)}-{int(last or first)}")
+        elif part == "NODE":
+            found.append(scope.node(words.next("a node")))
+        else:
+            words.require(part)
+            found.append(part)
+    if words.accept("steps"):
+        found += "steps", str(scope.count(words.next("a number"), 999))
+    return tuple(found)
+
+
+def _partition(scope: Scope, words: Words) -> tuple[str, ...]:
+    """Parse ``partition HOSTS [from HOSTS | -> HOSTS]``; the one-way form becomes "block"."""
+    ones = scope.name_set(words.next("{nodes}"), scope.host)
+    way = "partition"
+    if words.accept("->"):
+        way = "block"
+        others = scope.name_set(words.next("{nodes}"), scope.host)
+    elif words.accept("from"):
+        others = scope.name_set(words.next("{nodes}"), scope.host)
+    else:
+        others = tuple(each for each in scope.hosts() if each not in ones)
+    if not others:
+        scope.fail("at least one host on the other side")
+    for each in ones:
+        if each in others:
+            scope.fail("different names on both sides", each)
+    return way, ",".join(ones), ",".join(others)
+
+
+def _command(scope: Scope, name: str, words: Words) -> tuple[str, ...]:
+    """Parse ``ARGUMENT ... [-> LABEL]``, a command for ``name`` (node or node/connection)."""
+    argv = words.rest()
+    label = ""
+    if "->" in argv:
+        if argv.index("->") != len(argv) - 2:
+            scope.fail("one label at the end, after '->'")
+        label = argv[-1]
+        scope.labels.add(label)
+        argv = argv[:-2]
+    if not argv:
+        scope.fail("a command")
+    node, slash, connection = name.partition("/")
+    return ("command", scope.server(node) + slash + connection, label, *unquote(argv))

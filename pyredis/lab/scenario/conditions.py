@@ -1,0 +1,107 @@
+"""The parser of conditions, such as ``equal a b`` or ``lost-writes == 0``; the README lists them.
+
+Each function returns the words of an ``Expectation``. ``expect.py`` evaluates them.
+"""
+
+from __future__ import annotations
+
+from pyredis.lab.scenario.groups import GROUP_CONDITIONS
+from pyredis.lab.scenario.model import (
+    CHECKS,
+    CLIENT_COUNTERS,
+    CLUSTER_CHECKS,
+    COUNTERS,
+    GROUP_CHECKS,
+    OPERATORS,
+    ORDER,
+    TEXT,
+)
+from pyredis.lab.scenario.scope import Scope
+from pyredis.lab.scenario.tokenizer import NUMBER, Words, unquote
+
+
+def parse_condition(scope: Scope, words: Words) -> tuple[str, ...]:
+    """Parse one condition. Raises ScenarioError."""
+    first = words.next("a condition")
+    if first in ("equal", "offsets"):
+        nodes = tuple(map(scope.node, words.rest()))
+        if len(set(nodes)) < 2:
+            scope.fail("at least two different nodes", " ".join(nodes))
+        return (first, *nodes)
+    if first in ("up", "down"):
+        return first, scope.server(words.next("a node"))
+    if first == "settled" or (scope.is_cluster and first in ("agree", "served")):
+        return (first,)
+    if scope.is_cluster and first == "owner":
+        slot = str(scope.slot(words.next("a slot")))
+        return first, slot, *_comparison(scope, words.rest())
+    if first in GROUP_CONDITIONS:
+        group = scope.group_name(words.next("a group name"))
+        return first, group, *(() if first == "agree" else _comparison(scope, words.rest()))
+    if first == "events":
+        (event,) = unquote([words.next("an event such as +switch-master")])
+        of = ("of", scope.server(words.next("a Sentinel"))) if words.accept("of") else ()
+        return first, event, *of, *_comparison(scope, words.rest(), counter=True)
+    if first in COUNTERS:
+        return (first, *_of(scope, first, words), *_comparison(scope, words.rest(), counter=True))
+    if first == "reply":
+        return (first, words.next("a label"), *_comparison(scope, words.rest()))
+    if first == "log":
+        return first, scope.server(words.next("a node")), *_comparison(scope, words.rest(), TEXT)
+    if first.endswith(":"):
+        return _reply_condition(scope, scope.server(first[:-1]), words.rest())
+    if first in scope.servers():
+        words.require("INFO")
+        section = words.next("an INFO section")
+        name = words.next("a field")
+        return ("info", first, section, name, *_comparison(scope, words.rest()))
+    scope.fail(
+        "a condition (equal, offsets, up, down, reply, log, NODE INFO, NODE: COMMAND, events, "
+        + ", ".join((*GROUP_CONDITIONS, *COUNTERS))
+        + ")",
+        first,
+    )
+
+
+def _of(scope: Scope, counter: str, words: Words) -> tuple[str, ...]:
+    """Parse the optional ``of NAME`` that follows a counter."""
+    if counter == "checks":
+        words.require("of")
+        name = words.next("the name of a check")
+        known = CHECKS + (GROUP_CHECKS if scope.sentinels else ())
+        known += CLUSTER_CHECKS if scope.is_cluster else ()
+        if name not in known:
+            scope.fail("one of " + ", ".join(known), name)
+    elif counter in CLIENT_COUNTERS and words.accept("of"):
+        name = words.next("a client name")
+        scope.counted.append((name, scope.line))
+    else:
+        return ()
+    return "of", name
+
+
+def _reply_condition(scope: Scope, node: str, words: list[str]) -> tuple[str, ...]:
+    """Parse ``ARGUMENT ... OPERATOR VALUE``, a condition on a node's reply to a command."""
+    at = next((n for n, each in enumerate(words) if each in OPERATORS and n), 0)
+    if not at:
+        scope.fail("a command, one of " + " ".join(OPERATORS) + ", and a value")
+    operator, value = _comparison(scope, words[at:])
+    return ("command", node, operator, value, *unquote(words[:at]))
+
+
+def _comparison(
+    scope: Scope, words: list[str], operators: tuple[str, ...] = OPERATORS, counter: bool = False
+) -> tuple[str, str]:
+    """Parse an operator and a value. A counter must be compared with a number."""
+    operator = words[0] if words else ""
+    if operator not in operators:
+        scope.fail("one of " + " ".join(operators), operator)
+    if len(words) < 2:
+        scope.fail(f"a value after {operator}")
+    value = " ".join(unquote(words[1:]))
+    numbers = value.split("|") if operator == "in" else [value]
+    if operator in ORDER or counter:
+        for each in numbers:
+            if not NUMBER.fullmatch(each):
+                scope.fail("a number", each or '""')
+    return operator, value

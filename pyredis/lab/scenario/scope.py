@@ -1,0 +1,118 @@
+"""The names that a scenario file has declared so far, and the reporting of errors in that file.
+
+The methods that take a word return it, or its value, if it is valid. Otherwise they raise
+ScenarioError with the file, the line, what was expected and what was found.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Final, NoReturn
+
+from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.groups import monitored
+from pyredis.lab.scenario.model import NodeDirective, ScenarioError
+from pyredis.protocol.nodes import SLOTS
+
+_NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
+_KEYWORDS: Final = (
+    *("primary", "equal", "offsets", "reply", "log", "up", "down", "acked", "checks"),
+    *("sentinels", "cluster", "agree", "events", "served", "owner", "slot", "settled"),
+)
+"""Words that cannot be names of nodes and clients."""
+_QUOTED_MAX: Final = 60  # the maximum length of the input quoted in an error
+
+
+class Scope:
+    """The declarations that precede the current line of a scenario file."""
+
+    def __init__(self, source: str) -> None:
+        """``source`` names the file in errors."""
+        self.source = source
+        self.line = 0  # counted from 1; 0 for an error about the whole file
+        self.nodes: list[str] = []
+        self.sentinels: list[str] = []
+        self.is_cluster = False
+        self.config: list[NodeDirective] = []
+        self.loads: list[Load] = []
+        self.labels: set[str] = set()  # labels of replies
+        self.counted: list[tuple[str, int]] = []  # clients named in conditions, with the line
+
+    def fail(self, expected: str, found: str = "") -> NoReturn:
+        """Raise ScenarioError for the current line."""
+        place = f"{self.source}, line {self.line}" if self.line else self.source
+        but = f", found {found[:_QUOTED_MAX]!r}" if found else ""
+        raise ScenarioError(f"{place}: expected {expected}{but}")
+
+    def new_name(self, name: str) -> str:
+        """Return ``name`` if it is well-formed, not a keyword, and not the name of a host."""
+        if not _NAME.fullmatch(name):
+            self.fail("a name made of letters and digits", name)
+        if name in _KEYWORDS:
+            self.fail("a name that is not a keyword", name)
+        if name in self.hosts():
+            self.fail("an unused name", name)
+        return name
+
+    def node(self, name: str) -> str:
+        """Return ``name`` if it is a declared data node."""
+        if name not in self.known_nodes():
+            self.fail("one of " + ", ".join(self.nodes), name)
+        return name
+
+    def server(self, name: str) -> str:
+        """Return ``name`` if it is a declared data node or Sentinel."""
+        if name not in self.servers():
+            self.fail("one of " + ", ".join(self.servers()), name)
+        return name
+
+    def host(self, name: str) -> str:
+        """Return ``name`` if it is a declared data node, Sentinel or client."""
+        if name not in (*self.known_nodes(), *self.hosts()):
+            self.fail("one of " + ", ".join(self.hosts()), name)
+        return name
+
+    def group_name(self, name: str) -> str:
+        """Return ``name`` if the Sentinels monitor a group of that name."""
+        if name not in self.groups():
+            self.fail("one of " + (", ".join(self.groups()) or "'monitor NAME ...'"), name)
+        return name
+
+    def name_set(self, text: str, member: Callable[[str], str]) -> tuple[str, ...]:
+        """Parse ``a`` or ``{a,b}`` into distinct names, and validate each with ``member``."""
+        inside = text[1:-1] if text.startswith("{") and text.endswith("}") else text
+        names = inside.replace(",", " ").split()
+        if not names:
+            self.fail("at least one name", text)
+        return tuple(dict.fromkeys(map(member, names)))
+
+    def known_nodes(self) -> list[str]:
+        """Return the names of the data nodes; there must be at least one."""
+        if not self.nodes:
+            self.fail("a 'nodes' statement before this line")
+        return self.nodes
+
+    def servers(self) -> tuple[str, ...]:
+        """Return the names of the data nodes and Sentinels."""
+        return (*self.known_nodes(), *self.sentinels)
+
+    def hosts(self) -> tuple[str, ...]:
+        """Return the names of the data nodes, Sentinels and clients."""
+        return (*self.nodes, *self.sentinels, *(load.name for load in self.loads))
+
+    def groups(self) -> list[str]:
+        """Return the names of the groups that Sentinels monitor."""
+        return list(dict.fromkeys(monitored(each.text for each in self.config)))
+
+    def count(self, text: str, most: int) -> int:
+        """Parse an integer from 1 to ``most``, which must be below 1000."""
+        if not re.fullmatch(r"[1-9]\d{0,2}", text) or int(text) > most:
+            self.fail(f"a number from 1 to {most}", text)
+        return int(text)
+
+    def slot(self, text: str) -> int:
+        """Parse a hash slot number."""
+        if not re.fullmatch(r"\d{1,5}", text) or int(text) >= SLOTS:
+            self.fail(f"a slot from 0 to {SLOTS - 1}", text)
+        return int(text)
