@@ -35,6 +35,7 @@ from compat.servers import (
     Wire,
     read_statistics,
 )
+from pyredis.datatypes.registry import type_of
 from pyredis.protocol.resp import encode_command
 
 RESET: Final = [b"RESET"]
@@ -478,7 +479,7 @@ class Judge:
             if db.data or db.index == 0:
                 commands += [[b"SELECT", b"%d" % db.index], [b"DBSIZE"]]
             for key, value in db.data.items():
-                kind = b"string" if isinstance(value, (bytes, bytearray, int)) else value.type_name
+                kind = type_of(value).name
                 content = _CONTENT[kind]
                 commands += [
                     [b"TYPE", key],

@@ -70,7 +70,7 @@ def is_defined(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bo
         if open_order and (b"STORE" in words or (b"GET" in words and b"LIMIT" in words)):
             return False
         if _nosort(words, argv):
-            return not queued and getattr(data.get(argv[1]), "type_name", b"") != b"set"
+            return not queued and not isinstance(data.get(argv[1]), Set)
     if word == b"XADD" and b"*" in argv[2:]:  # a time-based ID
         return False
     if word in _UNSUBSCRIBES or (

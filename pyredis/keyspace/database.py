@@ -1,12 +1,8 @@
 """A numbered database: keys with their values, expiry times and access data.
 
-A database is a dict from key to value, plus a sparse dict from key to expiry time. Each type uses
-the representation that is fastest in CPython:
-
-* A string is ``bytes``. After APPEND, SETRANGE or SETBIT it is a ``bytearray``, which those
-  commands modify in place (encoding ``raw``). The result of INCR is an ``int``, and an integral
-  result of INCRBYFLOAT is a ``RawInteger``.
-* The other types are small objects from ``pyredis.types``.
+A database is a dict from key to value, plus a sparse dict from key to expiry time. A string is a
+plain ``bytes``, ``bytearray`` or ``int``; the other values are small objects from
+``pyredis.types``.
 
 Redis stores the last access time or the LFU counter in each object's header. A ``bytes`` object has
 no such field, so these are kept in an array of 32-bit words indexed by the key's hash, with at
@@ -35,12 +31,12 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
-from mypy_extensions import mypyc_attr
-
+from pyredis.datatypes.registry import type_of
 from pyredis.protocol.resp import Error
 from pyredis.types.deadlines import Deadlines
 from pyredis.types.hashes import Hash
 from pyredis.types.index import KeyIndex
+from pyredis.types.strings import RawInteger
 
 if TYPE_CHECKING:
     from pyredis.keyspace.keyspace import Keyspace
@@ -52,14 +48,6 @@ T = TypeVar("T")
 WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 
-@mypyc_attr(native_class=False)
-class RawInteger(bytes):
-    """A string that looks like an integer but does not have the ``int`` encoding."""
-
-    __slots__ = ()
-
-
-STRING_TYPES: Final = frozenset((bytes, bytearray, int, RawInteger))
 _BYTES_OR_NONE: Final = frozenset((bytes, type(None)))
 
 # How a look-up marks the key as used.
@@ -75,14 +63,6 @@ _CONTENTS: Final = (
     *("field_deadlines", "_words", "_more_words", "_mask", "_words_limit", "ledger"),
 )
 LFU_MINUTES: Final = 0xFFFF  # the LFU clock has 16 bits
-
-
-def type_name(value: Value) -> bytes:
-    """Return the name that TYPE reports for a value."""
-    if type(value) in STRING_TYPES:
-        return b"string"
-    name: bytes = value.type_name
-    return name
 
 
 class Hidden(Protocol):
@@ -707,7 +687,7 @@ class Database:
         if self.expires_index is not None:
             self.expires_index._check(self.expires.keys())
         for value in self.data.values():
-            if type(value) not in STRING_TYPES and not getattr(value, "may_be_empty", False):
+            if not type_of(value).may_be_empty:
                 assert len(value) > 0, "an empty container stayed behind"
         self.field_deadlines._check()
         for key, value in self.data.items():

@@ -26,7 +26,8 @@ from collections.abc import Iterator
 from gc import get_referents
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.keyspace.database import STRING_TYPES
+from pyredis.datatypes.registry import BY_CLASS, type_of
+from pyredis.types.strings import STRING_TYPES
 
 if TYPE_CHECKING:
     from pyredis.keyspace.database import Value
@@ -43,13 +44,21 @@ _PLAIN: Final = STRING_TYPES | {float, str, bool, tuple, type(None)}
 _OWN_PACKAGE: Final = "pyredis.types."  # objects from this package own their containers exclusively
 
 
-_PUBLIC: Final = ("awaited", "freed", "freed_databases", "pending", "queued_databases")
-
-
 class LazyFree:
     """A server's queue of values that are waiting to be freed."""
 
-    __slots__ = ("_clock", "_databases", "_mixed", "_parts", "_values", *_PUBLIC)
+    __slots__ = (
+        "_clock",
+        "_databases",
+        "_mixed",
+        "_parts",
+        "_values",
+        "awaited",
+        "freed",
+        "freed_databases",
+        "pending",
+        "queued_databases",
+    )
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -65,7 +74,7 @@ class LazyFree:
 
     def add(self, value: Value) -> None:
         """Free a value that the caller has just taken out of the keyspace; later if it is large."""
-        if type(value) in _PLAIN or len(value) <= SMALL_MAX:
+        if type(value) in _PLAIN or not _is_large(value):
             return
         self._values.append(value)
         self.pending += 1
@@ -122,7 +131,7 @@ class LazyFree:
         else:
             pop = data.popitem
             values = [pop()[1] for _ in range(min(_CHUNK, dropped))]
-            large = [each for each in values if type(each) not in _PLAIN and len(each) > SMALL_MAX]
+            large = [each for each in values if type(each) not in _PLAIN and _is_large(each)]
             self._values.extend(large)
             dropped = len(values) - len(large)
         self._finished(dropped)
@@ -134,6 +143,10 @@ class LazyFree:
     def _finished(self, count: int) -> None:
         self.pending -= count
         self.freed += count
+
+
+def _is_large(value: Value) -> bool:
+    return type_of(value).free_effort(value) > SMALL_MAX
 
 
 def _free_chunk(part: Any) -> list[Any]:
@@ -160,6 +173,6 @@ def _containers(value: Any, depth: int = _PARTS_DEPTH) -> Iterator[Any]:
     if kind in _CONTAINERS:
         if value:
             yield value
-    elif depth and kind.__module__.startswith(_OWN_PACKAGE):
+    elif depth and (kind in BY_CLASS or kind.__module__.startswith(_OWN_PACKAGE)):
         for attribute in get_referents(value):
             yield from _containers(attribute, depth - 1)

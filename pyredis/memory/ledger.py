@@ -2,10 +2,7 @@
 
 The sizes follow CPython 3.11's object layouts and its allocator's 16-byte granularity:
 
-    a string      33 + length (bytes), 32 (int), or its allocated size (bytearray)
-    a collection  its *frame*: the object and its tables, including spare capacity, according
-                  to ``sys.getsizeof``, plus a constant per element for tuples, floats and so on;
-                  and its *payload*: the bytes of its elements
+    a value       ``DataType.memory_bytes``; for a string, 33 + its length
     a key         its name, plus KEY_BYTES for its share of the database's tables
     a TTL         EXPIRY_BYTES for its share of the expiration table and the timestamp
 
@@ -14,7 +11,7 @@ with a constant number of keys it is rebuilt at three to six times that number. 
 counted, a single insertion could cause a third of all keys to be evicted. Each key is instead
 charged a constant from the middle of the measured range.
 
-Frame and payload are computed in O(1), because collections track their payload (``weight.py``).
+A value is measured in O(1), because collections track their payload (``weight.py``).
 
 Incremental accounting: a server without ``maxmemory`` does no accounting and has no overhead;
 ``counted_bytes`` then measures a small dataset on demand. With ``maxmemory``, each database reports
@@ -24,140 +21,39 @@ place, so its key is only marked *dirty*, and ``measure_changed`` measures it ag
 
     ledger.bytes == recount(...), after ``measure_changed``
 
-Initial measurement: a million keys cannot be measured at once, so the *census* walks a list of the
-initial keys in time slices. Size differences are recorded from the start, so the census must add
-the size that each value had at the start. The first change to a key therefore saves its previous
-size in ``touched``, and the census adds that size when it reaches the key. For a collection the
-saved size is 0: its whole size is added by ``measure_changed`` or by the census, whichever comes
-first.
+Initial measurement: a million keys cannot be measured at once, so the *initial scan* walks a list
+of the initial keys in time slices. Size differences are recorded from the start, so the census must
+add the size that each value had at the start. The first change to a key therefore saves its
+previous size in ``touched``, and the census adds that size when it reaches the key. For a
+collection the saved size is 0: its whole size is added by ``measure_changed`` or by the census,
+whichever comes first.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from pyredis.compiling import size_of
-from pyredis.keyspace.database import STRING_TYPES, Database
-from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
-from pyredis.types.sets import Set
-from pyredis.types.streams import Stream
-from pyredis.types.weight import UNIT_BYTES, weight, weights
-from pyredis.types.zset import ZSet
+from pyredis.datatypes.registry import BY_CLASS, type_of
+from pyredis.keyspace.database import Database
+from pyredis.types.weight import INT_BYTES, string_bytes, weight, weights
 
 if TYPE_CHECKING:
     from pyredis.keyspace.database import Value
     from pyredis.keyspace.keyspace import Keyspace
     from pyredis.ports.system import Clock
-    from pyredis.types.deadlines import Deadlines
 
 KEY_BYTES: Final = 88  # 64 in the dict, 24 for LRU/LFU data and the eviction sampling index
 EXPIRY_BYTES: Final = 96
 NO_LIMIT: Final = 1 << 62
 
-_INT_BYTES: Final = 32
-_LISTED_ENTRY_BYTES: Final = 32 + 64  # of a small sorted set: a float and a tuple
-_BLOCK_ENTRY_BYTES: Final = 32 + 18  # of a large one: a float, and block slots with spare capacity
-_DEADLINE_BYTES: Final = 64 + 8 + 32  # the heap's tuple and slot, and the time
 _SCAN_KEYS: Final = 500  # keys measured between clock checks
 _PLAIN: Final = frozenset((bytes, int, type(None)))  # immutable: measured when stored
-
-
-def object_bytes(obj: object) -> int:
-    """Return the shallow size of an object, rounded up to the allocator's granularity."""
-    return -(-size_of(obj) // UNIT_BYTES) * UNIT_BYTES
-
-
-def string_bytes(value: bytes | bytearray | int) -> int:
-    """Return the memory size of a string value."""
-    if type(value) is bytes:
-        return weight(value)
-    return _INT_BYTES if type(value) is int else object_bytes(value)
-
-
-def frame_bytes(value: Value) -> int:
-    """Return a collection's size without its elements' bytes. O(1); O(groups) for a stream."""
-    size = object_bytes(value)
-    if isinstance(value, List):
-        return size + object_bytes(value.items)
-    if isinstance(value, Hash):
-        return size + object_bytes(value.fields) + _index(value.index) + _deadlines(value.deadlines)
-    if isinstance(value, Set):
-        return size + object_bytes(value.members) + _index(value.index)
-    if isinstance(value, ZSet):
-        entry_bytes = _LISTED_ENTRY_BYTES if isinstance(value.order, list) else _BLOCK_ENTRY_BYTES
-        size += object_bytes(value.scores) + object_bytes(value.order) + len(value) * entry_bytes
-        return size + _index(value.index)
-    assert isinstance(value, Stream)
-    return size + value.groups_bytes()
-
-
-def value_bytes(value: Value, samples: int = 0) -> int:
-    """Return the memory size of a value, in O(1) if the value tracks its payload size.
-
-    Otherwise this takes O(n), or O(samples) if ``samples`` is nonzero: the size is then
-    extrapolated from that many elements.
-    """
-    if type(value) in STRING_TYPES:
-        return string_bytes(value)
-    payload: int | None = value.payload
-    if payload is None:
-        payload = _sampled(value, samples) if 0 < samples < len(value) else value.elements_bytes()
-    return frame_bytes(value) + payload
 
 
 def key_bytes(db: Database, key: bytes) -> int:
     """Return the memory size of a key without its value: name, table entry and TTL."""
     return weight(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
-
-
-def _measure(value: Value) -> int:
-    """Return the memory size of a value, and make a collection track its payload from now on."""
-    if type(value) not in STRING_TYPES and value.payload is None:
-        value.payload = value.elements_bytes()
-    return value_bytes(value)
-
-
-def _sampled(value: Value, samples: int) -> int:
-    """Estimate the payload size of a collection from its first ``samples`` elements."""
-    count = len(value)
-    if isinstance(value, Stream):
-        seen, found = 0, 0
-        for node in value.nodes:
-            taken = min(samples - seen, len(node.ids))
-            found += node.payload_of(0, taken)
-            seen += taken
-            if seen >= samples:
-                break
-        return found * count // seen + sum(node.frame_bytes() for node in value.nodes)
-    parts: tuple[Iterable[bytes], ...]
-    if isinstance(value, Hash):
-        parts = (value.fields, value.fields.values())
-    elif isinstance(value, List):
-        parts = (value.items,)
-    else:
-        parts = (value.members if isinstance(value, Set) else value.scores,)
-    return sum(weights(islice(part, samples)) for part in parts) * count // samples
-
-
-def _deadlines(deadlines: Deadlines[bytes] | None) -> int:
-    """Return the size of a hash's field expiration structures, excluding the field names.
-
-    Empty structures count as 0, because merely querying a field's TTL can create them, without a
-    write being recorded.
-    """
-    if not deadlines:
-        return 0
-    size = object_bytes(deadlines) + object_bytes(deadlines.when)
-    return size + len(deadlines.when) * _DEADLINE_BYTES
-
-
-def _index(index: Any) -> int:
-    if index is None:
-        return 0
-    return object_bytes(index) + object_bytes(index.order) + object_bytes(index.stale)
 
 
 class Ledger:
@@ -193,7 +89,7 @@ class Ledger:
         if type(new) is bytes:
             added += weight(new)
         elif type(new) is int:
-            added += _INT_BYTES
+            added += INT_BYTES
         else:
             self.dirty.add(key)
         self.bytes += added
@@ -256,7 +152,7 @@ class Ledger:
             value = data.get(key)
             if type(value) in _PLAIN:
                 continue  # deleted or overwritten in the meantime
-            size = _measure(value)
+            size = BY_CLASS[type(value)].track_memory(value)
             self.bytes += size - sizes.get(key, 0)
             sizes[key] = size
             if self.pending is not None:
@@ -286,9 +182,9 @@ class Ledger:
             if type(value) is bytes:
                 total += weight(value)
             elif type(value) is int:
-                total += _INT_BYTES
+                total += INT_BYTES
             elif key not in sizes:
-                sizes[key] = _measure(value)
+                sizes[key] = BY_CLASS[type(value)].track_memory(value)
                 total += sizes[key]
         self.bytes += total
         if not pending:
@@ -433,7 +329,7 @@ class MemoryAccounting:
                 key for key, value in db.data.items() if getattr(value, "index", None) is not None
             )
             ledger.measure_changed(db.data)
-            assert ledger.bytes == recount(db, lambda value: value.elements_bytes())
+            assert ledger.bytes == recount(db)
             assert ledger.sizes.keys() == {
                 key for key, value in db.data.items() if type(value) not in _PLAIN
             }
@@ -454,24 +350,18 @@ def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
         if len(plain) == len(db.data):
             continue
         for value in db.data.values():
-            if type(value) in STRING_TYPES:
-                total += string_bytes(value) if type(value) is not bytes else 0
-                continue
-            if value.payload is None:
-                visits += len(value)
+            if type(value) is not bytes:
+                record = type_of(value)
+                visits += record.measure_effort(value)
                 if visits > visits_max:
                     return None
-            total += value_bytes(value)
+                total += record.memory_bytes(value)
     return total
 
 
-def recount(db: Database, payload: Callable[[Value], int]) -> int:
+def recount(db: Database) -> int:
     """Measure a database's keys and values from scratch, without TTLs. O(all elements)."""
     total = 0
     for key, value in db.data.items():
-        total += weight(key) + KEY_BYTES
-        if type(value) in STRING_TYPES:
-            total += string_bytes(value)
-        else:
-            total += frame_bytes(value) + payload(value)
+        total += weight(key) + KEY_BYTES + type_of(value).recount_bytes(value)
     return total

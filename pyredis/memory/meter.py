@@ -33,9 +33,9 @@ from pyredis.memory.ledger import (
     KEY_BYTES,
     MemoryAccounting,
     counted_bytes,
-    object_bytes,
 )
 from pyredis.specs.registry import Catalog, Table
+from pyredis.types.weight import object_bytes
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

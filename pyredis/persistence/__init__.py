@@ -1,11 +1,10 @@
 """Persistence: RDB snapshots and the append-only file (AOF), both in Redis' file formats.
 
-``rdb/`` encodes and decodes the RDB format. Suggested reading order: ``lzf`` (compression),
-``encoding`` (lengths and strings), ``listpack`` and ``legacy`` (compact encodings of small
-collections), ``repeated`` and ``blocks`` (compact encodings that expand greatly or are malformed),
-``streams``, ``field_ttls``, ``values`` (one value of any type), ``dialects`` (type codes that
-differ between Redis and its forks), ``payload`` (DUMP and RESTORE), ``format``, ``writer`` and
-``reader`` (a whole file), and ``dataset`` (loaded data, staged until the file is complete).
+``rdb/`` reads and writes RDB data, using ``pyredis.codec`` and the records in
+``pyredis.datatypes``. Suggested reading order: ``values`` (one value of any type), ``dialects``
+(type numbers that differ between Redis and its forks), ``payload`` (DUMP and RESTORE), ``format``,
+``writer`` and ``reader`` (a whole file), and ``dataset`` (loaded data, staged until the file is
+complete).
 
 The modules in this folder use it on behalf of a server: ``store`` (atomic file replacement),
 ``loading`` (incremental loading), ``child`` (the background child process) and ``saver`` (SAVE,

@@ -14,11 +14,11 @@ from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.codec.codes import VERSION_DEFAULT
+from pyredis.codec.encoding import Encoder, Source, Truncated, crc64
 from pyredis.persistence.functions import Policy
-from pyredis.persistence.rdb.encoding import Encoder, Source, Truncated, crc64
 from pyredis.persistence.rdb.format import CHECKSUM_BYTES, FUNCTION, FUNCTION_PRE_RELEASE
 from pyredis.persistence.rdb.payload import is_valid_payload
-from pyredis.persistence.rdb.values import VERSION_DEFAULT
 from pyredis.protocol.resp import Error
 from pyredis.scripting.shebang import BAD_NAME, is_name, parse_flags, read_library
 

@@ -13,8 +13,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable, Sequence
 
+from pyredis.codec.module_data import module_name
 from pyredis.config.config import Config
-from pyredis.persistence.rdb.format import Aux, End, Event, RdbError, SelectDb, module_name
+from pyredis.persistence.rdb.format import Aux, End, Event, RdbError, SelectDb
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.tools.console import (
     Arguments,

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from pyredis.config.config import Config
-from pyredis.persistence.aof.commands import commands_for
+from pyredis.datatypes.registry import type_of
 from pyredis.persistence.rdb.format import (
     HEADER_BYTES,
     End,
@@ -179,7 +179,7 @@ class Salvage:
                     selected = db
                     yield encode_command((b"SELECT", b"%d" % db))
                 yield encode_command((b"DEL", event.name))  # makes the output idempotent
-                yield from commands_for(event.name, event.value)
+                yield from type_of(event.value).commands(event.name, event.value)
                 if event.expiry_ms is not None:
                     yield encode_command((b"PEXPIREAT", event.name, b"%d" % event.expiry_ms))
 

@@ -30,7 +30,6 @@ import argparse
 import csv
 import heapq
 import json
-import math
 import sys
 import time
 from base64 import b64encode
@@ -38,10 +37,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any, BinaryIO, Final, TextIO
 
+from pyredis.codec.module_data import module_name
 from pyredis.config.config import Config
-from pyredis.keyspace.database import Value
-from pyredis.memory.ledger import EXPIRY_BYTES, KEY_BYTES, value_bytes
-from pyredis.persistence.rdb.format import Event, Key, RdbError, SelectDb, module_name
+from pyredis.datatypes.registry import type_of
+from pyredis.memory.ledger import EXPIRY_BYTES, KEY_BYTES
+from pyredis.persistence.rdb.format import Event, Key, RdbError, SelectDb
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.protocol.glob import compile_glob
 from pyredis.tools.console import (
@@ -57,12 +57,7 @@ from pyredis.tools.console import (
 from pyredis.tools.rdb_commands import Salvage
 from pyredis.tools.survey import elements, type_name
 from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
-from pyredis.types.sets import Set
-from pyredis.types.stream_ids import format_id
-from pyredis.types.streams import Stream
 from pyredis.types.weight import weight
-from pyredis.types.zset import ZSet
 
 Text = Callable[[bytes], str]
 Record = tuple[int, Key]
@@ -180,63 +175,8 @@ def write_json(found: Iterator[Record], out: TextIO, text: Text) -> None:
             record["field_expires_at_ms"] = {
                 text(field): when_ms for field, when_ms in key.value.deadlines.when.items()
             }
-        record["value"] = json_value(key.value, text)
+        record["value"] = None if key.value is None else type_of(key.value).to_json(key.value, text)
         out.write(json.dumps(record, allow_nan=False) + "\n")
-
-
-def json_value(value: Value | None, text: Text) -> Any:
-    """Convert a value to objects that ``json.dumps`` accepts."""
-    if value is None:
-        return None
-    if isinstance(value, int):
-        return text(b"%d" % value)
-    if isinstance(value, (bytes, bytearray)):
-        return text(bytes(value))
-    if isinstance(value, List):
-        return list(map(text, value))
-    if isinstance(value, Set):
-        return list(map(text, value.members))
-    if isinstance(value, Hash):
-        return {text(field): text(content) for field, content in value.fields.items()}
-    if isinstance(value, ZSet):
-        return [
-            [text(member), score if math.isfinite(score) else str(score)]
-            for score, member in value.order
-        ]
-    assert isinstance(value, Stream)
-    return _json_stream(value, text)
-
-
-def _json_stream(stream: Stream, text: Text) -> dict[str, Any]:
-    def pairs(fields: Any) -> list[list[str]]:
-        flat = list(map(text, fields))
-        return [list(pair) for pair in zip(flat[0::2], flat[1::2], strict=True)]
-
-    def name(entry_id: int) -> str:
-        return format_id(entry_id).decode()
-
-    return {
-        "entries": [[name(entry_id), pairs(fields)] for entry_id, fields in stream],
-        "last_id": name(stream.last_id),
-        "max_deleted_id": name(stream.max_deleted_id),
-        "entries_added": stream.entries_added,
-        "groups": [
-            {
-                "name": text(group_name),
-                "last_id": name(group.last_id),
-                "entries_read": group.entries_read,
-                "pending": [
-                    [name(entry_id), text(nack.consumer), nack.time_ms, nack.delivered]
-                    for entry_id, nack in group.pending.items()
-                ],
-                "consumers": [
-                    [text(consumer.name), consumer.seen_ms, consumer.active_ms]
-                    for consumer in group.consumers.values()
-                ],
-            }
-            for group_name, group in stream.groups.items()
-        ],
-    }
 
 
 # --memory
@@ -247,7 +187,7 @@ def memory_bytes(key: Key) -> int:
     size = weight(key.name) + KEY_BYTES
     if key.expiry_ms is not None:
         size += EXPIRY_BYTES
-    return size if key.value is None else size + value_bytes(key.value)
+    return size if key.value is None else size + type_of(key.value).memory_bytes(key.value)
 
 
 def write_csv(found: Iterator[Record], out: TextIO) -> None:
@@ -258,41 +198,19 @@ def write_csv(found: Iterator[Record], out: TextIO) -> None:
     )
     config = Config()
     for db, key in found:
+        record = None if key.value is None else type_of(key.value)
         lines.writerow(
             [
                 db,
                 type_name(key.value, key.kind),
                 printable(key.name),
                 memory_bytes(key),
-                _encoding(key.value, config),
+                "" if record is None else record.encoding(key.value, config).decode(),
                 elements(key.value),
-                _largest_element(key.value),
+                0 if record is None else record.largest_element(key.value),
                 "" if key.expiry_ms is None else key.expiry_ms,
             ]
         )
-
-
-def _encoding(value: Value | None, config: Config) -> str:
-    if value is None:
-        return ""
-    if isinstance(value, int):
-        return "int"
-    if isinstance(value, (bytes, bytearray)):
-        return "embstr" if len(value) <= 44 else "raw"
-    name: bytes = value.encoding(config)
-    return name.decode()
-
-
-def _largest_element(value: Value | None) -> int:
-    if isinstance(value, Hash):
-        return max(map(len, [*value.fields, *value.fields.values()]), default=0)
-    if isinstance(value, List):
-        return max(map(len, value), default=0)
-    if isinstance(value, Set):
-        return max(map(len, value.members), default=0)
-    if isinstance(value, ZSet):
-        return max(map(len, value.scores), default=0)
-    return 0 if isinstance(value, Stream) else elements(value)
 
 
 class Totals:

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
+from pyredis.datatypes.registry import type_of
 from pyredis.keyspace.database import Value
 from pyredis.persistence.rdb.format import (
     Aux,
@@ -69,19 +70,12 @@ def type_name(value: Value | None, kind: int = 0) -> str:
     """Return a value's type as TYPE names it; "module" or "empty" if ``value`` is None."""
     if value is None:
         return "module" if kind in (6, 7) else "empty"
-    if isinstance(value, (bytes, bytearray, int)):
-        return "string"
-    name: bytes = value.type_name
-    return name.decode()
+    return type_of(value).name.decode()
 
 
 def elements(value: Value | None) -> int:
     """Return the number of elements of a collection, or the length of a string."""
-    if value is None:
-        return 0
-    if isinstance(value, int):
-        return len(str(value))
-    return len(value)
+    return 0 if value is None else type_of(value).length(value)
 
 
 class Survey:

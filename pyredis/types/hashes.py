@@ -14,7 +14,6 @@ All methods are O(1) unless stated otherwise.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import ClassVar
 
 from pyredis.types.deadlines import Deadlines
 from pyredis.types.keyed import Keyed
@@ -26,8 +25,6 @@ class Hash(Keyed):
     """A hash. Read `fields` directly, but modify it only through the methods."""
 
     __slots__ = ("deadlines", "fields", "hashtable")
-
-    type_name: ClassVar[bytes] = b"hash"
 
     def __init__(self) -> None:
         """Create an empty hash."""

@@ -123,8 +123,6 @@ class List:
 
     __slots__ = ("items", "payload", "size")
 
-    type_name: Final = b"list"
-
     def __init__(self) -> None:
         """Create an empty list."""
         self.items: Items = []

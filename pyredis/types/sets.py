@@ -21,7 +21,7 @@ import re
 from collections.abc import Container, Iterable, Sequence
 from itertools import filterfalse, islice
 from random import Random
-from typing import ClassVar, Final
+from typing import Final
 
 from pyredis.types.keyed import Keyed
 from pyredis.types.limits import Limits
@@ -49,8 +49,6 @@ class Set(Keyed):
     """A set. Read `members` directly, but modify it only through the methods."""
 
     __slots__ = ("form", "members")
-
-    type_name: ClassVar[bytes] = b"set"
 
     def __init__(self) -> None:
         """Create an empty set. The first `add` determines its encoding."""

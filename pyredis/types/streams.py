@@ -34,14 +34,14 @@ tuple and 40 for the ID.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Final
 
 from pyredis.types.lists import entry_bytes, measure
 from pyredis.types.stream_groups import Group, saturating_increment
-from pyredis.types.stream_ids import ID_MAX, SEQ_MAX, format_id
+from pyredis.types.stream_ids import ID_MAX, SEQ_MAX
 from pyredis.types.weight import UNIT_BYTES, weights
 
 if TYPE_CHECKING:
@@ -191,9 +191,6 @@ class Stream:
         "nodes",
         "payload",
     )
-
-    type_name: Final = b"stream"
-    may_be_empty: Final = True
 
     def __init__(self) -> None:
         """Create an empty stream without groups."""
@@ -513,12 +510,6 @@ class Stream:
         return _radix_tree_size(keys) * len(self.nodes) // len(keys) if keys else 1
 
     # Interface common to all value types
-
-    def digest_parts(self) -> Iterable[bytes]:
-        """Yield the input for DEBUG DIGEST: the ID, fields and values of each entry."""
-        for entry_id, content in self:
-            yield format_id(entry_id).replace(b"-", b".")
-            yield from content
 
     def _check(self) -> None:
         """Assert every invariant."""

@@ -1,4 +1,4 @@
-"""The memory footprint (*weight*) of byte strings in CPython.
+"""The memory footprint (*weight*) of byte strings and other objects in CPython.
 
 A ``bytes`` object has 33 bytes of overhead and the allocator works in units of 16, so a string of n
 bytes uses n + 33 rounded up to a multiple of 16. Strings of length 0 or 1 are shared within the
@@ -12,11 +12,14 @@ While it is None, the only cost is one comparison.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Any, Final
+
+from pyredis.compiling import size_of
 
 UNIT_BYTES: Final = 16
 OBJECT_BYTES: Final = 56
 """The maximum overhead of a byte string stored in a list, in bytes."""
+INT_BYTES: Final = 32
 _REQUEST_BYTES: Final = 160  # an empty list, a 2-tuple that holds it, and a queue slot
 
 
@@ -34,3 +37,22 @@ def weights(items: Iterable[bytes]) -> int:
 def request_weight(argv: Sequence[bytes]) -> int:
     """Return the memory used by a queued command, in bytes. O(arguments)."""
     return _REQUEST_BYTES + 8 * len(argv) + weights(argv)
+
+
+def object_bytes(obj: object) -> int:
+    """Return the shallow size of an object, rounded up to the allocator's granularity."""
+    return -(-size_of(obj) // UNIT_BYTES) * UNIT_BYTES
+
+
+def string_bytes(value: bytes | bytearray | int) -> int:
+    """Return the memory size of a string value."""
+    if type(value) is bytes:
+        return weight(value)
+    return INT_BYTES if type(value) is int else object_bytes(value)
+
+
+def index_bytes(index: Any) -> int:
+    """Return the memory size of a ``KeyIndex`` without its keys, or 0 for None."""
+    if index is None:
+        return 0
+    return object_bytes(index) + object_bytes(index.order) + object_bytes(index.stale)

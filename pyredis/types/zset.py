@@ -34,7 +34,7 @@ from itertools import compress, islice
 from math import inf, isnan, nextafter
 from operator import eq, itemgetter
 from random import Random
-from typing import ClassVar, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyredis.protocol.doubles import parse_range_double
 from pyredis.types.blocks import Blocks, Entry
@@ -103,8 +103,6 @@ class ZSet:
     """A sorted set. Read `scores` directly, but modify it only through the methods."""
 
     __slots__ = ("index", "order", "payload", "scores", "skiplist")
-
-    type_name: ClassVar[bytes] = b"zset"
 
     def __init__(self) -> None:
         """Create an empty set."""

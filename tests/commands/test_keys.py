@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.commands.data.keys import duplicate
+from pyredis.datatypes.registry import type_of
 from pyredis.types.hashes import Hash
 from pyredis.types.lists import List
 from pyredis.types.sets import Set
@@ -165,7 +165,7 @@ def test_copies_share_nothing() -> None:
         ZSet.of([(b"a", 1.0)], 128, 64),
     ]
     for value in values:
-        twin = duplicate(value)
+        twin = type_of(value).copy(value)
         assert twin is not value
         assert type(twin) is type(value)
         assert len(twin) == len(value)

@@ -52,14 +52,14 @@ def test_gates_run_in_a_fixed_order() -> None:
 
 def test_some_modes_only_disable_the_hot_path(client: EngineClient) -> None:
     client("CLIENT", "NO-TOUCH", "ON")
-    assert names(client) == ["always"]
+    assert names(client) == ["admit_all"]
     client("CLIENT", "NO-TOUCH", "OFF")
     client.send("CLIENT", "REPLY", "OFF")
-    assert names(client) == ["always"]
+    assert names(client) == ["admit_all"]
     client.send("CLIENT", "REPLY", "ON")
     other = client.another()
     other("MONITOR")
-    assert names(client) == ["always"]
+    assert names(client) == ["admit_all"]
     client.engine.disconnect(other.session)
     assert names(client) == []
 

@@ -9,7 +9,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from pyredis.keyspace.database import TOUCH_LFU, TOUCH_NONE, Database, type_name
+from pyredis.datatypes.registry import type_of
+from pyredis.keyspace.database import TOUCH_LFU, TOUCH_NONE, Database
 from pyredis.keyspace.keyspace import Keyspace
 from pyredis.protocol.resp import Error
 from pyredis.types.lists import List
@@ -167,7 +168,7 @@ def _pass(db: Database, duration_ms: int) -> None:
 def test_typed_lookup_rejects_other_types(db: Database) -> None:
     for value in (b"", bytearray(), 7):
         db.put(b"a", value)
-        assert type_name(value) == b"string"
+        assert type_of(value).name == b"string"
         with pytest.raises(Error):
             db.read_as(b"a", List)
         with pytest.raises(Error):

@@ -13,7 +13,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from pyredis.keyspace.digest import ZERO, value_digest
+from pyredis.datatypes.digest import ZERO
+from pyredis.keyspace.digest import value_digest
 from pyredis.keyspace.expiry import PAGE_FIELDS
 from tests.keyspace.test_expiry import TickingClock
 from tests.support import EngineClient, Listener, new_client

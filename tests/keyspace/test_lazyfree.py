@@ -99,11 +99,10 @@ def test_only_internal_containers_are_dismantled() -> None:
         def __init__(self) -> None:
             self.held = shared
 
-        def __len__(self) -> int:
-            return 100
-
     lazyfree = LazyFree(SlowClock())
-    lazyfree.add(Foreign())
+    value = List()
+    value.items = deque(Foreign() for _ in range(100))
+    lazyfree.add(value)
     while lazyfree.run():
         pass
-    assert len(shared) == 1
+    assert (len(value), len(shared)) == (0, 1)

@@ -11,7 +11,8 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from pyredis.memory.ledger import EXPIRY_BYTES, MemoryAccounting, frame_bytes, value_bytes
+from pyredis.datatypes.registry import type_of
+from pyredis.memory.ledger import EXPIRY_BYTES, MemoryAccounting
 from pyredis.types.weight import weight, weights
 from tests.support import ROOT, EngineClient, new_client
 
@@ -214,9 +215,9 @@ def test_sample_is_extrapolated_to_the_remaining_keys(client: EngineClient) -> N
     for name in (b"h", b"s"):
         value = client.engine.ks.dbs[0].data[name]
         assert value.payload is None
-        exact = value_bytes(value)
-        assert exact > frame_bytes(value)
-        assert abs(value_bytes(value, 5) - exact) < exact / 50
+        exact = type_of(value).memory_bytes(value)
+        assert exact > type_of(value).frame_bytes(value)
+        assert abs(type_of(value).memory_bytes(value, 5) - exact) < exact / 50
 
 
 def test_census_runs_in_slices() -> None:

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.memory.ledger import value_bytes
+from pyredis.datatypes.registry import type_of
 from pyredis.ports.host import Host, MemoryUse
+from pyredis.types.weight import string_bytes
 from tests.support import EngineClient, Twin
 
 MB = 1 << 20
@@ -49,9 +50,9 @@ def memory_stats(client: EngineClient) -> dict[bytes, Any]:
 
 
 def test_string_size_includes_object_overhead() -> None:
-    assert value_bytes(b"x" * 100) == 144  # 33 + 100, rounded up to a multiple of 16
-    assert value_bytes(bytearray(1000)) >= 1000
-    assert value_bytes(5) == 32
+    assert string_bytes(b"x" * 100) == 144  # 33 + 100, rounded up to a multiple of 16
+    assert string_bytes(bytearray(1000)) >= 1000
+    assert string_bytes(5) == 32
 
 
 @pytest.mark.parametrize("kind", ["list", "set", "hash", "zset"])
@@ -71,8 +72,8 @@ def test_collection_estimates_are_close_to_the_real_size(
     client(command, "k", *args)
     value = client.engine.ks.dbs[0].data[b"k"]
     truth = deep_bytes(value, set())
-    assert 0.8 * truth < value_bytes(value, 0) < 1.3 * truth
-    assert 0.7 * truth < value_bytes(value) < 1.4 * truth
+    assert 0.8 * truth < type_of(value).memory_bytes(value, 0) < 1.3 * truth
+    assert 0.7 * truth < type_of(value).memory_bytes(value) < 1.4 * truth
 
 
 def deep_bytes(thing: object, seen: set[int]) -> int:

@@ -6,14 +6,16 @@ from typing import Any
 
 import pytest
 
-from pyredis.persistence.aof.commands import commands_for, write
+from pyredis.datatypes.registry import type_of
+from pyredis.persistence.aof.commands import write
 from pyredis.persistence.aof.syntax import AofReader
 from tests.support import EngineClient, ReplyError, Twin
 
 
 def requests(client: EngineClient, key: str) -> list[list[bytes]]:
     db = client.engine.ks.dbs[0]
-    wire = b"".join(commands_for(key.encode(), db.data[key.encode()]))
+    value = db.data[key.encode()]
+    wire = b"".join(type_of(value).commands(key.encode(), value))
     return [item.argv for item in AofReader().feed(wire)]
 
 

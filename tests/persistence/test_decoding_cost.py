@@ -7,10 +7,10 @@ import random
 
 import pytest
 
-from pyredis.persistence.rdb import listpack
-from pyredis.persistence.rdb.legacy import decode_ziplist
-from pyredis.persistence.rdb.lzf import decompress
-from pyredis.persistence.rdb.repeated import LOOSE, Layout
+from pyredis.codec import listpack
+from pyredis.codec.legacy import decode_ziplist
+from pyredis.codec.lzf import decompress
+from pyredis.codec.repeated import LOOSE, Layout
 from tests.soak.fuzz_restore import costs_too_much, lines_of, mutant, read
 from tests.support import new_client
 from tests.support.payloads import (

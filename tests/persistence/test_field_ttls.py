@@ -6,9 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyredis.codec.encoding import Encoder, Source
 from pyredis.config.config import Config
-from pyredis.persistence.rdb.encoding import Encoder, Source
-from pyredis.persistence.rdb.values import decode_value, encode_value, value_type
+from pyredis.datatypes.registry import type_of
+from pyredis.persistence.rdb.values import decode_value
 from pyredis.types.hashes import Hash
 from tests.support import EngineClient, new_client
 
@@ -17,8 +18,8 @@ LIMITS = Config()
 
 def body(value: Hash) -> tuple[int, bytes]:
     """Return the serialized type and body, whichever RDB version they need."""
-    kind = value_type(value, 10)
-    return kind, b"".join(encode_value(value, kind, Encoder(False)))
+    kind = type_of(value).rdb_type(value, 10)
+    return kind, b"".join(type_of(value).encode(value, kind, Encoder(False)))
 
 
 def read(kind: int, data: bytes) -> Hash | None:
@@ -63,7 +64,7 @@ def test_hash_without_ttls_is_a_plain_hash_in_older_formats() -> None:
     value = Hash.of({b"a": b"x"}, LIMITS)
     value.set_deadline(b"a", 1000)
     value.persist(b"a")
-    assert (value_type(value, 10), value_type(value, 12)) == (16, 25)
+    assert (type_of(value).rdb_type(value, 10), type_of(value).rdb_type(value, 12)) == (16, 25)
 
 
 def test_dump_after_an_hexpire_that_set_nothing() -> None:

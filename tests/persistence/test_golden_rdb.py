@@ -9,10 +9,11 @@ from typing import Any
 
 import pytest
 
+from pyredis.codec.encoding import crc64
 from pyredis.config.config import Config
+from pyredis.datatypes.registry import type_of
 from pyredis.persistence.rdb.dataset import load
-from pyredis.persistence.rdb.encoding import crc64
-from pyredis.tools.rdb_view import json_value, plain_text
+from pyredis.tools.rdb_view import plain_text
 
 X65 = "78" * 65
 LATE_MS = 9_000_000_000_000
@@ -131,7 +132,8 @@ def test_golden_bytes_decode_to_the_expected_value(
     version: int, kind: int, body: str, expected: Any
 ) -> None:
     for later in range(version, 16):
-        assert json_value(read(later, kind, body), plain_text) == expected
+        value = read(later, kind, body)
+        assert type_of(value).to_json(value, plain_text) == expected
 
 
 def test_every_rdb_type_is_covered() -> None:

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pyredis.persistence.rdb import listpack
-from pyredis.persistence.rdb.legacy import (
+from pyredis.codec import listpack
+from pyredis.codec.legacy import (
     decode_intset,
     decode_ziplist,
     decode_zipmap,

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pyredis.persistence.rdb.lzf import compress, decompress
+from pyredis.codec.lzf import compress, decompress
 
 texts = st.one_of(
     st.binary(max_size=300),

@@ -13,12 +13,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyredis.codec.encoding import Encoder, Source, Truncated, crc64, encode_length
 from pyredis.config.config import Config
 from pyredis.inmemory.disk import SimDisk
 from pyredis.keyspace.digest import data_digest
 from pyredis.keyspace.keyspace import Keyspace
 from pyredis.persistence.rdb.dataset import Dataset, Loader, load
-from pyredis.persistence.rdb.encoding import Encoder, Source, Truncated, crc64, encode_length
 from pyredis.persistence.rdb.format import (
     Aux,
     End,

@@ -7,6 +7,7 @@ import itertools
 import pytest
 
 from pyredis.config.file import rewrite
+from pyredis.datatypes.lists import ListType
 from pyredis.persistence.rdb import writer
 from pyredis.protocol.resp import encode_command
 from tests.replication.helpers import (
@@ -26,7 +27,7 @@ def test_unsupported_snapshot_is_requested_only_once(
     primary, replica = group.add("primary"), group.add("replica", repl_diskless_load=directly)
     primary("RPUSH", "l", "1")
     with monkeypatch.context() as patch:
-        patch.setattr(writer, "plain_type", lambda value, version: 30)
+        patch.setattr(ListType, "inline_type", lambda self, value, version: 30)
         replica.follow(primary)
         group.wait(60_000)
     assert syncs(primary) == (1, 0)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.persistence.rdb import writer
+from pyredis.datatypes.lists import ListType
 from pyredis.protocol.resp import encode_command
 from tests.support.group import Group
 
@@ -135,7 +135,7 @@ def test_a_replica_continues_if_the_full_sync_cannot_be_loaded(
     group = Group()
     primary, replica = group.pair()
     primary("RPUSH", "list", 1)
-    monkeypatch.setattr(writer, "plain_type", lambda value, version: 30)
+    monkeypatch.setattr(ListType, "inline_type", lambda self, value, version: 30)
     for number in range(2):
         inject(primary, "JSON.SET document $ 1")
         primary("SET", "a", number)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.persistence.rdb.encoding import crc64
-from pyredis.persistence.rdb.format import module_name
+from pyredis.codec.encoding import crc64
+from pyredis.codec.module_data import module_name
 from pyredis.tools.cli import main
 from pyredis.tools.console import Progress, format_size, format_table, printable
 from tests.support import RealRedis

@@ -27,14 +27,12 @@ from pyredis.cluster.model.slots import SLOTS, slot_of
 from pyredis.cluster.server import keys
 from pyredis.cluster.server.migration.wire import CHUNK_MAX_BYTES, chunk
 from pyredis.cluster.server.routes import FIRST, key_positions
+from pyredis.datatypes.registry import type_of
 from pyredis.engine.hotpath import LENGTHS, LINES
-from pyredis.keyspace.database import STRING_TYPES
-from pyredis.memory.ledger import value_bytes
-from pyredis.persistence.aof.commands import commands_for
 from pyredis.persistence.rdb import payload
 from pyredis.protocol.resp import CRLF, RequestReader, encode_command
 from pyredis.specs.keys import find_keys
-from pyredis.types.streams import Stream
+from pyredis.types.strings import STRING_TYPES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -158,7 +156,7 @@ class Copy:
         if value is None:
             return encode_command((b"UNLINK", key))
         if _is_large(value):
-            snapshot = bytes(value) if type(value) in STRING_TYPES else value.copy()
+            snapshot = type_of(value).copy(value)
             self._large = _sliced(_rebuild(key, snapshot, expiry_ms))
             return encode_command((b"UNLINK", key))
         dumped = payload.dump(value, self._engine.config.rdb_version, compresses=False)
@@ -177,20 +175,19 @@ class Copy:
 
 def _is_large(value: Value) -> bool:
     """Return whether a value is too large for one RESTORE, estimating from a few elements."""
-    if type(value) not in STRING_TYPES:
-        groups = value.groups.values() if type(value) is Stream else ()
-        if len(value) + sum(len(group.pending) for group in groups) > LARGE_ELEMENTS:
-            return True
-    return value_bytes(value, samples=8) > LARGE_BYTES
+    record = type_of(value)
+    if record.free_effort(value) > LARGE_ELEMENTS:
+        return True
+    return record.memory_bytes(value, samples=8) > LARGE_BYTES
 
 
 def _rebuild(key: bytes, value: Value, expiry_ms: int | None) -> Iterator[bytes]:
     """Yield small commands that together recreate a value and its expiry time."""
-    if type(value) is bytes:
+    if type(value) in STRING_TYPES:  # the only type whose command can be split at any byte
         for part in _sliced([value]):
-            yield encode_command((b"APPEND", key, part))
+            yield encode_command((b"APPEND", key, bytes(part)))
     else:
-        yield from commands_for(key, value)
+        yield from type_of(value).commands(key, value)
     if expiry_ms is not None:
         yield encode_command((b"PEXPIREAT", key, b"%d" % expiry_ms))
 

@@ -14,10 +14,11 @@ from typing import Final
 
 from pyredis.commands.args import INT64_MAX, INT64_MIN, NOT_FLOAT, canonical_integer, integer
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import STRING_TYPES, WRONGTYPE, RawInteger
+from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.doubles import add_long_doubles, format_long_double, parse_long_double
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, first
+from pyredis.types.strings import STRING_TYPES, RawInteger
 
 command = CommandGroup("string", acl="string")
 

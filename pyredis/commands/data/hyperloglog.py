@@ -13,10 +13,11 @@ from typing import Final
 from pyredis.commands.args import c_string
 from pyredis.commands.data.strings import editable
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import STRING_TYPES, WRONGTYPE, Value
+from pyredis.keyspace.database import WRONGTYPE, Value
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 from pyredis.specs.registry import CommandGroup, first, span
 from pyredis.types import hll
+from pyredis.types.strings import STRING_TYPES
 
 command = CommandGroup("hyperloglog", acl="hyperloglog")
 

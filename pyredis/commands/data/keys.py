@@ -14,8 +14,9 @@ from typing import Final
 
 from pyredis.commands.args import NO_SUCH_KEY, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
+from pyredis.datatypes.registry import type_of
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import Database, RawInteger, Value, type_name
+from pyredis.keyspace.database import Database
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 from pyredis.specs.registry import CommandGroup, first, span
@@ -108,7 +109,7 @@ def exists(ctx: Context, *keys: bytes) -> Reply:
 def type_(ctx: Context, key: bytes) -> Reply:
     """Returns the type of the value at a key, or "none" if the key does not exist."""
     value = ctx.db.read_no_touch(key)
-    return _NO_TYPE if value is None else Simple(type_name(value))
+    return _NO_TYPE if value is None else Simple(type_of(value).name)
 
 
 @command(
@@ -169,7 +170,7 @@ def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
         page = [
             key
             for key, value in looked_up
-            if value is not None and type_name(value) == options.type
+            if value is not None and type_of(value).name.lower() == options.type
         ]
     elif db.expires:
         page = [key for key in page if key not in db.expires or db.peek(key) is not None]
@@ -275,7 +276,7 @@ def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Re
         if not replace:
             return 0
         _remove_overwritten(ctx, target, destination)
-    target.put(destination, twin := duplicate(value))
+    target.put(destination, twin := type_of(value).copy(value))
     target.track_field_expiry(destination, twin)
     if expiry_ms is not None:
         target.set_expiry(destination, expiry_ms)
@@ -312,16 +313,6 @@ def database(ctx: Context, arg: bytes) -> Database:
     if not 0 <= index < len(ctx.ks.dbs):
         raise Error(DB_OUT_OF_RANGE)
     return ctx.ks.dbs[index]
-
-
-def duplicate(value: Value) -> Value:
-    """Return a copy of a value that shares no mutable state with it. O(n)."""
-    kind = type(value)
-    if kind is bytes or kind is int or kind is RawInteger:
-        return value
-    if kind is bytearray:
-        return bytearray(value)
-    return value.copy()
 
 
 def _remove_overwritten(ctx: Context, db: Database, key: bytes) -> None:

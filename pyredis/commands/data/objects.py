@@ -16,14 +16,14 @@ from typing import Final
 from pyredis.commands.args import canonical_integer
 from pyredis.commands.help import help_reply
 from pyredis.config.config import Config
+from pyredis.datatypes.registry import type_of
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import RawInteger, Value
+from pyredis.keyspace.database import Value
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, first
 
 command = CommandGroup("generic", acl="keyspace")
 
-EMBSTR_MAX_BYTES: Final = 44
 _SHARED_COUNT: Final = 10_000
 _SHARED_REFERENCES: Final = (1 << 31) - 1
 
@@ -58,7 +58,7 @@ def object_(ctx: Context) -> Reply:
 def object_encoding(ctx: Context, key: bytes) -> Reply:
     """Returns the internal encoding of the value at a key."""
     value = _lookup(ctx, key)
-    return None if value is None else encoding_name(value, ctx.config)
+    return None if value is None else type_of(value).encoding(value, ctx.config)
 
 
 @command(
@@ -138,23 +138,6 @@ def _lookup(ctx: Context, key: bytes) -> Value | None:
     else:
         ctx.ks.hits += 1
     return value
-
-
-def encoding_name(value: Value, config: Config) -> bytes:
-    """Return the encoding that OBJECT ENCODING reports for a value. Has no side effects."""
-    kind = type(value)
-    if kind is bytes:
-        if canonical_integer(value) is not None:
-            return b"int"
-        return b"embstr" if len(value) <= EMBSTR_MAX_BYTES else b"raw"
-    if kind is RawInteger:
-        return b"embstr"
-    if kind is int:
-        return b"int"
-    if kind is bytearray:
-        return b"raw"
-    name: bytes = value.encoding(config)
-    return name
 
 
 def reference_count(value: Value, config: Config) -> int:

@@ -25,9 +25,9 @@ from pyredis.commands.data.strings import (
     put_with_expiry,
 )
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import STRING_TYPES
 from pyredis.protocol.resp import Error, Reply
 from pyredis.specs.registry import CommandGroup, KeySpec, first
+from pyredis.types.strings import STRING_TYPES
 
 command = CommandGroup("string", acl="string")
 

@@ -21,10 +21,11 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import STRING_TYPES, WRONGTYPE, Database, RawInteger, Value
+from pyredis.keyspace.database import WRONGTYPE, Database, Value
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.specs.registry import CommandGroup, first, span
 from pyredis.types.lcs import lcs_length, lcs_runs
+from pyredis.types.strings import STRING_TYPES, RawInteger
 from pyredis.types.xxh3 import xxh3_64
 
 command = CommandGroup("string", acl="string")

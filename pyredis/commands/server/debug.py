@@ -14,16 +14,17 @@ import textwrap
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+from pyredis.codec.codes import VERSION_DEFAULT
+from pyredis.codec.encoding import Encoder
 from pyredis.commands.args import INT64_MAX, integer, integer_in
-from pyredis.commands.data.objects import encoding_name, reference_count
+from pyredis.commands.data.objects import reference_count
 from pyredis.commands.server.config import allowed, rewrite
+from pyredis.datatypes.registry import type_of
 from pyredis.engine.context import Context
 from pyredis.engine.gates import LOADING
 from pyredis.keyspace.database import Value
 from pyredis.node.context import DataContext
 from pyredis.node.reload import reload_aof, reload_snapshot
-from pyredis.persistence.rdb.encoding import Encoder
-from pyredis.persistence.rdb.values import VERSION_DEFAULT, encode_value, value_type
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.integers import leading_integer
 from pyredis.protocol.quoting import parse_memory, quote
@@ -41,10 +42,6 @@ from pyredis.protocol.resp import (
     Verbatim,
 )
 from pyredis.specs.registry import CommandGroup
-from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
-from pyredis.types.sets import Set
-from pyredis.types.zset import ZSet
 
 command = CommandGroup("server")
 
@@ -54,7 +51,6 @@ _NOT_ALLOWED: Final = (
     "configuration file, and then restart the server."
 )
 _LRU_CLOCK_MAX: Final = (1 << 24) - 1
-_DEQUE_BLOCK: Final = 64
 _PACKED_MAX_BYTES: Final = 1 << 32
 _ARGS_MAX: Final = 1 << 20
 
@@ -386,7 +382,8 @@ def _digest(ctx: Context) -> Reply:
 @_sub("DIGEST-VALUE", 0, 1 << 40, usage="<key> [<key> ...]")
 def _digest_value(ctx: Context, *keys: bytes) -> Reply:
     """Return a digest of the value of each key."""
-    from pyredis.keyspace.digest import ZERO, value_digest
+    from pyredis.datatypes.digest import ZERO
+    from pyredis.keyspace.digest import value_digest
 
     digests: list[Reply] = []
     with ctx.ks.untracked_access():
@@ -401,27 +398,22 @@ def _digest_value(ctx: Context, *keys: bytes) -> Reply:
 def _object(ctx: Context, key: bytes) -> Reply:
     """Show low-level information about a key, such as its encoding, size and idle time."""
     value = _existing(ctx, key)
+    record = type_of(value)
     idle_s = 0 if ctx.ks.lfu else ctx.db.idle_seconds(key)
     text = (
         f"Value at:{id(value):#x} refcount:{reference_count(value, ctx.config)} "
-        f"encoding:{encoding_name(value, ctx.config).decode()} "
+        f"encoding:{record.encoding(value, ctx.config).decode()} "
         f"serializedlength:{_serialized_bytes(value, ctx.config.rdbcompression)} "
         f"lru:{(ctx.ks.lru_clock - idle_s) & _LRU_CLOCK_MAX} lru_seconds_idle:{idle_s}"
     )
-    if isinstance(value, List) and value.encoding(ctx.config) == b"quicklist":
-        nodes = -(-len(value) // _DEQUE_BLOCK)
-        text += (
-            f" ql_nodes:{nodes} ql_avg_node:{len(value) / nodes:.2f} "
-            f"ql_listpack_max:{ctx.config.list_max_listpack_size} ql_compressed:0 "
-            f"ql_uncompressed_size:{sum(map(len, value))}"
-        )
-    return Simple(text.encode())
+    return Simple((text + record.debug_fields(value, ctx.config)).encode())
 
 
 def _serialized_bytes(value: Value, compresses: bool) -> int:
     """Return the size of a value in an RDB file, excluding its type byte."""
-    kind = value_type(value, VERSION_DEFAULT)
-    return sum(map(len, encode_value(value, kind, Encoder(compresses))))
+    record = type_of(value)
+    kind = record.rdb_type(value, VERSION_DEFAULT)
+    return sum(map(len, record.encode(value, kind, Encoder(compresses))))
 
 
 def _existing(ctx: Context, key: bytes) -> Value:
@@ -435,21 +427,13 @@ def _existing(ctx: Context, key: bytes) -> Value:
 def _listpack(ctx: Context, key: bytes) -> Reply:
     """Print the elements of a listpack-encoded value, in order, to standard output."""
     value = _existing(ctx, key)
-    if encoding_name(value, ctx.config) not in (b"listpack", b"listpackex"):
+    entries = type_of(value).listpack_entries(value, ctx.config)
+    if entries is None:
         raise Error("ERR Not a listpack encoded object.")
-    entries = _entries(value)
     lines = [f"{{total entries {len(entries)}}}"]
     lines += (f"{at}: {quote(entry).decode()}" for at, entry in enumerate(entries))
     ctx.engine.host.show("\n".join(lines) + "\n")
     return Simple(b"Listpack structure printed on stdout")
-
-
-def _entries(value: Any) -> list[bytes]:
-    if isinstance(value, Hash):
-        return [part for pair in value.fields.items() for part in pair]
-    if isinstance(value, ZSet):
-        return [part for score, member in value for part in (member, b"%.17g" % score)]
-    return value.listing() if isinstance(value, Set) else list(value)
 
 
 @_sub("HTSTATS", 1, usage="<dbid>")
@@ -467,14 +451,7 @@ def _htstats(ctx: Context, index: bytes) -> Reply:
 def _htstats_key(ctx: Context, key: bytes) -> Reply:
     """Describe the hash table of a value."""
     value = _existing(ctx, key)
-    table: dict[bytes, Any] | None = None
-    if encoding_name(value, ctx.config) in (b"hashtable", b"skiplist"):
-        if isinstance(value, Hash):
-            table = value.fields
-        elif isinstance(value, Set):
-            table = value.members
-        elif isinstance(value, ZSet):
-            table = value.scores
+    table = type_of(value).hash_table(value)
     if table is None:
         raise Error(
             "ERR The value stored at the specified key is not represented using an hash table"

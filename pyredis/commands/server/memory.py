@@ -10,8 +10,9 @@ from typing import Any, Final
 
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.help import help_reply
+from pyredis.datatypes.registry import type_of
 from pyredis.engine.context import Context
-from pyredis.memory.ledger import key_bytes, value_bytes
+from pyredis.memory.ledger import key_bytes
 from pyredis.node.context import DataContext
 from pyredis.node.overview import Overview, overview, percent, ratio
 from pyredis.protocol.resp import OK, Error, Reply, Verbatim
@@ -64,7 +65,7 @@ def memory_usage(ctx: Context, key: bytes, *options: bytes) -> Reply:
     value = ctx.db.data.get(key)
     if value is None:
         return None
-    return key_bytes(ctx.db, key) + value_bytes(value, samples)
+    return key_bytes(ctx.db, key) + type_of(value).memory_bytes(value, samples)
 
 
 @command(

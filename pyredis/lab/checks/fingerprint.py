@@ -13,13 +13,12 @@ Cost: that of the digest, and a sort of the keys that have a TTL and of all stre
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
+from pyredis.datatypes.registry import type_of
 from pyredis.keyspace.digest import data_digest
-from pyredis.types.hashes import Hash
-from pyredis.types.streams import Stream
 
 if TYPE_CHECKING:
     from pyredis.keyspace.database import Database
@@ -34,27 +33,6 @@ def fingerprint(dbs: Iterable[Database]) -> str:
     return hasher.hexdigest()
 
 
-def _not_in_digest(db: Database) -> Iterator[Any]:
-    data = db.data
-    for key in sorted(db.field_deadlines.when):
-        value = data.get(key)
-        if type(value) is Hash and value.deadlines:
-            yield key, sorted(value.deadlines.when.items())
-    for key in sorted(key for key, value in data.items() if type(value) is Stream):
-        stream = data[key]
-        assert isinstance(stream, Stream)
-        yield key, stream.last_id, stream.max_deleted_id, stream.entries_added, _groups(stream)
-
-
-def _groups(stream: Stream) -> list[Any]:
-    return [
-        (
-            name,
-            group.last_id,
-            sorted(
-                (entry_id, nack.consumer, nack.delivered)
-                for entry_id, nack in group.pending.items()
-            ),
-        )
-        for name, group in sorted(stream.groups.items())
-    ]
+def _not_in_digest(db: Database) -> list[tuple[Any, ...]]:
+    states = ((key, type_of(value).undigested_state(value)) for key, value in db.data.items())
+    return sorted((key, *state) for key, state in states if state)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from pyredis.codec.module_data import module_name
 from pyredis.persistence.rdb.format import (
     Aux,
     FunctionCode,
@@ -19,7 +20,6 @@ from pyredis.persistence.rdb.format import (
     RdbError,
     SelectDb,
     UnreadableError,
-    module_name,
 )
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.types.limits import Limits

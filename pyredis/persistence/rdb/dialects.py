@@ -16,8 +16,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from pyredis.persistence.rdb.encoding import Unsupported
-from pyredis.persistence.rdb.field_ttls import decode_valkey
+from pyredis.codec.codes import VERSION_FIELD_TTLS
+from pyredis.codec.encoding import Unsupported
+from pyredis.datatypes.field_ttls import decode_valkey
+from pyredis.datatypes.registry import DECODERS
 from pyredis.persistence.rdb.format import (
     FUNCTION_PRE_RELEASE,
     HEADER_BYTES,
@@ -27,8 +29,6 @@ from pyredis.persistence.rdb.format import (
     MAGIC_VALKEY,
 )
 from pyredis.persistence.rdb.values import (
-    DECODERS,
-    VERSION_FIELD_TTLS,
     Decode,
     decode_value,
     decoding,

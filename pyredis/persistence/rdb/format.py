@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.persistence.rdb.encoding import Unsupported
+from pyredis.codec.encoding import Unsupported
 
 if TYPE_CHECKING:
     from pyredis.keyspace.database import Value
@@ -69,12 +69,6 @@ def to_rdb_error(cause: ValueError, offset: int, key: bytes | None = None) -> Rd
     """Wrap a decoding error in an RdbError, or an UnreadableError for unsupported content."""
     kind = UnreadableError if isinstance(cause, Unsupported) else RdbError
     return kind(str(cause), offset, key)
-
-
-def module_name(module_id: int) -> str:
-    """Decode the name in a module type ID: nine 6-bit characters, then a 10-bit version."""
-    letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-    return "".join(letters[module_id >> shift & 63] for shift in range(58, 9, -6))
 
 
 # Events

@@ -8,17 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.codec.codes import VERSION_DEFAULT, version_of
+from pyredis.codec.encoding import Encoder, Source, Truncated, Unsupported, crc64
+from pyredis.datatypes.registry import type_of
 from pyredis.persistence.rdb.dialects import dialect_of
-from pyredis.persistence.rdb.encoding import Encoder, Source, Truncated, Unsupported, crc64
-from pyredis.persistence.rdb.field_ttls import is_listpackex
 from pyredis.persistence.rdb.format import CHECKSUM_BYTES, RdbError, to_rdb_error
-from pyredis.persistence.rdb.values import (
-    HASH_TTLS_LISTPACK,
-    VERSION_DEFAULT,
-    encode_value,
-    value_type,
-    version_of,
-)
 from pyredis.types.limits import Limits
 
 if TYPE_CHECKING:
@@ -32,9 +26,10 @@ def dump(value: Value, version: int = VERSION_DEFAULT, compresses: bool = True) 
 
     The payload gets a higher version than ``version`` if the value's type requires it.
     """
-    kind = HASH_TTLS_LISTPACK if is_listpackex(value) else value_type(value, version)
+    record = type_of(value)
+    kind = record.dump_type(value, version)
     version = max(version, version_of(kind))
-    body = b"".join(encode_value(value, kind, Encoder(compresses)))
+    body = b"".join(record.encode(value, kind, Encoder(compresses)))
     payload = b"%c%b%b" % (kind, body, version.to_bytes(_VERSION_BYTES, "little"))
     return payload + crc64(payload).to_bytes(CHECKSUM_BYTES, "little")
 

@@ -16,8 +16,11 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.codec.codes import MODULE
+from pyredis.codec.encoding import Source, Truncated, Unsupported, crc64, unknown
+from pyredis.codec.module_data import skip_fields
+from pyredis.datatypes.registry import find_module_type
 from pyredis.persistence.rdb.dialects import Dialect, dialect_of, read_header
-from pyredis.persistence.rdb.encoding import Source, Truncated, Unsupported, crc64, unknown
 from pyredis.persistence.rdb.format import (
     AUX,
     CHECKSUM_BYTES,
@@ -49,7 +52,6 @@ from pyredis.persistence.rdb.format import (
     SlotInfo,
     to_rdb_error,
 )
-from pyredis.persistence.rdb.values import MODULE
 from pyredis.types.hashes import Hash
 from pyredis.types.limits import Limits
 
@@ -60,7 +62,6 @@ _UNKNOWN_SIZE: Final = 1 << 48  # no record is larger
 _MEMBER: Final = b"keydb-subexpire-key"
 _MEMBER_EXPIRY: Final = b"keydb-subexpire-when"
 _MEMCACHED: Final = 2  # Dragonfly key flag: four bytes of memcached flags follow
-_MODULE_SIGNED, _MODULE_UNSIGNED, _MODULE_FLOAT, _MODULE_DOUBLE, _MODULE_STRING = range(1, 6)
 
 
 class _KeyPrefixes(NamedTuple):
@@ -95,9 +96,9 @@ class Reader:
         """Create a parser. ``limits`` determines the encodings of loaded values.
 
         ``checks`` enables checksum verification. With ``details`` (for tools), every key is a
-        ``Key`` event with all fields set, and module values are skipped. ``strict`` rejects
-        inconsistent values. If the file size ``total_bytes`` is given, a record that claims to
-        extend beyond it is rejected immediately.
+        ``Key`` event with all fields set, and values of unknown modules are skipped. ``strict``
+        rejects inconsistent values. If the file size ``total_bytes`` is given, a record that claims
+        to extend beyond it is rejected immediately.
         """
         self.version = 0
         self.done = False
@@ -297,64 +298,66 @@ class Reader:
         """Read one record of any kind. Raises Short or ValueError before anything changes."""
         self._name = None
         start = source.pos
-        marks = self._prefixes
+        prefixes = self._prefixes
         code = source.byte()
         while code >= OPCODES:
-            mark = self._read_prefix(code, source, marks)
-            if mark is None:
+            updated = self._read_prefix(code, source, prefixes)
+            if updated is None:
                 self._other(code, source, self.offset + start)
-                self._prefixes = marks
+                self._prefixes = prefixes
                 return
-            marks = mark
+            prefixes = updated
             code = source.byte()
         name = self._name = source.string()
         if self._details:
-            self._detailed(code, source, start, marks)
+            self._detailed(code, source, start, prefixes)
         else:
-            if marks.has_metadata:
+            if prefixes.has_metadata:
                 raise Unsupported("metadata that a module has given a key cannot be read")
             value = self._dialect.decode(code, source, self._limits)
-            self._add(name, value, marks, self.offset + start)
+            self._add(name, value, prefixes, self.offset + start)
         self._prefixes = _NO_PREFIXES
 
-    def _read_prefix(self, code: int, source: Source, marks: _KeyPrefixes) -> _KeyPrefixes | None:
-        """Return ``marks`` updated with the key prefix ``code``, or None if it is no prefix."""
+    def _read_prefix(
+        self, code: int, source: Source, prefixes: _KeyPrefixes
+    ) -> _KeyPrefixes | None:
+        """Return ``prefixes`` updated with the key prefix ``code``, or None if it is no prefix."""
         if code == EXPIRY_MS:
             when_ms = int.from_bytes(source.take(8), "little", signed=True)
-            return marks._replace(expiry_ms=when_ms)
+            return prefixes._replace(expiry_ms=when_ms)
         if code == EXPIRY_S:
             when_s = int.from_bytes(source.take(4), "little", signed=True)
-            return marks._replace(expiry_ms=when_s * 1000)
+            return prefixes._replace(expiry_ms=when_s * 1000)
         if code == IDLE:
-            return marks._replace(idle_s=source.length())
+            return prefixes._replace(idle_s=source.length())
         if code == FREQUENCY:
-            return marks._replace(frequency=source.byte())
+            return prefixes._replace(frequency=source.byte())
         if code not in self._dialect.prefixes:
             return None
         if code == KEY_METADATA:
             for _ in range(source.count(5)):
                 source.take(4)
-                _module_data(source)
-            return marks._replace(has_metadata=True)
+                skip_fields(source)
+            return prefixes._replace(has_metadata=True)
         flags = source.take(4)
         if flags[0] & _MEMCACHED:
             source.take(4)
-        return marks
+        return prefixes
 
-    def _detailed(self, code: int, source: Source, start: int, marks: _KeyPrefixes) -> None:
+    def _detailed(self, code: int, source: Source, start: int, prefixes: _KeyPrefixes) -> None:
         """Read the value of a key, and add a ``Key`` event with all its details."""
         assert self._name is not None
         value: Value | None = None
-        module_id = _module_value(source) if code == MODULE else 0
+        module_id = _skip_unknown_module(source) if code == MODULE else 0
         if not module_id:
             value = self._dialect.decode(code, source, self._limits)
         self._latest = self._name, value
         details = (self.offset + start, code, source.pos - start, module_id)
-        self._events.append(Key(self._name, value, *marks[:3], *details))
+        self._events.append(Key(self._name, value, *prefixes[:3], *details))
 
-    def _add(self, name: bytes, value: Value | None, marks: _KeyPrefixes, offset: int) -> None:
+    def _add(self, name: bytes, value: Value | None, prefixes: _KeyPrefixes, offset: int) -> None:
         """Add a parsed key to the current ``KeyBatch``, or emit a separate ``Key`` event for it."""
-        expiry_ms, idle_s, frequency, _ = marks
+        expiry_ms, idle_s, frequency, _ = prefixes
         if value is not None and idle_s is None and frequency is None:
             if name in self._run:
                 raise ValueError("key that is there twice")
@@ -418,24 +421,16 @@ def _module_aux(source: Source) -> int:
     module_id = source.length()
     for _ in range(2):  # the tag and value of "when": before or after the keyspace
         source.length()
-    _module_data(source)
+    skip_fields(source)
     return module_id
 
 
-def _module_value(source: Source) -> int:
-    """Skip a module value and return the module's ID."""
+def _skip_unknown_module(source: Source) -> int:
+    """Skip a module value and return its module ID; if its type is known, stay and return 0."""
+    start = source.pos
     module_id = source.length()
-    _module_data(source)
+    if find_module_type(module_id) is not None:
+        source.pos = start
+        return 0
+    skip_fields(source)
     return module_id
-
-
-def _module_data(source: Source) -> None:
-    while code := source.length():
-        if code in (_MODULE_SIGNED, _MODULE_UNSIGNED):
-            source.length()
-        elif code in (_MODULE_FLOAT, _MODULE_DOUBLE):
-            source.take(4 if code == _MODULE_FLOAT else 8)
-        elif code == _MODULE_STRING:
-            source.string()
-        else:
-            raise ValueError("module data of unknown kind")

@@ -15,19 +15,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
-from itertools import chain, islice, repeat
-from operator import itemgetter
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from pyredis.persistence.rdb.encoding import (
+from pyredis.codec.codes import (
+    VERSION_DEFAULT,
+    VERSION_LISTPACK,
+    VERSION_MAX,
+    VERSION_MIN,
+    version_of,
+)
+from pyredis.codec.encoding import (
     COMPRESSIBLE_BYTES,
     HEADS,
     Encoder,
     crc64,
-    encode_double,
     encode_integer,
     encode_length,
 )
+from pyredis.datatypes.registry import BY_CLASS
 from pyredis.persistence.rdb.format import (
     AUX,
     CHECKSUM_BYTES,
@@ -39,19 +45,6 @@ from pyredis.persistence.rdb.format import (
     RESIZE,
     SELECT,
 )
-from pyredis.persistence.rdb.values import (
-    VERSION_DEFAULT,
-    VERSION_LISTPACK,
-    VERSION_MAX,
-    VERSION_MIN,
-    encode_value,
-    plain_type,
-    value_type,
-    version_of,
-)
-from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
-from pyredis.types.zset import ZSet
 
 if TYPE_CHECKING:
     from pyredis.keyspace.database import Database
@@ -63,8 +56,6 @@ _SHORT_HEADS: Final = HEADS[:COMPRESSIBLE_BYTES]
 _PLAIN_TYPES: Final = {bytes}
 _NUMBER_BYTES: Final = 12  # longer strings are never integer-encoded
 _TEXTS_MAX: Final = 4096
-_score: Final = itemgetter(0)
-_member: Final = itemgetter(1)
 
 
 class AccessData(Enum):
@@ -205,15 +196,15 @@ def _records_of(
     previous string, such as opcodes, types, counts and scores. This allows a thousand strings to be
     encoded with a few calls.
     """
-    expires, marks, version = db.expires, options.access_data, options.version
+    expires, access_data, version = db.expires, options.access_data, options.version
     texts: list[bytes] = []
     leads: list[bytes] = []
     lead, size = b"", 0
     for name, value in zip(names, values, strict=True):
         if name in expires:
             lead += b"\xfc" + expires[name].to_bytes(8, "little", signed=True)
-        if marks is not AccessData.NONE:
-            lead += _encode_access_data(db, name, marks)
+        if access_data is not AccessData.NONE:
+            lead += _encode_access_data(db, name, access_data)
         texts.append(name)
         kind = type(value)
         if kind is bytes:
@@ -228,15 +219,15 @@ def _records_of(
         elif kind is int:
             leads.append(lead + b"\0")
             lead = encode_integer(value)
-        elif code := plain_type(value, version):
+        elif code := (record := BY_CLASS[kind]).inline_type(value, version):
             leads += (lead + HEADS[code], encode_length(len(value)))
-            lead = _add_elements(value, texts, leads)
+            lead = record.inline(value, texts, leads)
         else:
-            code = value_type(value, version)
+            code = record.rdb_type(value, version)
             if version_of(code) > version:
                 on_newer(f"TTLs of fields, in key {repr(name)[1:]}")
             leads.append(lead + HEADS[code])
-            pieces = iter(encode_value(value, code, encoder))
+            pieces = iter(record.encode(value, code, encoder))
             lead = next(pieces)
             for piece in pieces:
                 if texts:
@@ -253,31 +244,8 @@ def _records_of(
     yield encoder.interleaved(leads, texts) + lead
 
 
-def _encode_access_data(db: Database, name: bytes, marks: AccessData) -> bytes:
+def _encode_access_data(db: Database, name: bytes, access_data: AccessData) -> bytes:
     """Encode the LRU idle time or LFU counter that precedes a key."""
-    if marks is AccessData.IDLE:
+    if access_data is AccessData.IDLE:
         return bytes((IDLE,)) + encode_length(db.idle_seconds(name))
     return bytes((FREQUENCY, db.frequency(name)))
-
-
-def _add_elements(value: Any, texts: list[bytes], leads: list[bytes]) -> bytes:
-    """Append a collection's elements to ``texts``, and the bytes before each to ``leads``.
-
-    The caller has already appended the first element's lead. Return the bytes that follow the last
-    element, which begin the next lead.
-    """
-    kind = type(value)
-    if kind is ZSet:
-        order = list(value)[::-1]  # descending, so that Redis inserts each at the skiplist head
-        texts += map(_member, order)
-        scores = list(map(encode_double, map(_score, order)))
-        last = scores.pop()
-        leads += scores
-        return last
-    if kind is Hash:
-        texts += chain.from_iterable(value.fields.items())
-        leads += repeat(b"", 2 * len(value) - 1)
-    else:
-        texts += value.items if kind is List else value.members
-        leads += repeat(b"", len(value) - 1)
-    return b""

@@ -33,7 +33,7 @@ from typing import Final
 
 from anycrc import Model
 
-from pyredis.persistence.rdb.lzf import compress, decompress
+from pyredis.codec.lzf import compress, decompress
 
 HEADS: Final = tuple(bytes((size,)) for size in range(64))
 """The encoded forms of the one-byte lengths, 0 to 63."""

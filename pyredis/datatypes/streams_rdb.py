@@ -32,9 +32,9 @@ from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Final
 
-from pyredis.persistence.rdb import listpack
-from pyredis.persistence.rdb.encoding import Encoder, Source, encode_length
-from pyredis.persistence.rdb.repeated import LOOSE
+from pyredis.codec import listpack
+from pyredis.codec.encoding import Encoder, Source, encode_length
+from pyredis.codec.repeated import LOOSE
 from pyredis.types.stream_groups import COUNT_MAX, UNKNOWN, Consumer, Group, Nack
 from pyredis.types.stream_ids import SEQ_MAX
 from pyredis.types.streams import Fields, Node, Stream

@@ -18,8 +18,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from pyredis.persistence.rdb import blocks, listpack
-from pyredis.persistence.rdb.encoding import Encoder, Source, encode_length
+from pyredis.codec import blocks, listpack
+from pyredis.codec.encoding import Encoder, Source, encode_length
 from pyredis.types.hashes import Hash
 from pyredis.types.limits import Limits
 
@@ -30,16 +30,6 @@ _NO_TIME: Final = -1
 _FIELD: Final = "hash with a field"
 TIME_MAX_MS: Final = (1 << 48) - 2
 """The latest field expiration time that Redis can store. Commands enforce a lower limit."""
-
-
-def has_deadlines(value: Hash) -> bool:
-    """Return whether any field of the hash has an expiration time."""
-    return value.deadlines is not None and len(value.deadlines) > 0
-
-
-def is_listpackex(value: object) -> bool:
-    """Return whether ``value`` is a hash in the listpackex encoding, even if no field has a TTL."""
-    return type(value) is Hash and value.deadlines is not None and not value.hashtable
 
 
 # Writing

@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, cast
 
-from pyredis.persistence.rdb.repeated import Layout, Read, read_repeated
+from pyredis.codec.repeated import Layout, Read, read_repeated
 
 Entry = bytes | int
 

@@ -25,7 +25,7 @@ from collections.abc import Sequence
 from struct import calcsize, pack, unpack_from
 from typing import Final
 
-from pyredis.persistence.rdb.repeated import Layout, read_repeated
+from pyredis.codec.repeated import Layout, read_repeated
 
 _ZIPLIST_HEADER_BYTES: Final = 10
 _COUNT_UNKNOWN: Final = 0xFFFF

@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeVar
 
-from pyredis.persistence.rdb import listpack
-from pyredis.persistence.rdb.encoding import Source
-from pyredis.persistence.rdb.legacy import decode_ziplist
-from pyredis.persistence.rdb.repeated import Layout
+from pyredis.codec import listpack
+from pyredis.codec.encoding import Source
+from pyredis.codec.legacy import decode_ziplist
+from pyredis.codec.repeated import Layout
 
 Content = TypeVar("Content")
 

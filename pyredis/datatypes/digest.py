@@ -1,0 +1,40 @@
+"""The accumulator of DEBUG DIGEST, to which each data type adds the content of its values.
+
+Source: ``xorDigest`` and ``mixDigest`` in Redis' ``debug.c``.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha1
+from typing import Final
+
+_SIZE: Final = 20
+ZERO: Final = bytes(_SIZE)
+
+
+class Digest:
+    """A 20-byte digest, built with SHA1. ``value`` is the result so far."""
+
+    __slots__ = ("value",)
+
+    def __init__(self, value: bytes = ZERO) -> None:
+        self.value = value
+
+    def xor(self, data: bytes) -> None:
+        """Add ``data`` so that the order of the calls does not matter."""
+        mixed = int.from_bytes(self.value, "big") ^ int.from_bytes(sha1(data).digest(), "big")
+        self.value = mixed.to_bytes(_SIZE, "big")
+
+    def mix(self, data: bytes) -> None:
+        """Add ``data`` so that the order of the calls matters."""
+        self.xor(data)
+        self.value = sha1(self.value).digest()
+
+    def xor_pair(self, name: bytes, content: bytes, marker: bytes = b"") -> None:
+        """Add one element of an unordered mapping, with an optional marker."""
+        element = Digest()
+        element.mix(name)
+        element.mix(content)
+        if marker:
+            element.xor(marker)
+        self.xor(element.value)

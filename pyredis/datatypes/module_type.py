@@ -1,0 +1,66 @@
+"""The base class for a data type that Redis implements as a module, such as JSON or Bloom filters.
+
+This is also the way to add a type of one's own, because the RDB format has room for any number of
+module types, and every reader can at least skip them. A new type is one file with its data
+structure and its record, which ends with ``register(MyType())``. ``tests/datatypes/tally.py`` is a
+complete example.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, ClassVar
+
+from pyredis.codec import codes
+from pyredis.codec.encoding import Encoder, Source, Unsupported, encode_length
+from pyredis.codec.module_data import Field, FieldReader, encode_fields, module_id_of
+from pyredis.datatypes.base import DataType, V
+from pyredis.types.limits import Limits
+
+if TYPE_CHECKING:
+    from pyredis.datatypes.digest import Digest
+
+
+class ModuleType(DataType[V]):
+    """The record of a type that is stored as a module value. ``name`` must have nine characters."""
+
+    object_type = 5
+    version: ClassVar[int] = 0
+    """The encoding version that ``save`` writes. ``load`` also gets the earlier ones."""
+
+    def __init__(self) -> None:
+        """Raises ValueError if the name or the version cannot be stored in an RDB file."""
+        self.module_id = module_id_of(self.name.decode(), self.version)
+
+    @abstractmethod
+    def save(self, value: V) -> Iterable[Field]:
+        """Return the value as a sequence of integers, floats and byte strings."""
+
+    @abstractmethod
+    def load(self, fields: FieldReader, version: int) -> V:
+        """Read what ``save`` wrote in this encoding version. Raises ValueError if it is invalid."""
+
+    def encoding(self, value: V, limits: Limits) -> bytes:
+        return b"raw"
+
+    def digest(self, value: V, digest: Digest) -> None:
+        """Add the saved fields in order. Override this if equal values can be saved differently."""
+        for chunk in encode_fields(self.save(value), Encoder(False)):
+            digest.mix(chunk)
+
+    def rdb_type(self, value: V, version: int) -> int:
+        return codes.MODULE
+
+    def encode(self, value: V, kind: int, encoder: Encoder) -> Iterator[bytes]:
+        yield encode_length(self.module_id)
+        yield from encode_fields(self.save(value), encoder)
+
+    def decode(self, source: Source, version: int) -> V:
+        """Read the fields that follow the module ID. Raises the errors of a ``Decoder``."""
+        if version > self.version:
+            raise Unsupported(f"version {version} of the type {self.name.decode()} cannot be read")
+        fields = FieldReader(source)
+        value = self.load(fields, version)
+        fields.finish()
+        return value

@@ -1,0 +1,79 @@
+"""The records of all data types, by the class of a value and by module type name."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import Any, Final
+
+from pyredis.codec import codes
+from pyredis.codec.encoding import Source, Unsupported
+from pyredis.codec.module_data import module_name, module_version
+from pyredis.datatypes.base import DataType, Decoder
+from pyredis.datatypes.hashes import HashType
+from pyredis.datatypes.lists import ListType
+from pyredis.datatypes.module_type import ModuleType
+from pyredis.datatypes.sets import SetType
+from pyredis.datatypes.streams import StreamType
+from pyredis.datatypes.strings import StringType
+from pyredis.datatypes.zsets import ZSetType
+from pyredis.types.limits import Limits
+
+CORE_TYPES: Final[tuple[DataType[Any], ...]] = (
+    StringType(),
+    ListType(),
+    SetType(),
+    ZSetType(),
+    HashType(),
+    StreamType(),
+)
+"""The types that have RDB type numbers of their own."""
+
+MODULE_PATHS: Final[dict[str, str]] = {}
+"""The Python module that registers each module type, by type name.
+
+A type is imported on first use: by its commands, or through this table if its first value arrives
+in an RDB file or a DUMP payload.
+"""
+
+BY_CLASS: Final = {cls: record for record in CORE_TYPES for cls in record.classes}
+BY_MODULE_NAME: Final[dict[str, ModuleType[Any]]] = {}
+
+
+def type_of(value: object) -> DataType[Any]:
+    """Return the record of a value's type. Raises KeyError if no type is registered for it."""
+    return BY_CLASS[type(value)]
+
+
+def register(record: ModuleType[Any]) -> None:
+    """Add a type for all servers in this process.
+
+    Raises ValueError if its name or class is taken.
+    """
+    name = record.name.decode()
+    if name in BY_MODULE_NAME or not BY_CLASS.keys().isdisjoint(record.classes):
+        raise ValueError(f"the name or a class of the type {name} is already registered")
+    BY_MODULE_NAME[name] = record
+    BY_CLASS.update(dict.fromkeys(record.classes, record))
+
+
+def find_module_type(module_id: int) -> ModuleType[Any] | None:
+    """Return the record for a module ID, importing it if necessary, or None if there is none."""
+    name = module_name(module_id)
+    if name not in BY_MODULE_NAME and name in MODULE_PATHS:
+        import_module(MODULE_PATHS[name])
+    return BY_MODULE_NAME.get(name)
+
+
+def _decode_module_value(source: Source, limits: Limits) -> Any:
+    module_id = source.length()
+    record = find_module_type(module_id)
+    if record is None:
+        raise Unsupported(f"a value of the module {module_name(module_id)} cannot be read")
+    return record.decode(source, module_version(module_id))
+
+
+DECODERS: Final[dict[int, Decoder]] = {
+    codes.MODULE: _decode_module_value,
+    **{kind: decoder for record in CORE_TYPES for kind, decoder in record.decoders.items()},
+}
+"""The decoder for each RDB type number, as Redis assigns them."""
