@@ -82,6 +82,7 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     """
     if not epochs.admit(group.shared, max(hello.epoch, hello.config_epoch)):
         return  # Differs from Redis: an implausibly large epoch is not adopted
+    # An unresolved name cannot be compared with the known members, and might duplicate one.
     is_primary_usable = identity.is_usable(group, now_ms, hello.primary_host)
     if not identity.is_usable(group, now_ms, hello.host) or (
         is_newer(group, hello) and not is_primary_usable
@@ -95,6 +96,7 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
         peer.announced_ms = now_ms
     elif peer is None or _has_moved(group, now_ms, peer):
         peer = _add_sender(group, now_ms, hello, peer)
+    # Our next election must come after every one that the sender knows of.
     epochs.advance(group, max(hello.epoch, hello.config_epoch))
     if is_newer(group, hello):
         # No agreement is needed here: the election in that epoch has already provided it.

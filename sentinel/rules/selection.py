@@ -71,19 +71,24 @@ INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the prev
 def why_ineligible(
     group: Group, now_ms: int, replica: Node, is_forced: bool = False
 ) -> Ineligibility | None:
-    """Return why a server cannot be promoted, or None if it can."""
+    """Return why a server cannot be promoted, or None if it can: rules 1 to 7 above.
+
+    ``is_forced`` waives those that SENTINEL FAILOVER may waive. Redis: ``sentinelSelectSlave``.
+    """
     periods, primary = group.shared.periods, group.primary
     info_ms = 5 * periods.ping_ms if primary.is_down else 3 * periods.info_ms
+    # It must be able to execute the promotion now.
     if is_lost(group, now_ms, replica):
         return Ineligibility.DOWN
     if not replica.link.is_open:
         return Ineligibility.DISCONNECTED
     if now_ms - replica.link.valid_reply_ms > 5 * periods.ping_ms:
         return Ineligibility.NO_RECENT_PING
-    if not _has_reported(replica, now_ms - info_ms):
+    if not _has_reported(replica, now_ms - info_ms):  # its offset and priority may have changed
         return Ineligibility.NO_RECENT_INFO
-    if replica.report.priority == 0:
+    if replica.report.priority == 0:  # the operator's way to say never
         return Ineligibility.PRIORITY_ZERO
+    # Differs from Redis: the entry must really lead to a replica of this group.
     if is_unrelated(group, replica):
         return Ineligibility.UNRELATED
     if replica is not primary and primary.report.is_primary and replica.is_same(primary):
@@ -233,13 +238,17 @@ def candidates(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> list[N
         nodes = [node for node in nodes if node.report.is_synced]
     eligible = [node for node in nodes if not why_ineligible(group, now_ms, node)]
     if mode is Mode.FORCED and not eligible:  # the operator accepts older data
-        eligible = [node for node in nodes if not why_ineligible(group, now_ms, node, True)]
+        eligible = [
+            node for node in nodes if not why_ineligible(group, now_ms, node, is_forced=True)
+        ]
     key = partial(sort_key, group)
     if eligible:
         # Rule 7 must not exclude a replica in favor of a server with even older data.
         best = min(eligible, key=key)
         ahead = [node for node in nodes if node not in eligible and _is_ahead(node, best)]
-        eligible += [node for node in ahead if not why_ineligible(group, now_ms, node, True)]
+        eligible += [
+            node for node in ahead if not why_ineligible(group, now_ms, node, is_forced=True)
+        ]
     return sorted(eligible, key=key)
 
 
