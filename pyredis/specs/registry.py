@@ -243,16 +243,9 @@ def _is_constant_time(spec: Spec) -> bool:
 def _entry(spec: Spec) -> Entry:
     short = spec.name.split(" ")[0]
     low, high = (spec.arity, spec.arity) if spec.arity > 0 else (-spec.arity, _ARITY_MAX)
-    return Entry(
-        spec=spec,
-        handler=spec.handler,
-        header=b"$%d" % len(short),
-        arity_min=low,
-        arity_max=high,
-        write="write" in spec.flags,
-        constant_time=_is_constant_time(spec),
-        latency=[0] * LATENCY_BUCKETS,
-    )
+    write, constant_time = "write" in spec.flags, _is_constant_time(spec)
+    header, latency = b"$%d" % len(short), [0] * LATENCY_BUCKETS
+    return Entry(spec, spec.handler, header, low, high, write, constant_time, latency)
 
 
 NO_ENTRY: Final = Entry(

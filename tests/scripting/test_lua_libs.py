@@ -141,3 +141,18 @@ def same(ours: object, theirs: object, digits: int = 17) -> bool:
             return ours == theirs
         return math.isclose(ours, theirs, rel_tol=10.0 ** (1 - digits), abs_tol=0)
     return ours == theirs
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "return type(cjson)",
+        "return type(_G['cj' .. 'son'])",
+        "return type(rawget(_G, 'b' .. 'it'))",
+        "return loadstring('return type(str' .. 'uct)')()",
+        "for name, value in pairs(_G) do if not value then return name end end return 'table'",
+    ],
+)
+def test_library_is_loaded_however_a_script_reaches_it(client: EngineClient, script: str) -> None:
+    assert client("EVAL", "return 1", 0) == 1
+    assert client("EVAL", script, 0) == b"table"

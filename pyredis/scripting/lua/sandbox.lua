@@ -355,6 +355,7 @@ function box.compile(text, name)
   if byte(text, 1) == 27 then return nil, no_bytecode(name) end
   local chunk, message = loadstring(text, name)
   if not chunk then return nil, message end
+  box.load_libraries(text)
   local code = dump(chunk)
   need(2 * #code / 1024)
   local adapted, line = host.adapt(code)
