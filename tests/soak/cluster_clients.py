@@ -212,7 +212,7 @@ def switch(group: list[Shard], number: int) -> None:
     settle([node for each in group for node in (each.primary, each.replica)])
     assert shard.replica("CLUSTER", "FAILOVER") == b"OK"
     until(lambda: shard.replica("ROLE")[0] == b"master", 30, "it has taken over")
-    shard.primary, shard.replica = shard.replica, shard.primary
+    shard.primary, shard.replicas[0] = shard.replica, shard.primary
     shard.restore()
 
 
