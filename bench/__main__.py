@@ -7,19 +7,9 @@ from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 
-from bench import (
-    aof,
-    compare,
-    eviction,
-    latency,
-    long_commands,
-    memory,
-    rdb,
-    replication,
-    report,
-    startup,
-)
+from bench import compare, report
 from bench.plan import sections
+from bench.sections import aof, eviction, latency, long_commands, memory, rdb, replication, startup
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
 from pyredis.client.blocking import ResponseError
 from pyredis.compiling import build_name, is_compiled

@@ -17,13 +17,13 @@ import time
 from pathlib import Path
 from random import Random
 
+from compat.differential.generate import Generator
+from compat.differential.judge import Difference, Judge
+from compat.differential.sequences import Step, corpus, text
+from compat.differential.shrink import shrink
 from compat.environments import redis_server
-from compat.generate import Generator
-from compat.judge import Difference, Judge
 from compat.replies import show
-from compat.sequences import Step, corpus, text
 from compat.servers import Follower, NoReplyError
-from compat.shrink import shrink
 from pyredis.commands.table import command_table
 from pyredis.tools.console import exit_on_signals
 

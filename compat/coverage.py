@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from compat.differences import ROWS
-from compat.generate import Generator
+from compat.differential.differences import ROWS
+from compat.differential.generate import Generator
 from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.commands.table import command_table
 

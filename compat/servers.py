@@ -18,14 +18,14 @@ import time
 from pathlib import Path
 from typing import Any
 
-from compat.differences import OLDEST, sent, serves
+from compat.differential.differences import OLDEST, sent, serves
+from compat.differential.evidence import claim
+from compat.differential.propagation import FeedTap, ReplicaTap
+from compat.differential.recipes import inside
+from compat.differential.sequences import CLIENTS_MAX
+from compat.differential.undefined import is_defined
 from compat.environments import new_server
-from compat.evidence import claim
-from compat.propagation import FeedTap, ReplicaTap
-from compat.recipes import inside
 from compat.replies import Incomplete, parse
-from compat.sequences import CLIENTS_MAX
-from compat.undefined import is_defined
 from pyredis import local
 from pyredis.client.blocking import Connection, Target
 from pyredis.client.info import parse_info

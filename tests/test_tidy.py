@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ast
 import re
+import tomllib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -73,6 +75,13 @@ def test_no_test_file_is_too_long() -> None:
     assert not {path.name: length for path, length in lengths.items() if length > 700}
 
 
+def test_no_folder_has_more_than_20_modules() -> None:
+    paths = [*FILES, *(ROOT / "bench").rglob("*.py"), *(ROOT / "compat").rglob("*.py")]
+    counts = Counter(path.parent for path in paths if path.name != "__init__.py")
+    crowded = {folder for folder, count in counts.items() if count > 20}
+    assert crowded <= {ROOT / "pyredis/commands/data"}  # one module for each family of commands
+
+
 def test_type_import_cycles_are_small() -> None:
     graph = grimp.build_graph("pyredis", cache_dir=None)
     for module in graph.modules:
@@ -83,9 +92,11 @@ def test_type_import_cycles_are_small() -> None:
 @pytest.mark.slow
 def test_every_module_is_imported() -> None:
     used: set[str] = set()
-    for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").glob("*.py")]:
+    for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").rglob("*.py")]:
         used.update(imports(ast.parse(path.read_text())))
     used.update(module_names())
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    used.update(project["entry-points"]["pytest11"].values())
     for path in FILES:
         name = ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
         name = name if name.startswith("pyredis") else f"pyredis.{name}"

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from compat.differences import OLDEST
-from compat.generate import Template
+from compat.differential.differences import OLDEST
+from compat.differential.generate import Template
 from pyredis.cluster.server.commands import command_table
 from pyredis.local import HOST
 from tests.cluster.groups import nodes, settle

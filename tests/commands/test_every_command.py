@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from compat import differences, undefined
+from compat.differential import differences, undefined
 from compat.replies import Incomplete, parse
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command

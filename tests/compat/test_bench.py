@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from bench import aof, latency, memory, profile
+from bench import profile
 from bench.compare import Sample, Samples, parse_csv, table
 from bench.inprocess import batches, filling
 from bench.plan import Case, Section, sections
 from bench.report import Bound, Line, Table, align, number, summary, write
+from bench.sections import aof, latency, memory
 from bench.servers import Target, parse_status
 from pyredis.protocol.resp import encode_command
 

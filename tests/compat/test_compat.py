@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
-from compat import differences, undefined
 from compat.__main__ import CORPUS
-from compat.generate import Generator
-from compat.judge import Difference, Judge
-from compat.recipes import CALL, SEVERAL, inside
+from compat.differential import differences, undefined
+from compat.differential.generate import Generator
+from compat.differential.judge import Difference, Judge
+from compat.differential.recipes import CALL, SEVERAL, inside
+from compat.differential.sequences import Step, corpus, read, text
+from compat.differential.shrink import shrink
 from compat.replies import parse_all
-from compat.sequences import Step, corpus, read, text
 from compat.servers import Follower
-from compat.shrink import shrink
 from pyredis.commands.table import command_table
 from pyredis.persistence.rdb.payload import dump
 from tests.support import ROOT

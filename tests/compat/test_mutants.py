@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from compat.generate import Generator
-from compat.judge import Difference, Judge
+from compat.differential.generate import Generator
+from compat.differential.judge import Difference, Judge
 from compat.servers import Follower
 from pyredis.commands.data import sorting
 from pyredis.commands.table import command_table

@@ -1,7 +1,7 @@
 """The replication stream, compared with that of redis-server, and for commands that it lacks.
 
-The command sequences are in ``compat/corpus/propagation.txt``; ``compat/judge.py`` runs them on
-both servers.
+The command sequences are in ``compat/corpus/propagation.txt``; ``compat/differential/judge.py``
+runs them on both servers.
 """
 
 from __future__ import annotations
@@ -11,9 +11,16 @@ from collections.abc import Iterator
 import pytest
 
 from compat.__main__ import CORPUS
-from compat.judge import NORMAL, Judge
-from compat.propagation import NO_DATABASE, Allowed, FeedTap, Propagated, difference, propagated
-from compat.sequences import Step, read
+from compat.differential.judge import NORMAL, Judge
+from compat.differential.propagation import (
+    NO_DATABASE,
+    Allowed,
+    FeedTap,
+    Propagated,
+    difference,
+    propagated,
+)
+from compat.differential.sequences import Step, read
 from compat.servers import Follower
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient

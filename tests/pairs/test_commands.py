@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from compat.generate import Template
+from compat.differential.generate import Template
 from pyredis.specs.registry import Entry
 from tests.cluster.test_routes import start as cluster_node
 from tests.sentinel.test_commands import NAME, new_sentinel

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from compat.generate import KEYS, Template
+from compat.differential.generate import KEYS, Template
 from pyredis.acl.rules import WRITE, key_needs
 from pyredis.commands.table import command_table
 from pyredis.keyspace.database import Database

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
+from compat.differential.undefined import name
 from compat.replies import NULL_ARRAY, is_error, items
-from compat.undefined import name
 from pyredis.protocol.glob import compile_glob
 from pyredis.types.hashes import Hash
 from pyredis.types.lists import List

@@ -15,8 +15,8 @@ from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from compat.differential.undefined import name, same
 from compat.replies import is_error, items
-from compat.undefined import name, same
 from pyredis.types.lists import List
 
 Version = tuple[int, int]

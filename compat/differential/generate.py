@@ -23,11 +23,11 @@ from collections.abc import Callable, Iterable, Sequence
 from random import Random
 from typing import Final
 
-from compat.differences import OLDEST, Version
-from compat.recipes import SETUP_COMMANDS, Recipe, all_recipes
-from compat.sequences import CLIENTS_MAX, Argv, Step
-from compat.undefined import RANDOM_WRITES
-from compat.values import (
+from compat.differential.differences import OLDEST, Version
+from compat.differential.recipes import SETUP_COMMANDS, Recipe, all_recipes
+from compat.differential.sequences import CLIENTS_MAX, Argv, Step
+from compat.differential.undefined import RANDOM_WRITES
+from compat.differential.values import (
     ALL_KEYS,
     BY_NAME,
     DOUBLES,

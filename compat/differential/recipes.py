@@ -20,7 +20,7 @@ from hashlib import sha1
 from random import Random
 from typing import Final
 
-from compat.sequences import Argv
+from compat.differential.sequences import Argv
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine

@@ -21,10 +21,10 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
 
-from compat import differences, propagation, undefined
-from compat.recipes import CLEANUP, CLEANUP_WIRE, DEFAULTS, inside, survives_flush
+from compat.differential import differences, propagation, undefined
+from compat.differential.recipes import CLEANUP, CLEANUP_WIRE, DEFAULTS, inside, survives_flush
+from compat.differential.sequences import CLIENTS_MAX, Argv, Step
 from compat.replies import is_error, is_message, parse_all
-from compat.sequences import CLIENTS_MAX, Argv, Step
 from compat.servers import (
     END_CHANNEL,
     INFO,

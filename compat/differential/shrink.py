@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from compat.sequences import Step
+from compat.differential.sequences import Step
 
 Fails = Callable[[list[Step]], bool]
 _SIMPLER: Final = (b"1", b"a")

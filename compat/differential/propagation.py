@@ -14,9 +14,9 @@ from __future__ import annotations
 from itertools import zip_longest
 from typing import Final, NamedTuple
 
+from compat.differential.sequences import Argv
+from compat.differential.undefined import SLACK_MS
 from compat.replies import Incomplete, parse, parse_all
-from compat.sequences import Argv
-from compat.undefined import SLACK_MS
 from pyredis.client.blocking import Connection, Target
 
 _LARGE: Final = 10**11

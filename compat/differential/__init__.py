@@ -1,0 +1,1 @@
+"""Differential testing: random command sequences, and the comparison of the replies."""
