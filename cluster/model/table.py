@@ -32,6 +32,6 @@ class SlotTable:
             node.slots |= slots
             self.owned |= slots
         holders = [owner for owner in self.holders if owner.slots]
-        if node is not None and node not in holders:
+        if node is not None and node.slots and node not in holders:
             holders.append(node)
         self.holders = holders

@@ -178,3 +178,9 @@ def test_a_shard_gets_one_id_after_a_start_from_files_without_shard_ids() -> Non
 def test_a_migrating_mark_on_a_slot_of_another_node_is_dropped() -> None:
     """Redis leaves the mark when it loses the slot by gossip, and then ignores it."""
     assert not load(REDIS_7_0.replace("[5->", "[6000->")).migrating
+
+
+def test_a_saved_primary_without_slots_is_not_a_voter() -> None:
+    empty = f"{C} 127.0.0.1:15204@26204 master,fail - 0 0 1 disconnected\n"
+    cluster = load(REDIS_8_6.replace("vars", f"{empty}vars"))
+    assert [node.id for node in cluster.voters()] == [B]
