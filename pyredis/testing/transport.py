@@ -156,6 +156,9 @@ class MemoryStream(_Transport):
         """Return whether the server has closed the connection and all its output has been read."""
         return self._channel.eof and not self._channel.output
 
+    def exception(self) -> None:
+        """Return the error that broke the stream: always None, since a channel only has EOF."""
+
     async def read(self, size: int) -> bytes:
         """Return up to ``size`` bytes, or b"" at EOF."""
         if not self._channel.output:

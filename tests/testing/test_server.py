@@ -200,8 +200,8 @@ def test_connection_limits_apply() -> None:
         client, listener = server.client(), server.client().pubsub()
         listener.subscribe("news")
         assert [client.publish("news", "x" * 600) for _ in range(2)] == [1, 1]
-        with pytest.raises(redis.ConnectionError, match="max number of clients"):
-            server.client(retry=None).ping()
+        with socket.create_connection((server.host, server.port)) as sock:
+            assert sock.recv(100) == b"-ERR max number of clients reached\r\n"
         server.time.advance(seconds=1)
         assert client.publish("news", "unread") == 0
 
