@@ -82,7 +82,7 @@ def traceback_lines(hidden: bool, error: BaseException | None = None) -> list[st
     while error is not None:  # follow the chain of causes
         for place in traceback.format_tb(error.__traceback__):
             lines += place.splitlines()
-        lines.append(f"{type(error).__qualname__}, whose text is hidden")
+        lines.append(f"{type(error).__qualname__} (message hidden)")
         error = error.__cause__ or error.__context__
     return lines
 

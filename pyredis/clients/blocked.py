@@ -176,7 +176,7 @@ class Waiters:
                 assert session in state.db.waiting[key]
         for db in self.ks.dbs:
             for key, queue in db.waiting.items():
-                assert queue, "an empty queue stayed behind"
+                assert queue, "an empty queue was not deleted"
                 for session in queue:
                     assert session.blocked is not None
                     assert key in session.blocked.block.keys

@@ -362,14 +362,14 @@ class Tracking:
     def _check(self) -> None:
         """Assert that table, prefixes and clients agree."""
         assert self.item_count == sum(map(len, self.keys.values()))
-        assert all(self.keys.values()), "a key without readers stayed behind"
+        assert all(self.keys.values()), "a key without readers was not deleted"
         assert sorted(self.prefixes) == sorted(name for layer in self._layers for name in layer)
         for layer in self._layers:
             layer._check()
         if self._index is not None:
             self._index._check(self.keys.keys())
         for name, prefix in self.prefixes.items():
-            assert prefix.clients, "a prefix without clients stayed behind"
+            assert prefix.clients, "a prefix without clients was not deleted"
             for session in prefix.clients:
                 assert session.tracker is not None
                 assert session.tracker.prefixes.of(name) == name

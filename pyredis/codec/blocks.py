@@ -20,7 +20,7 @@ from pyredis.codec.repeated import Layout
 
 Content = TypeVar("Content")
 
-_COUNT: Final = "listpack with another number of entries than it says"
+_COUNT: Final = "listpack entry count does not match its header"
 
 
 def texts(source: Source, width: int = 0, compact_max: int = -1) -> Sequence[bytes]:
@@ -60,10 +60,12 @@ def first_of_each(
     field".
     """
     if len(names) != len(contents):
-        raise ValueError(f"{what} that lacks something")
+        raise ValueError(f"{what} that has no value")
     found = dict(zip(names, contents, strict=True))
     if len(found) != len(names):
-        source.report_inconsistency(f"{what} twice", repairable=len(names) <= compact_max)
+        source.report_inconsistency(
+            f"{what} that occurs twice", repairable=len(names) <= compact_max
+        )
         first = dict(zip(reversed(names), reversed(contents), strict=True))
         found = {name: first[name] for name in found}
     return found

@@ -343,7 +343,7 @@ class Source:
         start = self.pos
         data = self.value()
         if isinstance(data, int):
-            raise ValueError("block of entries that is a number")
+            raise ValueError("an integer where a listpack, ziplist or intset is expected")
         return data, len(data) > _REPEATS_FACTOR * (self.pos - start)
 
     def strings(self, count: int) -> list[bytes]:

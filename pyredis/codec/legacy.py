@@ -51,7 +51,7 @@ def decode_ziplist(data: bytes, layout: Layout | None = None) -> Sequence[bytes]
         or int.from_bytes(data[:4], "little") != len(data)
         or data[last] != _END
     ):
-        raise ValueError("ziplist with a wrong header or end")
+        raise ValueError("ziplist with an invalid header or terminator")
     entries: Sequence[bytes]
     if layout is None:
         entries, pos, size = _read_ziplist(data, _ZIPLIST_HEADER_BYTES, last, 0)
@@ -60,9 +60,9 @@ def decode_ziplist(data: bytes, layout: Layout | None = None) -> Sequence[bytes]
         entries, pos, size = read_repeated(data, first, last, _read_ziplist, layout)
     count = int.from_bytes(data[8:_ZIPLIST_HEADER_BYTES], "little")
     if pos != last or count not in (len(entries), _COUNT_UNKNOWN):
-        raise ValueError("ziplist whose entries do not add up")
+        raise ValueError("ziplist entries do not match its header")
     if int.from_bytes(data[4:8], "little") != pos - size:
-        raise ValueError("ziplist that says its last entry is elsewhere")
+        raise ValueError("ziplist with an invalid tail offset")
     return entries
 
 
@@ -78,7 +78,7 @@ def _read_ziplist(data: bytes, pos: int, last: int, previous: int) -> tuple[list
             behind = int.from_bytes(data[pos : pos + 4], "little")
             pos += 4
         if behind != previous or pos >= len(data):
-            raise ValueError("ziplist whose entries do not add up")
+            raise ValueError("ziplist entries do not match its header")
         head = data[pos]  # at worst the terminator, which is not a valid header
         pos += 1
         if head < 0xC0:
@@ -91,7 +91,7 @@ def _read_ziplist(data: bytes, pos: int, last: int, previous: int) -> tuple[list
                 size = int.from_bytes(data[pos : pos + 4], "big")
                 pos += 4
             else:
-                raise ValueError("ziplist with an entry of unknown kind")
+                raise ValueError("ziplist entry with an unknown encoding")
             append(data[pos : pos + size])
             pos += size
         elif 0xF1 <= head <= 0xFD:
@@ -99,7 +99,7 @@ def _read_ziplist(data: bytes, pos: int, last: int, previous: int) -> tuple[list
         else:
             width = _ZIPLIST_WIDTHS.get(head)
             if width is None:
-                raise ValueError("ziplist with an entry of unknown kind")
+                raise ValueError("ziplist entry with an unknown encoding")
             append(b"%d" % int.from_bytes(data[pos : pos + width], "little", signed=True))
             pos += width
         previous = pos - start
@@ -110,16 +110,16 @@ def decode_zipmap(data: bytes) -> dict[bytes, bytes]:
     """Return a zipmap's fields and values. Raises ValueError if it is corrupt."""
     last = len(data) - 1
     if last < 2 or data[last] != _END:
-        raise ValueError("zipmap with a wrong end, or empty")
+        raise ValueError("zipmap is empty or has an invalid terminator")
     pairs: dict[bytes, bytes] = {}
     pos = 1
     while pos < last:
         key, pos = _zipmap_text(data, pos, last)
         if key in pairs:
-            raise ValueError("zipmap with a key twice")
+            raise ValueError("zipmap with a duplicate key")
         pairs[key], pos = _zipmap_text(data, pos, last, unused_follows=1)
     if pos != last or data[0] not in (len(pairs), _PAIRS_UNKNOWN, _END):
-        raise ValueError("zipmap whose pairs do not add up")
+        raise ValueError("zipmap entries do not match its header")
     return pairs
 
 
@@ -128,7 +128,7 @@ def _zipmap_text(data: bytes, pos: int, last: int, unused_follows: int = 0) -> t
     size = data[pos] if pos < last else _END
     pos += 1
     if size == _END:
-        raise ValueError("zipmap that ends within a pair")
+        raise ValueError("truncated zipmap entry")
     if size == _LONG:
         size = int.from_bytes(data[pos : pos + 4], "little")
         pos += 4
@@ -143,9 +143,9 @@ def decode_intset(data: bytes) -> tuple[int, ...]:
         raise ValueError("intset without a header")
     width, count = unpack_from(_INTSET_HEAD, data)
     if width not in _CODES or len(data) != _INTSET_HEADER_BYTES + width * count:
-        raise ValueError("intset with a wrong header")
+        raise ValueError("intset with an invalid header")
     if width == 2 and count > 1 << 16:
-        raise ValueError("intset with more numbers than there are")
+        raise ValueError("intset has more entries than its integer width allows")
     numbers: tuple[int, ...] = unpack_from(f"<{count}{_CODES[width]}", data, _INTSET_HEADER_BYTES)
     return numbers
 

@@ -188,7 +188,7 @@ def _reader(as_strings: bool) -> Read[Entry]:
             else:
                 width = _WIDTHS.get(head)
                 if width is None:
-                    raise ValueError("listpack with an entry of unknown kind")
+                    raise ValueError("listpack entry with an unknown encoding")
                 stop = pos + 1 + width
                 number = int.from_bytes(data[pos + 1 : stop], "little", signed=True)
                 append(b"%d" % number if as_strings else number)
@@ -209,14 +209,14 @@ def _decoder(as_strings: bool) -> Callable[..., Any]:
             or int.from_bytes(data[:4], "little") != len(data)
             or data[last] != _END
         ):
-            raise ValueError("listpack with a wrong header or end")
+            raise ValueError("listpack with an invalid header or terminator")
         entries: Sequence[Entry]
         if layout is None:
             entries, pos, _ = read(data, HEADER_BYTES, last, 0)
         else:
             entries, pos, _ = read_repeated(data, HEADER_BYTES, last, read, layout)
         if pos != last:
-            raise ValueError("listpack whose entries do not add up")
+            raise ValueError("listpack entries do not match its size")
         return entries
 
     return decode

@@ -42,7 +42,7 @@ def decompress(data: bytes, size: int) -> bytes:
     """
     end = len(data)
     if end > _WORST_FACTOR * size or size > _BEST_FACTOR * end:
-        raise ValueError("compressed string has another size than it says")
+        raise ValueError("decompressed size does not match the declared size")
     # Concatenating bytes is faster for small outputs, but would be O(n * n) for large ones.
     out: bytes | bytearray = b"" if size <= _SMALL_BYTES else bytearray()
     at = 0
@@ -70,15 +70,15 @@ def decompress(data: bytes, size: int) -> bytes:
                 break
             start = have - back
             if start < 0:
-                raise ValueError("compressed string refers to what is before it")
+                raise ValueError("compressed string has a back-reference before its start")
             if length <= back:
                 out += out[start : start + length]
             else:
                 out += (out[start:] * (length // back + 1))[:length]
     except IndexError:
-        raise ValueError("compressed string ends early") from None
+        raise ValueError("truncated compressed string") from None
     if at != end or len(out) != size:
-        raise ValueError("compressed string has another size than it says")
+        raise ValueError("decompressed size does not match the declared size")
     return bytes(out)
 
 

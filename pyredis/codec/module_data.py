@@ -116,4 +116,4 @@ def skip_fields(source: Source) -> None:
         elif tag == _STRING:
             source.string()
         else:
-            raise ValueError("module data of unknown kind")
+            raise ValueError("module data with an unknown tag")

@@ -68,7 +68,7 @@ def read_repeated(
                     known.clear()
                 known[stretch] = seen
         elif width and len(seen[0]) >= width and len(entries) > width * compact_max:
-            raise ValueError("block with a name twice")
+            raise ValueError("listpack or ziplist with a duplicate entry")
         found, step, before = seen
         entries.extend(found)
         pos += step

@@ -301,7 +301,7 @@ class Loader:
 
     def _include(self, path: str) -> None:
         if self._depth == INCLUDE_DEPTH_MAX:
-            raise ConfigError("Files include each other without end")
+            raise ConfigError("Too many nested includes; the files may include each other")
         self._depth += 1
         for found, content in self._open(path):
             self._read(found, content, 1)
@@ -379,7 +379,7 @@ class _Rewriter:
         The other included directives are written from the current configuration by later calls.
         """
         for place in self._claims.pop("include", ()):
-            self._lines[place] = f"# Written below, since it has changed: {self._lines[place]}"
+            self._lines[place] = f"# Changed, see below: {self._lines[place]}"
         for words in included.renamed_commands:
             self._put("", " ".join(["rename-command", *map(quoted, words)]), True)
 

@@ -145,9 +145,9 @@ def tls_file(**facts: Unpack[DirectiveOptions]) -> Any:
 
 
 _KB, _MB, _GB = 1 << 10, 1 << 20, 1 << 30
-_PINNED = "Processes are not pinned to cores: stored only."
-_OPENSSL_CACHE = "Python's ssl module leaves this to OpenSSL: stored only."
-_NO_DEFRAG = "Python's allocator cannot move objects: stored only."
+_PINNED = "No effect: processes are not pinned to CPU cores."
+_OPENSSL_CACHE = "No effect: Python's ssl module leaves this to OpenSSL."
+_NO_DEFRAG = "No effect: Python's allocator cannot move objects."
 
 
 class Settings:
@@ -164,25 +164,24 @@ class Settings:
     proc_title_template: str = special(
         Text(check=check.title_template), "{title} {listen-addr} {server-mode}"
     )
-    locale_collate: str = text("", note="Texts are compared byte by byte, as in the C locale.")
-    ignore_warnings: str = text("", note="There are no warnings to be ignored: stored only.")
+    locale_collate: str = text("", note="Strings are compared byte by byte, as in the C locale.")
+    ignore_warnings: str = text("", note="No effect: the server has none of these warnings.")
     hz: int = number(10, clamp=(1, 500))
     dynamic_hz: bool = yes_no(
-        True, note="Each turn visits a share of the clients, so hz stays as it is: stored only."
+        True,
+        note=("No effect: each cron run checks only some of the clients, so hz need not change."),
     )
-    activerehashing: bool = yes_no(
-        True, note="Python's dictionaries rehash by themselves: stored only."
-    )
+    activerehashing: bool = yes_no(True, note="No effect: Python rehashes its dictionaries itself.")
     io_threads: int = number(
         1,
         1,
         128,
         change=AT_START,
         debug=True,
-        note="One thread serves all clients, whatever the number.",
+        note="One thread serves all clients, regardless of this setting.",
     )
     io_threads_do_reads: bool = yes_no(
-        False, change=AT_START, debug=True, note="There are no threads to read: stored only."
+        False, change=AT_START, debug=True, note="No effect: there are no I/O threads."
     )
     server_cpulist: str = optional(aliases=("server_cpulist",), change=AT_START, note=_PINNED)
     bio_cpulist: str = optional(aliases=("bio_cpulist",), change=AT_START, note=_PINNED)
@@ -200,15 +199,15 @@ class Settings:
     shutdown_on_sigterm: frozenset[str] = special(ShutdownFlags(), frozenset())
     crash_log_enabled: bool = yes_no(True)
     crash_memcheck_enabled: bool = yes_no(
-        True, note="A crash report has no memory test here: stored only."
+        True, note="No effect: crash reports include no memory test."
     )
     use_exit_on_panic: bool = yes_no(False, hidden=True)
-    watchdog_period: int = number(0, hidden=True, note="There is no watchdog: stored only.")
+    watchdog_period: int = number(0, hidden=True, note="No effect: there is no watchdog.")
     enable_protected_configs: str = choice("no", "no yes local", change=AT_START)
     enable_debug_command: str = choice("no", "no yes local", change=AT_START)
     enable_module_command: str = choice("no", "no yes local", change=AT_START)
     enable_debug_assert: bool = yes_no(
-        False, change=AT_START, hidden=True, note="There are no debug assertions: stored only."
+        False, change=AT_START, hidden=True, note="No effect: there are no debug assertions."
     )
 
     # -- log
@@ -272,7 +271,7 @@ class Settings:
     lazyfree_lazy_server_del: bool = yes_no(False, debug=True)
     lazyfree_lazy_user_del: bool = yes_no(False, debug=True)
     lazyfree_lazy_user_flush: bool = yes_no(False, debug=True)
-    jemalloc_bg_thread: bool = yes_no(True, note="Python has its own allocator: stored only.")
+    jemalloc_bg_thread: bool = yes_no(True, note="No effect: Python has its own allocator.")
     activedefrag: bool = yes_no(False, debug=True, note=_NO_DEFRAG)
     active_defrag_ignore_bytes: int = size(100 * _MB, 1, note=_NO_DEFRAG)
     active_defrag_threshold_lower: int = number(10, 0, 1000, note=_NO_DEFRAG)
@@ -286,7 +285,7 @@ class Settings:
     hash_max_listpack_value: int = size(64, aliases=("hash-max-ziplist-value",))
     list_max_listpack_size: int = number(-2, INT_MIN, aliases=("list-max-ziplist-size",))
     list_compress_depth: int = number(
-        0, debug=True, note="Lists are not compressed in memory: stored only."
+        0, debug=True, note="No effect: lists are not compressed in memory."
     )
     set_max_intset_entries: int = number(512, 0, LONG_MAX)
     set_max_listpack_entries: int = number(128, 0, LONG_MAX)
@@ -364,8 +363,10 @@ class Settings:
     repl_diskless_sync_period: int = number(
         0,
         hidden=True,
-        note="Redis 7 does not know this directive, some tools set it: seconds that lie at least "
-        "between the beginnings of two diskless snapshots for replicas.",
+        note=(
+            "The minimum interval in seconds between the starts of two diskless snapshots. Redis "
+            "7 does not have this directive, but some tools set it."
+        ),
     )
     repl_diskless_load: str = choice(
         "disabled", "disabled on-empty-db swapdb", debug=True, not_loading=True
@@ -431,7 +432,7 @@ class Settings:
     tls_protocols: str = optional()
     tls_ciphers: str = optional()
     tls_ciphersuites: str = optional(
-        note="Python's ssl module sets no TLS 1.3 suites before 3.15: an error with tls-port."
+        note="Needs Python 3.15 or later; before that, it is an error if tls-port is set."
     )
     tls_prefer_server_ciphers: bool = yes_no(False)
     tls_session_caching: bool = yes_no(True)

@@ -116,7 +116,7 @@ def decode_small_early(source: Source, limits: Limits) -> Hash | None:
     """Read the listpack form of the Redis 7.4 release candidates, without the leading deadline."""
     found = blocks.texts(source, 3, limits.hash_max_listpack_entries)
     if len(found) % 3:
-        raise ValueError("hash with a field that lacks its value or deadline")
+        raise ValueError("hash field without a value or expiration time")
     names = found[0::3]
     made = Hash()
     made.fields = blocks.first_of_each(
@@ -125,7 +125,7 @@ def decode_small_early(source: Source, limits: Limits) -> Hash | None:
     times = list(map(int, found[2::3]))
     order = [when_ms or _NEVER for when_ms in times]
     if source.strict and order != sorted(order):
-        source.report_inconsistency("hash whose fields are not in the order of their deadlines")
+        source.report_inconsistency("hash fields are not sorted by expiration time")
     made.hashtable = len(made.fields) > limits.hash_max_listpack_entries
     made.expect_deadlines()
     return _with_deadlines(made, names, times)
@@ -135,7 +135,7 @@ def _with_deadlines(made: Hash, names: Sequence[bytes], times: list[int]) -> Has
     if not made.fields:
         return None
     if not 0 <= min(times) <= max(times) <= TIME_MAX_MS:
-        raise ValueError("hash with a deadline that is no time")
+        raise ValueError("hash field with an invalid expiration time")
     first = dict(zip(reversed(names), reversed(times), strict=True))
     for field in made.fields:
         if first[field]:

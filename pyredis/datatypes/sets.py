@@ -30,7 +30,7 @@ def _decode_set(source: Source, limits: Limits) -> Set | None:
     count = source.count()
     members = dict.fromkeys(source.strings(count))
     if len(members) != count:
-        raise ValueError("set with a member twice")
+        raise ValueError("set with a duplicate member")
     intset_max = min(limits.set_max_intset_entries, _INTSET_MAX)
     if count > intset_max:
         return _set_of(members, HASHTABLE)
@@ -40,7 +40,7 @@ def _decode_set(source: Source, limits: Limits) -> Set | None:
 def _decode_intset(source: Source, limits: Limits) -> Set | None:
     data, repeats = source.block()
     if repeats:  # distinct integers cannot be compressed that well
-        raise ValueError("intset with a number twice")
+        raise ValueError("intset with a duplicate entry")
     numbers = decode_intset(data)
     fits = len(numbers) <= limits.set_max_intset_entries
     if any(map(int.__ge__, numbers, numbers[1:])):
@@ -55,7 +55,7 @@ def _decode_set_listpack(source: Source, limits: Limits) -> Set | None:
     members = dict.fromkeys(found)
     fits = len(found) <= limits.set_max_listpack_entries
     if len(members) != len(found):
-        source.report_inconsistency("set with a member twice", repairable=fits)
+        source.report_inconsistency("set with a duplicate member", repairable=fits)
     return _set_of(members, LISTPACK if fits else HASHTABLE)
 
 

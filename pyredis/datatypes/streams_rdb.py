@@ -42,7 +42,7 @@ from pyredis.types.streams import Fields, Node, Stream
 _ID_BYTES: Final = 16
 _DELETED: Final = 1
 _SAME_FIELDS: Final = 2
-_FREE: Final = b"whose consumer is still to come"  # marks an unowned entry; compared by identity
+_FREE: Final = b"consumer not read yet"  # marks an unowned entry; compared by identity
 _PENDING_BYTES: Final = _ID_BYTES + 8 + 1
 _ITEMS_MAX: Final = 1 << 20  # no command has more arguments
 _NODE_ENTRIES: Final = 100  # Redis' default stream-node-max-entries
@@ -122,7 +122,7 @@ def decode_stream(source: Source, version: int) -> Stream:
     for _ in range(source.count(2)):
         key = source.string()
         if len(key) != _ID_BYTES:
-            raise ValueError("stream node with a key that is no ID")
+            raise ValueError("stream node key is not a valid ID")
         node, is_sorted = _decode_node(int.from_bytes(key, "big"), source)
         in_order = in_order and is_sorted and last_id < node.first_id
         last_id = node.last_id
@@ -133,12 +133,12 @@ def decode_stream(source: Source, version: int) -> Stream:
     stream.length = sum(len(node.ids) for node in stream.nodes)
     length = source.length()
     if length and not stream.nodes:
-        raise ValueError("stream that says it has entries, and has no node")
+        raise ValueError("stream has a nonzero length but no nodes")
     if length != stream.length:
-        source.warn("stream with another number of entries than it says")
+        source.warn("stream length does not match its entries")
     stream.last_id = _read_id(source)
     if stream.top_id > stream.last_id:
-        source.warn("stream with entries behind its last one")
+        source.warn("stream with entries after its last ID")
         stream.last_id = stream.top_id
     if version > 1:
         _read_id(source)  # the first ID, which is derived from the nodes instead
@@ -149,7 +149,7 @@ def decode_stream(source: Source, version: int) -> Stream:
     for _ in range(source.count(5)):
         name = source.string()
         if name in stream.groups:
-            raise ValueError("stream with two groups of the same name")
+            raise ValueError("stream with a duplicate consumer group name")
         stream.groups[name] = _decode_group(source, stream, version)
     if version > 3:
         _skip_producers(source)
@@ -163,7 +163,7 @@ def _decode_node(first_id: int, source: Source) -> tuple[Node, bool]:
         entries = listpack.decode(data, LOOSE if repeats else None)
         return _parse_node(first_id, entries, source, repeats)
     except (IndexError, StopIteration):
-        reason = "stream node that ends within an entry"
+        reason = "stream node with a truncated entry"
     except ValueError as error:
         reason = str(error)
     raise ValueError(f"Stream listpack integrity check failed: {reason}") from None
@@ -174,11 +174,11 @@ def _parse_node(
 ) -> tuple[Node, bool]:
     count, deleted, width = (int(entry) for entry in entries[:3])
     if not 0 < width <= _ITEMS_MAX or count < 0 or deleted < 0:
-        raise ValueError("stream node with a wrong head")
+        raise ValueError("stream node with an invalid master entry")
     names = tuple(entries[3 : 3 + width])
     at = 3 + width
     if entries[at] != b"0":
-        raise ValueError("stream node with a wrong head")
+        raise ValueError("stream node with an invalid master entry")
     at += 1
     node = Node(first_id, names)
     gone: set[int] = set()
@@ -205,13 +205,13 @@ def _parse_node(
             start += 1
             stop = start + 2 * int(entries[at + 3])
             if not start < stop <= start + _ITEMS_MAX:
-                raise ValueError("stream node with a wrong entry")
+                raise ValueError("stream node with an invalid entry")
             content = tuple(entries[start:stop])
         if int(entries[stop]) != stop - at:
-            source.report_inconsistency("stream node with an entry of another length than it says")
+            source.report_inconsistency("stream entry length does not match its content")
         if entry_id <= previous:
             if repeats:  # a small compressed payload could hold unboundedly many duplicates
-                raise ValueError("stream node with an ID twice")
+                raise ValueError("stream node with a duplicate ID")
             is_sorted = False
         if flags & _DELETED:
             gone.add(len(node.ids))
@@ -219,7 +219,7 @@ def _parse_node(
         previous = entry_id
         at = stop + 1
     if len(gone) != deleted or len(node.ids) != count + deleted:
-        source.report_inconsistency("stream node with another number of entries than it says")
+        source.report_inconsistency("stream node entry count does not match its master entry")
     if gone:
         node.drop_at(gone)
     return node, is_sorted
@@ -229,7 +229,7 @@ def _sorted(nodes: list[Node]) -> list[Node]:
     """Rebuild the nodes with their entries sorted by ID, dropping duplicate IDs."""
     first_ids = sorted(node.first_id for node in nodes)
     if any(map(int.__eq__, first_ids, first_ids[1:])):
-        raise ValueError("stream with two nodes of the same ID")
+        raise ValueError("stream with a duplicate node ID")
     entries = [pair for node in nodes for pair in zip(node.ids, node.entries, strict=True)]
     entries.sort(key=itemgetter(0))
     made: list[Node] = []
@@ -255,7 +255,7 @@ def _decode_group(source: Source, stream: Stream, version: int) -> Group:
     for _ in range(source.count(_PENDING_BYTES)):
         entry_id = int.from_bytes(source.take(_ID_BYTES), "big")
         if entry_id in group.pending:
-            raise ValueError("stream group with an entry pending twice")
+            raise ValueError("consumer group with a duplicate pending entry")
         time_ms = _read_time(source)
         group.pending.add(entry_id, Nack(_FREE, time_ms, min(source.length(), COUNT_MAX)))
     for _ in range(source.count(10)):
@@ -270,7 +270,7 @@ def _decode_group(source: Source, stream: Stream, version: int) -> Group:
         _assign_pending(group, no_owner, _read_pending(source))
     free = [entry_id for entry_id, nack in group.pending.items() if nack.consumer is _FREE]
     if free:
-        source.report_inconsistency("stream group with a pending entry that nobody has")
+        source.report_inconsistency("consumer group has a pending entry without a consumer")
         _assign_pending(group, no_owner, free)
     if no_owner.pending:
         group.consumers[_NO_OWNER] = no_owner
@@ -288,7 +288,7 @@ def _assign_pending(group: Group, consumer: Consumer, ids: list[int]) -> None:
     for entry_id in ids:
         nack = group.pending.get(entry_id)
         if nack is None or nack.consumer is not _FREE:
-            raise ValueError("stream consumer with an entry that is not pending for it")
+            raise ValueError("consumer has a pending entry that is unknown or already owned")
         nack.consumer = consumer.name
         consumer.pending.add(entry_id, nack)
 
@@ -306,7 +306,7 @@ def _skip_producers(source: Source) -> None:
     source.length()  # total IDs added
     source.length()  # total duplicates detected
     if producers:
-        source.warn("IDs of producers, which are not kept")
+        source.warn("producer IDs were dropped")
 
 
 def _read_id(source: Source) -> int:

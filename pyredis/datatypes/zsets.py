@@ -99,11 +99,11 @@ def _zset_of_entries(
     skiplist = len(found) > 2 * limits.zset_max_listpack_entries
     members, entries = listpack.texts(found[0::2]), found[1::2]
     if skiplist and len(set(members)) != len(members):
-        raise ValueError(f"{_MEMBER} twice")  # fail before parsing the many scores
+        raise ValueError(f"{_MEMBER} that occurs twice")  # fail before parsing the many scores
     if bytes in map(type, entries):
         spelled = listpack.texts(entries)
         if max(map(len, spelled)) > _SCORE_BYTES_MAX:
-            raise ValueError("sorted set with a score that is no number")
+            raise ValueError("sorted set with an invalid score")
         scores = parse_doubles(spelled)
     else:
         scores = list(map(float, entries))
@@ -114,7 +114,7 @@ def _zset_of(
     members: list[bytes], scores: list[float], source: Source, limits: Limits
 ) -> ZSet | None:
     if any(map(isnan, scores)):
-        raise ValueError("sorted set with a score that is not a number")
+        raise ValueError("sorted set with a NaN score")
     skiplist = (
         len(members) > limits.zset_max_listpack_entries
         or max(map(len, members), default=0) > limits.zset_max_listpack_value

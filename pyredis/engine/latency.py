@@ -116,17 +116,16 @@ def _age(seconds: int) -> str:
 _ADVICE: Final = {
     "command": (
         "Find the slow commands with SLOWLOG GET; lower slowlog-log-slower-than if it is empty.",
-        "Commands that visit whole collections (KEYS, SMEMBERS, LRANGE of long lists, SORT) can "
-        "be replaced by SCAN and its relatives.",
-        "Deleting large values takes long, too: UNLINK frees them in the background.",
+        "Replace commands that read whole collections (KEYS, SMEMBERS, LRANGE of long lists, "
+        "SORT) with SCAN, SSCAN, HSCAN or ZSCAN.",
+        "Deleting large values is also slow. Use UNLINK to free them in the background.",
     ),
     "fast-command": (
-        "Commands that cannot be slow were: the process did not get the CPU, or had to wait for "
-        "memory. Look for other processes, for swapping, for a virtual machine that is short "
-        "of CPU.",
+        "Fast commands were slow, so the process was waiting for CPU or memory. Check for "
+        "competing processes, swapping, and CPU limits of the virtual machine.",
     ),
     "expire-cycle": (
-        "Very many keys reach their end at the same time. Spread the times of expiry, or lower "
+        "Many keys expire at the same time. Add jitter to their TTLs, or lower "
         "active-expire-effort.",
     ),
 }
@@ -149,7 +148,7 @@ def report(monitor: LatencyMonitor) -> str:
         lines.append(f"{number}. {event}: {_describe(series)}")
     advice = [text for event in monitor.events for text in _ADVICE.get(event, ())]
     if advice:
-        lines += ["", "What can be done:", "", *(f"- {text}" for text in advice)]
+        lines += ["", "Advice:", "", *(f"- {text}" for text in advice)]
     return "\n".join(lines) + "\n"
 
 

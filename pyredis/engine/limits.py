@@ -121,9 +121,9 @@ def abort_attack(engine: Engine, session: Session) -> None:
         engine.attack_logged_ms = engine.monotonic_ms
         engine.log(
             "warning",
-            "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or "
-            "Host: commands to Redis: what a browser sends when a web page tries to abuse "
-            f"the server. Connection from {session.address.peer} aborted.",
+            "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: "
+            "commands to Redis. A web page may be attempting a cross-protocol scripting attack. "
+            f"Connection from {session.address.peer} aborted.",
         )
     session.out.clear()
     engine.close(session, "now")

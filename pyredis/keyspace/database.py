@@ -688,13 +688,13 @@ class Database:
             self.expires_index._check(self.expires.keys())
         for value in self.data.values():
             if not type_of(value).may_be_empty:
-                assert len(value) > 0, "an empty container stayed behind"
+                assert len(value) > 0, "an empty collection was not deleted"
         self.field_deadlines._check()
         for key, value in self.data.items():
             if type(value) is Hash and value.deadlines:
                 next_ms = value.deadlines.next_ms()
                 assert next_ms is not None
-                assert self.field_deadlines.when[key] <= next_ms, "fields that nobody will expire"
+                assert self.field_deadlines.when[key] <= next_ms, "field TTLs are not scheduled"
 
 
 def _as_array(words: Any, size: int) -> array[int]:

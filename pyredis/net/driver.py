@@ -71,7 +71,7 @@ LATE_ANSWER_S: Final = 2.0
 _LOG_AGAIN_S: Final = 60
 """The minimum interval between logs of an accept error, which recurs in every loop iteration."""
 
-_CLOSED: Final = "Connection closed by the other side"
+_CLOSED: Final = "Connection closed by peer"
 
 AddressInfo = tuple[Any, ...]
 """One answer of ``getaddrinfo``: family, kind, protocol, canonical name, address."""
@@ -134,7 +134,7 @@ class Driver:
         now_s = self.loop.time()
         if now_s >= self._log_again_s:
             self._log_again_s = now_s + _LOG_AGAIN_S
-            self.log("warning", f"Error accepting a link of another node: {reason}")
+            self.log("warning", f"Error accepting a connection from another node: {reason}")
 
     def perform(self, actions: Iterable[Action]) -> None:
         """Perform a state machine's network actions. Failures are reported later, as ``Lost``."""

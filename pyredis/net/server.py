@@ -38,10 +38,10 @@ if TYPE_CHECKING:
 _TOO_MANY = b"-ERR max number of clients reached\r\n"
 _PROTECTED = (
     b"-DENIED Redis is running in protected mode: no password is set, so only clients on the "
-    b"loopback interface are served. To serve others, set a password (requirepass), or switch "
-    b"the protection off with 'CONFIG SET protected-mode no' from this machine, with "
-    b"'protected-mode no' in the configuration file, or with '--protected-mode no' at start; "
-    b"without a password make sure that strangers cannot reach this port.\r\n"
+    b"loopback interface are served. To serve others, set a password (requirepass), or disable "
+    b"protected mode with 'CONFIG SET protected-mode no' from this machine, with 'protected-mode "
+    b"no' in the configuration file, or with '--protected-mode no' at startup. Without a "
+    b"password, make sure that untrusted hosts cannot reach this port.\r\n"
 )
 
 

@@ -39,7 +39,7 @@ def reload_snapshot(
             engine.log("warning", line)
         raise Error("ERR Error trying to load the RDB dump, check server logs.") from error
     if not save:
-        replication.break_history("DEBUG RELOAD has loaded another file")
+        replication.break_history("DEBUG RELOAD loaded a file that may differ from the dataset")
         engine.data_replaced()
     elif flush:
         replication.propagate_expired(dataset.expired_keys)
@@ -83,7 +83,7 @@ def reload_aof(node: DataNode) -> None:
         saver.set_loading(None)
     if not aof.on:
         node.replication.break_history(
-            "DEBUG LOADAOF has loaded a log that is not that of the data"
+            "DEBUG LOADAOF loaded an AOF that may differ from the dataset"
         )
         engine.data_replaced()
     saver.reset_changes()

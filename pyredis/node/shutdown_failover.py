@@ -66,7 +66,7 @@ class ShutdownFailover:
         replica = next(filter(self._is_ready, self._candidates()), None)
         if replica is not None:
             self._tried.append(replica)
-            self._engine.log("notice", f"Replica {replica.name} is asked to take over.")
+            self._engine.log("notice", f"Replica {replica.name} was asked to take over.")
             self._request_failover(replica)
 
     def stop(self) -> None:
@@ -78,7 +78,9 @@ class ShutdownFailover:
         """Log a warning if failover on shutdown is enabled but no replica has taken over."""
         if self.is_enabled() and self._node.replication.primary.replicas and self._may_request():
             needed = "has fsynced all data to an AOF" if self.needs_disk() else "has all data"
-            self._engine.log("warning", f"No replica has taken over: it takes one that {needed}.")
+            self._engine.log(
+                "warning", f"No replica has taken over: this requires a replica that {needed}."
+            )
 
     def _candidates(self) -> list[AttachedReplica]:
         if not self.is_enabled() or not self._may_request():

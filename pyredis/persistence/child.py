@@ -58,9 +58,9 @@ class ChildManager:
     def _begin(self, purpose: str, on_end: OnEnd, fork: Callable[[Children], int]) -> int:
         engine = self._engine
         if self.purpose:
-            raise BlockingIOError(0, f"a child is at work ({self.purpose})")
+            raise BlockingIOError(0, f"another child process is running ({self.purpose})")
         if self.children is None:
-            raise OSError(0, "this server cannot have children")
+            raise OSError(0, "this server cannot start child processes")
         start_ns = engine.clock_ns()
         process_id = fork(self.children)
         fork_ns = engine.clock_ns() - start_ns

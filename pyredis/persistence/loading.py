@@ -241,7 +241,7 @@ def log_summary(engine: Engine, dataset: Dataset) -> None:
         for name in skipped[:_SKIPPED_SHOWN]:
             engine.log("notice", f"rdbLoadObject skipping empty key: {_shown(name)}")
         for name, remark in islice(remarks.items(), _SKIPPED_SHOWN):
-            engine.log("notice", f"Key loaded with a remark: {_shown(name)}: {remark}")
+            engine.log("notice", f"Key loaded with a warning: {_shown(name)}: {remark}")
     if remarks:
         engine.log("notice", f"Keys of the RDB file corrected while loading: {len(remarks)}.")
     counts = f"keys loaded: {dataset.keys}, keys expired: {dataset.expired}"

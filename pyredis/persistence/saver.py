@@ -243,9 +243,7 @@ class Saver:
         config = self.engine.config
         if not config.rdb_del_sync_files or config.save or config.appendonly:
             return
-        self.engine.log(
-            "notice", f"Removing the RDB file {origin}: this server keeps nothing on disk."
-        )
+        self.engine.log("notice", f"Removing the RDB file {origin}: persistence is disabled.")
         with contextlib.suppress(OSError):
             file.disk.remove(file.name)
 
@@ -332,7 +330,7 @@ class Saver:
         def on_newer(what: str) -> None:
             engine.log(
                 "warning",
-                f"The RDB file holds {what}: servers that read no newer format than version "
+                f"The RDB file holds {what}: servers that only support RDB versions up to "
                 f"{config.rdb_version} (rdb-version) will refuse it.",
             )
 

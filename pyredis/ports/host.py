@@ -12,7 +12,7 @@ from typing import Protocol
 
 from pyredis.protocol.resp import Error
 
-_NO_PROCESS = "ERR this server is not a process of its own"
+_NO_PROCESS = "ERR this server does not run in its own process"
 
 
 @dataclass(frozen=True, slots=True)

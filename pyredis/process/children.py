@@ -83,7 +83,7 @@ class ForkedChildren:
 
     def start(self, title: str, job: Job) -> int:
         """Fork a child that runs ``job``, and return its process ID. Raises OSError."""
-        assert not self._process_id, "one child at a time"
+        assert not self._process_id, "only one child process can run at a time"
         server = os.getpid()
         reading, writing = os.pipe()
         gc.collect(1)  # frozen garbage would never be collected
@@ -298,11 +298,11 @@ def _run(
             reporter.finish("RDB" if "rdb" in title else "AOF rewrite")
             status = 0
     except ServerGone:
-        log("warning", "The server that this child works for is gone, exiting.")
+        log("warning", "The parent process has exited, exiting.")
     except PipeClosed:
-        log("warning", "Nobody reads what this child writes any more, exiting.")
+        log("warning", "The parent process has closed the pipe, exiting.")
     except BaseException:
-        for line in ("=== BUG REPORT: a child failed", *traceback_lines(hides)):
+        for line in ("=== BUG REPORT: a child process failed", *traceback_lines(hides)):
             log("warning", line)
     finally:
         os._exit(status)

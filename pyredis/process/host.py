@@ -57,11 +57,11 @@ class TcpLine:
         while (end := self._buffer.find(b"\r\n")) < 0:
             left_s = end_s - time.monotonic()
             if left_s <= 0 or len(self._buffer) > _STEP_BYTES:
-                raise TimeoutError("the other side does not answer in lines")
+                raise TimeoutError("no complete reply line was received")
             self._connection.settimeout(left_s)
             data = self._connection.recv(_STEP_BYTES)
             if not data:
-                raise ConnectionResetError("closed by the other side")
+                raise ConnectionResetError("closed by peer")
             self._buffer += data
         line = bytes(self._buffer[:end])
         del self._buffer[: end + 2]
@@ -186,7 +186,7 @@ class UnixHost(Host):
             self._log("warning", "=== ASSERTION FAILED ===")
             self._log("warning", "==> DEBUG ASSERT '1 == 2' is not true")
         elif how == "oom":
-            self._log("warning", "Out Of Memory: DEBUG OOM asked for more than there is")
+            self._log("warning", "Out Of Memory: simulated by DEBUG OOM")
         if how != "segfault" and self._exit_on_panic():
             os._exit(1)
         signal_number = signal.SIGSEGV if how == "segfault" else signal.SIGABRT

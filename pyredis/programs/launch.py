@@ -167,7 +167,7 @@ def start_up_text(mode: str, config: Config, log: Log) -> None:
         log("notice", f"Running mode={mode}, port={port}.")
         return
     log.raw(
-        f"\n    pyredis {VERSION}, speaks Redis {REDIS_VERSION} "
-        f"({platform.python_implementation()} {platform.python_version()})\n\n"
-        f"    Running in {mode} mode\n    Port: {port}\n    PID: {os.getpid()}\n\n"
+        f"\n    pyredis {VERSION}, compatible with Redis {REDIS_VERSION} "
+        f"({platform.python_implementation()} {platform.python_version()})\n\n    Running in "
+        f"{mode} mode\n    Port: {port}\n    PID: {os.getpid()}\n\n"
     )

@@ -222,7 +222,7 @@ class Program:
         """Log an unhandled exception from an event loop callback as a bug report."""
         message, error = context.get("message", ""), context.get("exception")
         if isinstance(error, Exception):
-            self.engine.jobs.defects.report("a callback of the loop", f": {message}", error)
+            self.engine.jobs.defects.report("an event loop callback", f": {message}", error)
         else:
             self.log("warning", f"=== BUG REPORT: {message}")
 

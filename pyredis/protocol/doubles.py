@@ -233,7 +233,7 @@ def format_long_double(x: LongDouble) -> bytes:
     The value is rounded half to even, as printf does. Raises ValueError for infinities.
     """
     if not x.finite:
-        raise ValueError("an infinity has no digits")
+        raise ValueError("an infinite value cannot be formatted")
     magnitude = abs(x.mantissa)
     sign = "-" if x.mantissa < 0 else ""
     if x.exponent >= 0:

@@ -130,7 +130,7 @@ class Diskless:
             each.session.refill = None
             if not self._succeeded:
                 self._engine.log(
-                    "warning", f"Closing replica {each.name}: its diskless transfer has failed"
+                    "warning", f"Closing replica {each.name}: its diskless transfer failed"
                 )
                 self._engine.kill(each.session)
                 continue

@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from pyredis.ports.system import Disk
 
 MARKER: Final = "replicas-known"
-_MARKER_TEXT: Final = b"Replicas have synchronised with this node (see startup-guard).\n"
+_MARKER_TEXT: Final = b"Replicas have synchronized with this node (see startup-guard).\n"
 REFUSAL: Final = (
-    "NOMASTERLINK startup-guard: this node started empty, your data would be lost. Write to it or "
-    "set startup-guard to no if that is meant."
+    "NOMASTERLINK startup-guard: this node started empty, so a full sync would erase your data. "
+    "If that is intended, write to this node or set startup-guard to no."
 )
 """The error for a refused replica. Redis replicas retry later after NOMASTERLINK."""
 
@@ -83,10 +83,11 @@ class StartupGuard:
             consequence = (
                 "They keep their data until something is written here (startup-guard)."
                 if self._config.startup_guard
-                else "They lose their data as soon as they synchronise (see startup-guard)."
+                else "They lose their data as soon as they synchronize (see startup-guard)."
             )
             self._log(
-                "warning", f"WARNING: this node starts empty, and it had replicas. {consequence}"
+                "warning",
+                f"WARNING: this node has started empty, but it had replicas before. {consequence}",
             )
 
     @property
@@ -118,14 +119,15 @@ class StartupGuard:
             return None
         if self._config.startup_guard:
             self._warn_of_loss(
-                "Full sync refused: this node started empty, and the replica would lose its data. "
-                "Write to this node or CONFIG SET startup-guard no if that is meant."
+                "Full sync refused: this node started empty, and the replica would lose its "
+                "data. If that is intended, write to this node or run CONFIG SET startup-guard "
+                "no."
             )
             self._has_refused = True
             return REFUSAL
         self._warn_of_loss(
-            "WARNING: a replica with data synchronises with this node, which started empty: its "
-            "data will be gone. Set startup-guard to yes to prevent this."
+            "WARNING: a replica with data is synchronizing with this node, which started empty. "
+            "The replica will lose its data. Set startup-guard to yes to prevent this."
         )
         return None
 

@@ -79,7 +79,7 @@ class History:
         name = replid.lower()
         if name != self.replid and (name != self.replid2 or offset > self.second_offset):
             if name == "?":
-                return "a full copy was asked for"
+                return "a full sync was requested"
             if name != self.replid2:
                 return (
                     f"Replication ID mismatch (Replica asked for '{replid}', my replication IDs "

@@ -418,7 +418,9 @@ class Primary:
         session = replica.session
         replica.starts_on_ack = False
         if replica.rdb_only:
-            self.engine.log("notice", f"RDB transfer completed, {replica.name} wanted nothing else")
+            self.engine.log(
+                "notice", f"RDB transfer completed, {replica.name} requested only the RDB file"
+            )
             self.engine.close(session)
             return
         replica.acked_ms = self.engine.monotonic_ms
@@ -466,7 +468,10 @@ class Primary:
         ):
             self._bgsave_is_for_replicas = False
             if not self.engine.config.save:
-                self.engine.log("notice", "No replica waits for the snapshot any more: killing it.")
+                self.engine.log(
+                    "notice",
+                    "No replica is waiting for the snapshot any more: killing the child process.",
+                )
                 self._saver.kill_child()
         if replica.is_diskless:
             self._diskless.on_replica_lost()

@@ -248,7 +248,7 @@ class Replica:
 
     def unfollow(self) -> list[Outcome]:
         """Stop replicating and close the link."""
-        self._close_link("the link is not wanted any more")
+        self._close_link("replication was stopped")
         self._set_state(State.NONE)
         self._failover = self.is_suspended = False
         self._attempt_ms = self.down_since_ms = None
@@ -347,8 +347,8 @@ class Replica:
         elif self.state is State.TRANSFER:
             self._log(
                 "warning",
-                "Timeout receiving bulk data from MASTER... If the primary is that slow, "
-                "a larger 'repl-timeout' helps.",
+                "Timeout receiving bulk data from MASTER... If this happens again, increase "
+                "'repl-timeout'.",
             )
             self._fail("timeout")
         else:
@@ -441,7 +441,7 @@ class Replica:
             if not newline:
                 self._line = line
                 if len(line) > LINE_MAX_BYTES:
-                    self._abort_attempt("warning", "The primary sends a line without end")
+                    self._abort_attempt("warning", "The primary sent a line that is too long")
                 return
             self._line = b""
             if line := line.rstrip(b"\r"):

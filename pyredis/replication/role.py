@@ -211,7 +211,7 @@ class Replication(StateMachineComponent):
         self._drop_session()
         self.address = None
         if self.own_writes.check():
-            self.break_history("This replica holds writes that its primary never had")
+            self.break_history("This replica has local writes that are not from its primary")
         elif self.divergence.is_detected:
             self.break_history("This replica has skipped a command of its primary")
         else:
@@ -240,7 +240,7 @@ class Replication(StateMachineComponent):
         self.history.start_new()
         self.primary.disconnect_all()
         self.primary.drop_backlog()
-        self.engine.log("notice", f"{reason}: all replicas need a full copy.")
+        self.engine.log("notice", f"{reason}: all replicas need a full sync.")
 
     def _close_link_at_exit(self) -> None:
         """Close the link at shutdown, so that no further acknowledgement reaches the primary."""
@@ -393,7 +393,11 @@ class Replication(StateMachineComponent):
         if session.closing:
             if session is self.session:
                 self.has_history = False  # the chunk may be partly applied: no partial resync
-                self.perform(self.replica.drop(engine.monotonic_ms, "the stream is not understood"))
+                self.perform(
+                    self.replica.drop(
+                        engine.monotonic_ms, "protocol error in the replication stream"
+                    )
+                )
             return
         self._pending.append(data)
         self.unapplied_bytes += len(data)
@@ -409,7 +413,10 @@ class Replication(StateMachineComponent):
             self.primary.append_to_stream(whole[:end])
         if self.divergence.begin_repair(engine.monotonic_ms):
             # Differs from Redis, which only logs the error and keeps its different data.
-            engine.log("warning", "A command of the primary has failed here. A full sync follows.")
+            engine.log(
+                "warning",
+                "A command from the primary failed on this replica. Requesting a full sync.",
+            )
             self.perform(
                 self.replica.drop(engine.monotonic_ms, "the data differ from the primary's")
             )
@@ -574,8 +581,8 @@ class Replication(StateMachineComponent):
         elif lasting:
             self.engine.log(
                 "warning",
-                f"The primary's data cannot be loaded here: {error.content_error}. "
-                "Nothing more is tried until REPLICAOF is given again.",
+                f"The primary's data cannot be loaded here: {error.content_error}. Replication is "
+                "suspended until the next REPLICAOF.",
             )
             self.perform(self.replica.suspend(self.engine.monotonic_ms, error.content_error))
             return

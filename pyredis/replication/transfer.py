@@ -68,7 +68,7 @@ class Transfer:
         line, newline, rest = data.partition(b"\n")
         if not newline:
             if len(data) > LINE_MAX_BYTES:
-                raise TransferError("the primary sends a line without end")
+                raise TransferError("the primary sent a line that is too long")
             self._held = data
             return b""
         self._held = b""
@@ -82,8 +82,8 @@ class Transfer:
         else:
             text = line[:64].decode("utf-8", "replace").strip()
             raise TransferError(
-                f"Bad protocol from MASTER, the length of a snapshot was expected and '{text}' "
-                "came: are host and port right?"
+                "Bad protocol from MASTER, expected the length of a snapshot but received "
+                f"'{text}'. Check the host and port."
             )
         self._begun = True
         return rest

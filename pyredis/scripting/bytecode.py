@@ -77,11 +77,11 @@ def adapted(dump: bytes, may_continue: Callable[[], bool] = lambda: True) -> byt
     ``dump`` is not a valid chunk.
     """
     if not dump.startswith(HEADER):
-        raise ValueError("not a chunk of this Lua")
+        raise ValueError("not a chunk of this Lua version")
     try:
         return _Rewriter(dump, may_continue).chunk()
     except (StructError, LookupError, OverflowError, ValueError):
-        raise ValueError("not a chunk of this Lua") from None
+        raise ValueError("not a chunk of this Lua version") from None
 
 
 def _prologue(named: int) -> bytes:

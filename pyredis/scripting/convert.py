@@ -103,7 +103,7 @@ def nested(reply: Reply, resp3: bool) -> Any:
     if kind is Attributed:
         return nested(reply.reply, resp3)
     if kind is Wire:
-        raise TypeError("an encoded reply cannot become Lua's")
+        raise TypeError("an encoded reply cannot be converted to a Lua value")
     return None if resp3 else False  # no reply at all
 
 

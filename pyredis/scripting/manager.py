@@ -475,7 +475,7 @@ class Scripting:
                 return None
             return _SHORT_HOOK_INTERVAL if spent_ns > _SLOW_NS else HOOK_INTERVAL
         except Exception:
-            self.kill_error = self.on_internal_error("a look at the clock").text
+            self.kill_error = self.on_internal_error("the time limit check").text
             return 0
 
     def limit_propagation(self, since: int, targets: int) -> None:

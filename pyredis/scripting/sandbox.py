@@ -29,7 +29,7 @@ _CHUNKS: Final = ("boot", "sandbox", "redis", "cjson", "cmsgpack", "struct", "bi
 
 
 def _no_attributes(target: object, name: object, setting: bool) -> NoReturn:
-    raise AttributeError("scripts cannot look into objects of the server")
+    raise AttributeError("scripts cannot access attributes of server objects")
 
 
 @cache

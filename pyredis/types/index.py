@@ -244,7 +244,7 @@ class KeyIndex:
         """Assert every invariant against the keys the owner really holds."""
         listed = set(self.order)
         assert len(listed) == len(self.order), "a key is listed twice"
-        assert listed == live | self.stale, "listed keys are not live and stale ones together"
+        assert listed == live | self.stale, "the listed keys differ from the live and stale keys"
         assert not live & self.stale, "a live key is marked stale"
         assert len(self) == len(live)
         if self.hashes is not None:

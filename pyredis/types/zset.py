@@ -380,7 +380,7 @@ class ZSet:
         assert not any(map(isnan, self.scores.values())), "a score is NaN"
         assert not isinstance(self.order, list) or len(order) <= LIST_MAX
         held = {member: id(member) for member in self.scores}
-        assert all(held[member] == id(member) for _, member in order), "a member is held twice"
+        assert all(held[member] == id(member) for _, member in order), "a member is stored twice"
         if not self.skiplist:
             assert all(str(score) != "-0.0" for score in self.scores.values())
         if isinstance(self.order, Blocks):

@@ -279,7 +279,7 @@ def test_process_subcommands_call_the_host(client: EngineClient) -> None:
 
 def test_process_subcommands_fail_without_a_process(client: EngineClient) -> None:
     client.engine.host = Host()
-    assert client("DEBUG", "SLEEP", 1) == b"ERR this server is not a process of its own"
+    assert client("DEBUG", "SLEEP", 1) == b"ERR this server does not run in its own process"
 
 
 def test_restart_fails_if_the_config_cannot_be_rewritten(client: EngineClient) -> None:

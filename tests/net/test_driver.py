@@ -195,7 +195,7 @@ def test_close_by_the_peer_is_reported(bench: Bench) -> None:
     bench.until(3)
     assert bench.events[1:] == [
         Received(1, b"farewell"),
-        Lost(1, "Connection closed by the other side"),
+        Lost(1, "Connection closed by peer"),
     ]
     bench.driver.perform([Send(1, b"x"), Close(1)])  # the machine may not have seen the event yet
     bench.turns()
@@ -638,7 +638,7 @@ def test_accept_failures_are_logged_once(bench: Bench) -> None:
         bench.driver._accept(Listener(sock, tls=True))  # no certificate is configured
     bench.driver._accept(Listener(sock))  # the socket is closed, so accept fails
     (line,) = bench.logged
-    assert line.startswith("Error accepting a link of another node: ")
+    assert line.startswith("Error accepting a connection from another node: ")
 
 
 def test_exception_closes_only_the_affected_link(bench: Bench) -> None:

@@ -94,8 +94,8 @@ def test_history_that_cannot_be_deleted_stays_listed() -> None:
     server.disk.faults["remove"] = errno.EIO
     server = again(server)
     assert server.log[-1] == (
-        "Can't remove appendonly.aof.1.incr.aof, appendonly.aof.1.base.rdb: the next rewrite or "
-        "start tries again"
+        "Can't remove appendonly.aof.1.incr.aof, appendonly.aof.1.base.rdb; this is retried at "
+        "the next rewrite or startup"
     )
     assert manifest(server.disk).count("type h") == 2
     server.disk.faults.clear()

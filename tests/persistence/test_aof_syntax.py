@@ -66,7 +66,7 @@ def test_malformed_input_is_reported_with_its_offset(tail: bytes, offset: int) -
 def test_items_before_damage_are_delivered_first() -> None:
     reader = AofReader()
     assert len(reader.feed(SET + b"x")) == 1
-    with pytest.raises(Malformed, match="neither a request nor an annotation"):
+    with pytest.raises(Malformed, match="data that is neither a command nor an annotation"):
         reader.feed(SET)
 
 

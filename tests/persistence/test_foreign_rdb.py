@@ -79,7 +79,7 @@ def test_keydb_member_expiry_follows_the_key() -> None:
     )
     data: dict[bytes, Any] = dataset.dbs[0].data
     assert data[b"h"].deadlines.when == data[b"i"].deadlines.when == {b"f": LATE_MS}
-    assert dataset.warnings == {b"s": "expiry of a member, which is not kept"}
+    assert dataset.warnings == {b"s": "the expiration time of a member was dropped"}
 
 
 def test_keydb_payload_is_restored(client: EngineClient) -> None:
@@ -129,7 +129,7 @@ def test_redis_8_stream_is_restored(kind: int) -> None:
     assert client("XPENDING", "k", "g")[0] == 2
     assert client("RESTORE", "k", 0, client("DUMP", "k"), "REPLACE") == b"OK"
     dataset = read(body[:1] + b"\1s" + body[1:], head=REDIS_8)
-    assert dataset.warnings == {b"s": "IDs of producers, which are not kept"}
+    assert dataset.warnings == {b"s": "producer IDs were dropped"}
 
 
 def test_released_entries_are_pending_without_a_consumer() -> None:
@@ -174,7 +174,7 @@ def test_unsupported_value_is_rejected_with_its_type_and_key(
 @pytest.mark.parametrize(
     ("head", "record", "words"),
     [
-        (REDIS_8, b"\xf2\1\1\1f", "a template of hashes"),
+        (REDIS_8, b"\xf2\1\1\1f", "a hash template"),
         (REDIS_8, b"\xf0\1k\0", "unknown opcode 240"),
         (VALKEY, b"\xf3\1k\0", "a slot that is being imported"),
         (b"REDIS0009", b"\xc9\1k\0", "data compressed as a whole"),

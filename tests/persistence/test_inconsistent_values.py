@@ -150,7 +150,7 @@ def test_inconsistent_file_is_loaded_with_a_warning() -> None:
     disk.create("dump.rdb").write(file(*records))
     server = SimServer(disk, appendonly="no")
     assert (server("XLEN", "s"), server("HLEN", "h"), server("GET", "a")) == (2, 1, b"v")
-    assert "Key loaded with a remark: h: hash with a field twice" in server.log
+    assert "Key loaded with a warning: h: hash with a field that occurs twice" in server.log
     assert "Keys of the RDB file corrected while loading: 2." in server.log
     hidden = SimServer(disk, appendonly="no", hide_user_data_from_log="yes")
     assert not any("remark" in line for line in hidden.log)
@@ -158,8 +158,10 @@ def test_inconsistent_file_is_loaded_with_a_warning() -> None:
 
 def test_files_can_be_sanitized_like_payloads() -> None:
     data = file(b"\x10\1h" + LOOSE[1][1][1:])
-    assert load([data], Config(), 16).warnings == {b"h": "hash with a field twice"}
+    assert load([data], Config(), 16).warnings == {b"h": "hash with a field that occurs twice"}
     disk = SimDisk()
     disk.create("dump.rdb").write(data)
-    with pytest.raises(Exception, match="integrity check failed: hash with a field twice"):
+    with pytest.raises(
+        Exception, match=("integrity check failed: hash with a field that occurs twice")
+    ):
         SimServer(disk, appendonly="no", sanitize_dump_payload="yes")

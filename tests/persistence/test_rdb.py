@@ -176,7 +176,7 @@ def test_data_too_new_for_the_version_are_written_and_reported_once() -> None:
         data = b"".join(write(client.engine.ks.dbs, options=options, on_newer=reported.append))
         load([data], other.engine.config, 16).install(other.engine.ks)
         assert other("HTTL", "h2", "FIELDS", 1, "f") == [1000]
-    assert reported == ["TTLs of fields, in key 'h1'"] * 2
+    assert reported == ["hash field TTLs, in key 'h1'"] * 2
     reported.clear()
     list(write([], functions=[b"#!lua"] * 2, options=Options(9), on_newer=reported.append))
     assert reported == ["functions"]
@@ -493,7 +493,7 @@ def test_large_value_in_small_chunks_is_not_parsed_repeatedly(client: EngineClie
         (file(b"\1\1k\1\1x", b"\1\1k\1\1y", b"\1\1l\2\1z")[:-9], "twice", 15, b"k"),
         (file(b"\0\1a\1v", b"\5\1k\2" + 2 * (b"\1m" + bytes(8))), "member twice", 14, b"k"),
         (file(b"\xfe\x10"), "database 16", 9, None),
-        (file(b"\xf7\1\2\1\0"), "module AAAAAAAAA, which is not here", 9, None),
+        (file(b"\xf7\1\2\1\0"), "module AAAAAAAAA, which is not available", 9, None),
     ],
 )
 def test_damage_is_reported_with_reason_and_offset(

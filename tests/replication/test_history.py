@@ -77,7 +77,7 @@ def test_refusal_of_a_partial_resync_states_its_reason() -> None:
     history.fork()
     history.offset = 150
     held = backlog(51, 100)
-    assert history.why_no_partial_resync(held, "?", -1) == "a full copy was asked for"
+    assert history.why_no_partial_resync(held, "?", -1) == "a full sync was requested"
     assert "mismatch" in history.why_no_partial_resync(held, "f" * 40, 60)
     assert "up to 101" in history.why_no_partial_resync(held, old, 102)
     assert "lack of backlog" in history.why_no_partial_resync(held, old, 50)

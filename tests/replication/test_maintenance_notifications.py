@@ -148,7 +148,7 @@ def test_node_that_is_primary_again_redirects_no_client() -> None:
 @pytest.mark.parametrize(
     ("words", "reply"),
     [
-        ("ON", b"ERR Maintenance notifications need RESP3: say HELLO 3 first"),
+        ("ON", b"ERR Maintenance notifications require RESP3: send HELLO 3 first"),
         ("MAYBE", b"ERR syntax error"),
         ("ON moving-endpoint-type", b"ERR syntax error"),
         ("ON something else", b"ERR syntax error"),

@@ -530,7 +530,7 @@ def test_changing_the_primary_closes_the_link_and_reconnects() -> None:
 def test_removing_the_primary_closes_the_link() -> None:
     harness = Harness().to_transfer()
     harness.record(harness.machine.unfollow())
-    assert harness.take_effects() == [Close(1), Failed("the link is not wanted any more")]
+    assert harness.take_effects() == [Close(1), Failed("replication was stopped")]
     assert harness.machine.deadline() is None
     assert not harness.machine.due(harness.now_ms)
     assert harness.machine.step(harness.now_ms, Tick()) == harness.machine.unfollow() == []

@@ -33,8 +33,8 @@ def test_unsupported_snapshot_is_requested_only_once(
     assert syncs(primary) == (1, 0)
     assert replica.info()["master_link_status"] == "down"
     assert [line for line in replica.log if "cannot be" in line] == [
-        "The primary's data cannot be loaded here: a JSON document (Dragonfly) cannot be read, in "
-        "key l. Nothing more is tried until REPLICAOF is given again."
+        "The primary's data cannot be loaded here: a JSON document (Dragonfly) cannot be read, "
+        "in key l. Replication is suspended until the next REPLICAOF."
     ]
     assert replica.follow(primary) == b"OK"
     group.wait_for_links()

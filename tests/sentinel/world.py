@@ -466,7 +466,7 @@ class World:
         server.backlog.clear()
         for wire in [wire for wire in self.wires if server in (wire.server, wire.client)]:
             if wire.server is server:
-                wire.cut("Connection closed by the other side")
+                wire.cut("Connection closed by peer")
             else:
                 wire.is_open = False
             self.wires.remove(wire)

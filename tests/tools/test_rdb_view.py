@@ -212,4 +212,4 @@ def test_truncated_file_is_partially_recovered(dump: Path) -> None:
     assert again(data)("GET", "user:1") == b"Ada"
     assert "are lost: unexpected end of data" in stderr
     dump.write_bytes(b"no dump at all")
-    assert commands(dump) == (1, b"", f"{dump}: wrong signature: this is no RDB file at offset 0\n")
+    assert commands(dump) == (1, b"", f"{dump}: wrong signature: not an RDB file at offset 0\n")

@@ -52,8 +52,8 @@ def acl(ctx: Context) -> Reply:
     complexity="O(N). Where N is the number of rules provided.",
     usage="username [rule [rule ...]]",
     history=[
-        ("6.2.0", "Knows rules for channels."),
-        ("7.0.0", "Knows selectors and rights to only read or write keys."),
+        ("6.2.0", "Added rules for Pub/Sub channels."),
+        ("7.0.0", "Added selectors, and read-only and write-only key permissions."),
     ],
     secrets=all_from(2),
 )
@@ -93,8 +93,8 @@ def acl_deluser(ctx: NodeContext, *names: bytes) -> Reply:
     "user has.",
     usage="username",
     history=[
-        ("6.2.0", "Shows the patterns of channels."),
-        ("7.0.0", "Shows selectors; keys and channels are shown as rules."),
+        ("6.2.0", "The reply includes channel patterns."),
+        ("7.0.0", "The reply includes selectors, and lists keys and channels as rules."),
     ],
     secrets=all_from(2),
 )
@@ -219,7 +219,7 @@ def _dry_entry(ctx: Context, argv: tuple[bytes, ...]) -> Entry:
     since="6.0.0",
     complexity="O(N) with N being the number of entries shown.",
     usage="[count | RESET]",
-    history=[("7.2.0", "Entries have an ID and the times of their first and last event.")],
+    history=[("7.2.0", "Entries include an ID and the times of creation and last update.")],
 )
 def acl_log(ctx: NodeContext, *option: bytes) -> Reply:
     """Returns recent denials and authentication failures, newest first, or clears the log."""

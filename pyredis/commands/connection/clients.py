@@ -57,10 +57,13 @@ def client(ctx: Context) -> Reply:
     complexity="O(N) where N is the number of client connections",
     usage="[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]",
     history=[
-        ("2.8.12", "Shows the unique `id` of a client."),
-        ("5.0.0", "Can be limited to a `TYPE`."),
-        ("6.0.0", "Shows the `user`."),
-        ("6.2.0", "Shows `argv-mem`, `tot-mem`, `laddr` and `redir`; can be limited by `ID`."),
+        ("2.8.12", "Added the unique `id` field."),
+        ("5.0.0", "Added the `TYPE` filter."),
+        ("6.0.0", "Added the `user` field."),
+        (
+            "6.2.0",
+            "Added the `argv-mem`, `tot-mem`, `laddr` and `redir` fields, and the `ID` filter.",
+        ),
         ("7.0.0", "Shows `resp`, `multi-mem`, `rbs` and `rbp`."),
         ("7.0.3", "Shows `ssub`."),
         ("7.2.0", "Shows `lib-name` and `lib-ver`."),
@@ -228,12 +231,12 @@ Test = Callable[[Session], bool]
     "[TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR ip:port] | "
     "[LADDR ip:port] | [SKIPME yes/no] | [MAXAGE maxage] ...]>>",
     history=[
-        ("2.8.12", "Takes filters, by which it kills any number of clients."),
-        ("2.8.12", "Can filter by `ID` and `TYPE`."),
-        ("3.2.0", "Knows the `TYPE` `MASTER`."),
-        ("5.0.0", "Knows the `TYPE` `REPLICA`, formerly `slave`."),
-        ("6.2.0", "Can filter by `LADDR`."),
-        ("7.4.0", "Can filter by `MAXAGE`."),
+        ("2.8.12", "Added filters, which can match any number of clients."),
+        ("2.8.12", "Added the `ID` and `TYPE` filters."),
+        ("3.2.0", "`TYPE` accepts `MASTER`."),
+        ("5.0.0", "`TYPE` accepts `REPLICA`, the new name for `slave`."),
+        ("6.2.0", "Added the `LADDR` filter."),
+        ("7.4.0", "Added the `MAXAGE` filter."),
     ],
 )
 def client_kill(ctx: NodeContext, *filters: bytes) -> Reply:
@@ -333,7 +336,7 @@ def client_unblock(ctx: Context, number: bytes, *reason: bytes) -> Reply:
     since="3.0.0",
     complexity="O(1)",
     usage="timeout [WRITE | ALL]",
-    history=[("6.2.0", "Takes a mode, `WRITE` or `ALL`.")],
+    history=[("6.2.0", "Added the `WRITE` and `ALL` modes.")],
 )
 def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
     """Suspends all client commands, or only writes, for a number of milliseconds."""

@@ -74,7 +74,7 @@ def echo(ctx: Context, message: bytes) -> Reply:
     since="1.0.0",
     complexity="O(N) where N is the number of passwords defined for the user",
     usage="[username] password",
-    history=[("6.0.0", "Takes a `username` too, for ACLs.")],
+    history=[("6.0.0", "Added the `username` argument, for ACL users.")],
     secrets=all_from(1),
 )
 def auth(ctx: NodeContext, *credentials: bytes) -> Reply:
@@ -97,7 +97,9 @@ def auth(ctx: NodeContext, *credentials: bytes) -> Reply:
     since="6.0.0",
     complexity="O(1)",
     usage="[protover [AUTH username password] [SETNAME clientname]]",
-    history=[("6.2.0", "Without `protover` it only reports on the connection.")],
+    history=[
+        ("6.2.0", "`protover` is optional; without it, the command only describes the connection.")
+    ],
     secrets=after_words(auth=2),
 )
 def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> Reply:

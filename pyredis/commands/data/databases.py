@@ -25,8 +25,8 @@ command = CommandGroup("server", acl="keyspace dangerous")
 
 _FLUSH_TIPS = "request_policy:all_shards response_policy:all_succeeded"
 _FLUSH_HISTORY = [
-    ("4.0.0", "Can free memory in the background (`ASYNC`)."),
-    ("6.2.0", "Can be told not to (`SYNC`)."),
+    ("4.0.0", "Added the `ASYNC` option."),
+    ("6.2.0", "Added the `SYNC` option."),
 ]
 
 

@@ -31,9 +31,9 @@ _COMPLEXITY: Final = (
     "sorted sets is O(log(N))."
 )
 _HISTORY: Final = [
-    ("3.0.0", "Replaces an existing key with `REPLACE`."),
-    ("5.0.0", "Takes the TTL as a point in time with `ABSTTL`."),
-    ("5.0.0", "Restores marks of use with `IDLETIME` and `FREQ`."),
+    ("3.0.0", "Added the `REPLACE` option."),
+    ("5.0.0", "Added the `ABSTTL` option."),
+    ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
 ]
 _USAGE: Final = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
 

@@ -41,8 +41,8 @@ _RADIUS_COST: Final = (
     "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area "
     "delimited by center and radius and M is the number of items inside the index."
 )
-_UNIT_HISTORY: Final = ("7.0.0", "Takes units in capitals too.")
-_ANY_HISTORY: Final = ("6.2.0", "Takes the `ANY` option of `COUNT`.")
+_UNIT_HISTORY: Final = ("7.0.0", "Units may be written in upper case.")
+_ANY_HISTORY: Final = ("6.2.0", "Added the `ANY` option of `COUNT`.")
 
 
 # Arguments and replies
@@ -97,7 +97,7 @@ def _degrees(x: float) -> Double:
     complexity="O(log(N)) for each item added, where N is the number of elements in the sorted "
     "set.",
     usage="key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
-    history=[("6.2.0", "Takes the `CH`, `NX` and `XX` options.")],
+    history=[("6.2.0", "Added the `CH`, `NX` and `XX` options.")],
 )
 def geoadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Adds members with their positions to a geospatial index, or updates their positions.

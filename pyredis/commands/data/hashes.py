@@ -41,7 +41,7 @@ _PAIRS_MAX: Final = INT64_MAX // 2
     complexity="O(1) for each field/value pair added, so O(N) to add N field/value pairs when "
     "the command is called with multiple field/value pairs.",
     usage="key field value [field value ...]",
-    history=[("4.0.0", "Takes several pairs of `field` and `value`.")],
+    history=[("4.0.0", "Accepts multiple `field` and `value` pairs.")],
 )
 def hset(ctx: Context, key: bytes, field: bytes, content: bytes, *more: bytes) -> Reply:
     """Sets fields of a hash, and returns how many of them are new."""
@@ -168,7 +168,7 @@ def hgetall(ctx: Context, key: bytes) -> Reply:
     since="2.0.0",
     complexity="O(N) where N is the number of fields to be removed.",
     usage="key field [field ...]",
-    history=[("2.4.0", "Takes several `field` arguments.")],
+    history=[("2.4.0", "Accepts multiple `field` arguments.")],
 )
 def hdel(ctx: Context, key: bytes, *fields: bytes) -> Reply:
     """Removes fields from a hash; an emptied hash is deleted."""

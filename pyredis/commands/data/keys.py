@@ -89,7 +89,7 @@ def _delete(ctx: Context, keys: tuple[bytes, ...], *, lazy: bool) -> int:
     since="1.0.0",
     complexity="O(N) where N is the number of keys to check.",
     usage="key [key ...]",
-    history=[("3.0.3", "Takes more than one `key`.")],
+    history=[("3.0.3", "Accepts multiple `key` arguments.")],
 )
 def exists(ctx: Context, *keys: bytes) -> Reply:
     """Counts how many of the keys exist. A key that is repeated is counted each time."""
@@ -156,7 +156,7 @@ def keys_(ctx: Context, pattern: bytes) -> Reply:
     complexity="O(1) for every call. O(N) for a complete iteration, including enough command "
     "calls for the cursor to return back to 0. N is the number of elements inside the collection.",
     usage="cursor [MATCH pattern] [COUNT count] [TYPE type]",
-    history=[("6.0.0", "Filters by `TYPE`.")],
+    history=[("6.0.0", "Added the `TYPE` filter.")],
 )
 def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
     """Iterates over the database: returns the next cursor and a page of keys."""
@@ -216,7 +216,7 @@ def rename(ctx: Context, key: bytes, newkey: bytes) -> Reply:
     since="1.0.0",
     complexity="O(1)",
     usage="key newkey",
-    history=[("3.2.0", "Equal names are no error any more.")],
+    history=[("3.2.0", "Renaming a key to its own name is no longer an error.")],
 )
 def renamenx(ctx: Context, key: bytes, newkey: bytes) -> Reply:
     """Renames a key unless the new name exists."""

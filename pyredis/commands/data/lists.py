@@ -57,7 +57,7 @@ _ZERO_RANK: Final = (
     complexity="O(1) for each element added, so O(N) to add N elements when the command is "
     "called with multiple arguments.",
     usage="key element [element ...]",
-    history=[("2.4.0", "Takes several `element` arguments.")],
+    history=[("2.4.0", "Accepts multiple `element` arguments.")],
 )
 def lpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     """Adds elements at the head of a list, which is created when missing."""
@@ -82,7 +82,7 @@ def lpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     complexity="O(1) for each element added, so O(N) to add N elements when the command is "
     "called with multiple arguments.",
     usage="key element [element ...]",
-    history=[("2.4.0", "Takes several `element` arguments.")],
+    history=[("2.4.0", "Accepts multiple `element` arguments.")],
 )
 def rpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     """Adds elements at the tail of a list, which is created when missing."""
@@ -107,7 +107,7 @@ def rpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     complexity="O(1) for each element added, so O(N) to add N elements when the command is "
     "called with multiple arguments.",
     usage="key element [element ...]",
-    history=[("4.0.0", "Takes several `element` arguments.")],
+    history=[("4.0.0", "Accepts multiple `element` arguments.")],
 )
 def lpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
     """Adds elements at the head of a list that exists already."""
@@ -123,7 +123,7 @@ def lpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
     complexity="O(1) for each element added, so O(N) to add N elements when the command is "
     "called with multiple arguments.",
     usage="key element [element ...]",
-    history=[("4.0.0", "Takes several `element` arguments.")],
+    history=[("4.0.0", "Accepts multiple `element` arguments.")],
 )
 def rpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
     """Adds elements at the tail of a list that exists already."""
@@ -458,7 +458,7 @@ def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
     since="2.0.0",
     complexity="O(N) where N is the number of provided keys.",
     usage="key [key ...] timeout:double",
-    history=[("6.0.0", "`timeout` is a double now, no longer an integer.")],
+    history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
 def blpop(ctx: Context, *args: bytes) -> Reply:
     """Removes and returns the head of the first non-empty list; blocks while all are empty."""
@@ -473,7 +473,7 @@ def blpop(ctx: Context, *args: bytes) -> Reply:
     since="2.0.0",
     complexity="O(N) where N is the number of provided keys.",
     usage="key [key ...] timeout:double",
-    history=[("6.0.0", "`timeout` is a double now, no longer an integer.")],
+    history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
 def brpop(ctx: Context, *args: bytes) -> Reply:
     """Removes and returns the tail of the first non-empty list; blocks while all are empty."""
@@ -533,7 +533,7 @@ def blmove(
     since="2.2.0",
     complexity="O(1)",
     usage="source destination timeout:double",
-    history=[("6.0.0", "`timeout` is a double now, no longer an integer.")],
+    history=[("6.0.0", "`timeout` may be a floating-point number.")],
     deprecated="`BLMOVE` with the `RIGHT` and `LEFT` arguments",
     deprecated_since="6.2.0",
 )

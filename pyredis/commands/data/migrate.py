@@ -48,9 +48,9 @@ _ONE_KEY_ONLY: Final = (
     "[AUTH password | AUTH2 username password] [KEYS key [key ...]]",
     history=[
         ("3.0.0", "Takes `COPY` and `REPLACE`."),
-        ("3.0.6", "Moves several keys with `KEYS`."),
-        ("4.0.7", "Takes a password with `AUTH`."),
-        ("6.0.0", "Takes a user and a password with `AUTH2`."),
+        ("3.0.6", "Added the `KEYS` option, which moves multiple keys."),
+        ("4.0.7", "Added the `AUTH` option."),
+        ("6.0.0", "Added the `AUTH2` option."),
     ],
     secrets=after_words(auth=1, auth2=2),
 )

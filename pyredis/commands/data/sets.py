@@ -36,7 +36,7 @@ _SREM_MAX: Final = 1024  # members in one propagated SREM
     complexity="O(1) for each element added, so O(N) to add N elements when the command is "
     "called with multiple arguments.",
     usage="key member [member ...]",
-    history=[("2.4.0", "Takes several `member` arguments.")],
+    history=[("2.4.0", "Accepts multiple `member` arguments.")],
 )
 def sadd(ctx: Context, key: bytes, *members: bytes) -> Reply:
     """Adds members to a set, creating it if needed."""
@@ -61,7 +61,7 @@ def sadd(ctx: Context, key: bytes, *members: bytes) -> Reply:
     since="1.0.0",
     complexity="O(N) where N is the number of members to be removed.",
     usage="key member [member ...]",
-    history=[("2.4.0", "Takes several `member` arguments.")],
+    history=[("2.4.0", "Accepts multiple `member` arguments.")],
 )
 def srem(ctx: Context, key: bytes, *members: bytes) -> Reply:
     """Removes members from a set; an emptied set is deleted."""
@@ -183,7 +183,7 @@ def smove(ctx: Context, source: bytes, destination: bytes, member: bytes) -> Rep
     complexity="Without the count argument O(1), otherwise O(N) where N is the value of the "
     "passed count.",
     usage="key [count]",
-    history=[("3.2.0", "Takes the `count` argument.")],
+    history=[("3.2.0", "Added the `count` argument.")],
 )
 def spop(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> Reply:
     """Removes and returns one or several members of a set, picked at random."""
@@ -235,7 +235,7 @@ def _pop_many(ctx: Context, key: bytes, count: int) -> Reply:
     complexity="Without the count argument O(1), otherwise O(N) where N is the absolute value "
     "of the passed count.",
     usage="key [count]",
-    history=[("2.6.0", "Takes the `count` argument.")],
+    history=[("2.6.0", "Added the `count` argument.")],
 )
 def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> Reply:
     """Returns one or more random members of a set.

@@ -50,7 +50,7 @@ _PATTERN_KEYS = (
         ("RO", "access"),
         ("unknown",),
         ("unknown",),
-        "The keys of BY and GET: their names come from the elements that are sorted.",
+        "The key names for BY and GET are derived from the sorted elements.",
     ),
 )
 _STORE_KEY = (
@@ -58,7 +58,7 @@ _STORE_KEY = (
         ("OW", "update"),
         ("unknown",),
         ("unknown",),
-        "The key of STORE, which may be anywhere among the options.",
+        "The STORE key can appear anywhere among the options.",
     ),
 )
 _NO_DOUBLE: Final = "ERR One or more scores can't be converted into double"

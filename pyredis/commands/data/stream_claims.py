@@ -77,7 +77,7 @@ def xack(ctx: Context, key: bytes, name: bytes, *ids: bytes) -> Reply:
     "consumers is small, it runs in O(1) time; otherwise, an additional O(N) time for iterating "
     "every consumer.",
     usage="key group [[IDLE min-idle-time] start:string end:string count [consumer]]",
-    history=[("6.2.0", "Takes `IDLE`, and intervals that leave out an end.")],
+    history=[("6.2.0", "Added the `IDLE` option and exclusive ranges.")],
 )
 def xpending(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     """Returns a summary of a group's pending entries, or lists those in a range of IDs."""
@@ -277,7 +277,12 @@ class _ClaimOptions:
     since="6.2.0",
     complexity="O(1) if COUNT is small.",
     usage="key group consumer min-idle-time:string start:string [COUNT count] [JUSTID]",
-    history=[("7.0.0", "The reply names entries that are no more, and no longer pending.")],
+    history=[
+        (
+            "7.0.0",
+            "The reply lists deleted entries that were removed from the pending entries list.",
+        )
+    ],
 )
 def xautoclaim(
     ctx: Context,

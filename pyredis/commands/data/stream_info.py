@@ -47,9 +47,16 @@ def xinfo(ctx: Context) -> Reply:
     complexity="O(1)",
     usage="key [FULL [COUNT count]]",
     history=[
-        ("6.0.0", "Takes the `FULL` option."),
-        ("7.0.0", "Shows entries deleted and ever added, and what groups have read."),
-        ("7.2.0", "Shows when a consumer was active; `seen-time` means an attempt now."),
+        ("6.0.0", "Added the `FULL` option."),
+        (
+            "7.0.0",
+            "The reply includes the maximum deleted ID, the number of entries added, and each "
+            "group's entries read and lag.",
+        ),
+        (
+            "7.2.0",
+            "Added the `active-time` field; `seen-time` is now the time of the last attempt.",
+        ),
     ],
 )
 def xinfo_stream(ctx: Context, key: bytes, *options: bytes) -> Reply:
@@ -135,7 +142,7 @@ def _first(pending: Pending, count: int) -> list[tuple[int, Any]]:
     since="5.0.0",
     complexity="O(1)",
     usage="key",
-    history=[("7.0.0", "Shows how many entries were read and how many are left.")],
+    history=[("7.0.0", "Added the `entries-read` and `lag` fields.")],
 )
 def xinfo_groups(ctx: Context, key: bytes) -> Reply:
     """Lists the groups of a stream."""
@@ -162,7 +169,7 @@ def xinfo_groups(ctx: Context, key: bytes) -> Reply:
     since="5.0.0",
     complexity="O(1)",
     usage="key group",
-    history=[("7.2.0", "Shows since when a consumer got nothing.")],
+    history=[("7.2.0", "Added the `inactive` field.")],
 )
 def xinfo_consumers(ctx: Context, key: bytes, name: bytes) -> Reply:
     """Lists the consumers of a group."""

@@ -118,7 +118,7 @@ def _start(ctx: Context, key: bytes, place: bytes) -> int:
     "order to serve the N clients blocked on the stream getting new data.",
     usage="GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
     "[NOACK] STREAMS key [key ...] id [id ...]",
-    history=[("8.4.0", "Also claims entries that were pending for long, with `CLAIM`.")],
+    history=[("8.4.0", "Added the `CLAIM` option, which also claims idle pending entries.")],
 )
 def xreadgroup(ctx: Context, *args: bytes) -> Reply:
     """Delivers new entries of several streams to a consumer, or returns its pending ones."""

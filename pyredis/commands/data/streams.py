@@ -51,7 +51,9 @@ _LIMIT_MAX: Final = 1_000_000
     arity=-5,
     flags="write denyoom fast",
     keys=tuple(
-        replace(spec, notes="An update, not only an insertion, since it may also trim.")
+        replace(
+            spec, notes=("Marked as an update, not an insert, because the command can also trim.")
+        )
         for spec in first("RW update")
     ),
     tips="nondeterministic_output",
@@ -62,7 +64,7 @@ _LIMIT_MAX: Final = 1_000_000
     "[<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
     history=[
         ("6.2.0", "Takes `NOMKSTREAM`, `MINID` and `LIMIT`."),
-        ("7.0.0", "Takes IDs of which only the time is given, `<ms>-*`."),
+        ("7.0.0", "Accepts IDs of the form `<ms>-*`, whose sequence number is generated."),
         ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`."),
     ],
 )
@@ -393,7 +395,7 @@ def xlen(ctx: Context, key: bytes) -> Reply:
     complexity="O(N) with N being the number of elements being returned. If N is constant (e.g. "
     "always asking for the first 10 elements with COUNT), you can consider it O(1).",
     usage="key start:string end:string [COUNT count]",
-    history=[("6.2.0", "`(id` leaves out an end of the interval.")],
+    history=[("6.2.0", "Added exclusive bounds, written `(id`.")],
 )
 def xrange(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) -> Reply:
     """Returns the entries in a range of IDs, in ascending order."""
@@ -409,7 +411,7 @@ def xrange(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) 
     complexity="O(N) with N being the number of elements returned. If N is constant (e.g. "
     "always asking for the first 10 elements with COUNT), you can consider it O(1).",
     usage="key end:string start:string [COUNT count]",
-    history=[("6.2.0", "`(id` leaves out an end of the interval.")],
+    history=[("6.2.0", "Added exclusive bounds, written `(id`.")],
 )
 def xrevrange(ctx: Context, key: bytes, end: bytes, start: bytes, *options: bytes) -> Reply:
     """Returns the entries in a range of IDs, in descending order."""

@@ -499,8 +499,10 @@ def msetnx(ctx: Context, *pairs: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="2.0.0",
-    complexity="O(1). Appending a small value takes amortized O(1) time, whatever the size of the"
-    " string, because its buffer grows in proportion.",
+    complexity=(
+        "O(1). Appending a small value takes amortized O(1) time, regardless of the size of the "
+        "string, because its buffer grows in proportion."
+    ),
     usage="key value",
 )
 def append(ctx: Context, key: bytes, value: bytes) -> Reply:
@@ -565,8 +567,8 @@ def setrange(ctx: Context, key: bytes, offset: bytes, value: bytes) -> Reply:
 
 
 _RANGE_COMPLEXITY: Final = (
-    "O(N) where N is the length of the returned string: what counts is its length alone, so for"
-    " small ones it may be taken as O(1)."
+    "O(N) where N is the length of the returned string. For short strings this can be considered "
+    "O(1)."
 )
 
 

@@ -16,8 +16,8 @@ from pyredis.specs.registry import CommandGroup, first
 
 command = CommandGroup("generic", acl="keyspace")
 
-_HISTORY = [("7.0.0", "Takes the conditions `NX`, `XX`, `GT` and `LT`.")]
-_MISSING_HISTORY = [("2.8.0", "Replies -2 for a missing key.")]
+_HISTORY = [("7.0.0", "Added the `NX`, `XX`, `GT` and `LT` options.")]
+_MISSING_HISTORY = [("2.8.0", "Returns -2 for a missing key.")]
 _CONDITIONS: Final = frozenset((b"NX", b"XX", b"GT", b"LT"))
 
 

@@ -167,7 +167,7 @@ def _pop_first(ctx: Context, keys: Sequence[bytes], highest: bool, count: int) -
     since="5.0.0",
     complexity="O(log(N)) with N being the number of elements in the sorted set.",
     usage="key [key ...] timeout:double",
-    history=[("6.0.0", "The timeout may have a fraction.")],
+    history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
 def bzpopmin(ctx: Context, *args: bytes) -> Reply:
     """Removes and returns the lowest-scoring member of the first non-empty sorted set.
@@ -185,7 +185,7 @@ def bzpopmin(ctx: Context, *args: bytes) -> Reply:
     since="5.0.0",
     complexity="O(log(N)) with N being the number of elements in the sorted set.",
     usage="key [key ...] timeout:double",
-    history=[("6.0.0", "The timeout may have a fraction.")],
+    history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
 def bzpopmax(ctx: Context, *args: bytes) -> Reply:
     """Removes and returns the highest-scoring member of the first non-empty sorted set.

@@ -205,7 +205,7 @@ def _range(ctx: Context, key: bytes, start: bytes, stop: bytes, query: Query) ->
     since="1.2.0",
     complexity=_RANGE_COST,
     usage="key start:string stop:string [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
-    history=[("6.2.0", "Takes the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.")],
+    history=[("6.2.0", "Added the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.")],
 )
 def zrange(ctx: Context, key: bytes, start: bytes, stop: bytes, *options: bytes) -> Reply:
     """Returns the members in a range of ranks, a range of scores or a lexicographical range."""
@@ -243,7 +243,7 @@ def zrevrange(ctx: Context, key: bytes, start: bytes, stop: bytes, *options: byt
     since="1.0.5",
     complexity=_LIMITED_COST,
     usage="key min:double max:double [WITHSCORES] [LIMIT offset count]",
-    history=[("2.0.0", "Takes the `WITHSCORES` option.")],
+    history=[("2.0.0", "Added the `WITHSCORES` option.")],
     deprecated="`ZRANGE` with the `BYSCORE` argument",
     deprecated_since="6.2.0",
 )
@@ -260,7 +260,7 @@ def zrangebyscore(ctx: Context, key: bytes, low: bytes, high: bytes, *options: b
     since="2.2.0",
     complexity=_LIMITED_COST,
     usage="key max:double min:double [WITHSCORES] [LIMIT offset count]",
-    history=[("2.1.6", "`min` and `max` can exclude their own score.")],
+    history=[("2.1.6", "`min` and `max` can be exclusive.")],
     deprecated="`ZRANGE` with the `REV` and `BYSCORE` arguments",
     deprecated_since="6.2.0",
 )

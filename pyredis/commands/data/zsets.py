@@ -102,9 +102,9 @@ _ANY: Final = _Conditions(False, False, False, False)
     "set.",
     usage="key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
     history=[
-        ("2.4.0", "Takes several pairs."),
-        ("3.0.2", "Takes the `XX`, `NX`, `CH` and `INCR` options."),
-        ("6.2.0", "Takes the `GT` and `LT` options."),
+        ("2.4.0", "Accepts multiple pairs."),
+        ("3.0.2", "Added the `XX`, `NX`, `CH` and `INCR` options."),
+        ("6.2.0", "Added the `GT` and `LT` options."),
     ],
 )
 def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) -> Reply:
@@ -260,7 +260,7 @@ def _convert_for(ctx: Context, zset: ZSet, member: bytes) -> None:
     complexity="O(M*log(N)) with N being the number of elements in the sorted set and M the "
     "number of elements to be removed.",
     usage="key member [member ...]",
-    history=[("2.4.0", "Takes several members.")],
+    history=[("2.4.0", "Accepts multiple members.")],
 )
 def zrem(ctx: Context, key: bytes, *members: bytes) -> Reply:
     """Removes members from a sorted set; returns how many were there."""
@@ -329,7 +329,7 @@ def zmscore(ctx: Context, key: bytes, *members: bytes) -> Reply:
     since="2.0.0",
     complexity="O(log(N))",
     usage="key member [WITHSCORE]",
-    history=[("7.2.0", "Takes the `WITHSCORE` option.")],
+    history=[("7.2.0", "Added the `WITHSCORE` option.")],
 )
 def zrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
     """Returns the rank of a member, counted from 0 at the lowest score."""
@@ -344,7 +344,7 @@ def zrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
     since="2.0.0",
     complexity="O(log(N))",
     usage="key member [WITHSCORE]",
-    history=[("7.2.0", "Takes the `WITHSCORE` option.")],
+    history=[("7.2.0", "Added the `WITHSCORE` option.")],
 )
 def zrevrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
     """Returns the rank of a member, counted from 0 at the highest score."""

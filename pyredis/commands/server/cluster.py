@@ -260,7 +260,7 @@ def links(ctx: Context) -> Reply:
     since="3.0.0",
     complexity="O(1)",
     usage="ip port [cluster-bus-port]",
-    history=[("4.0.0", "Takes the optional `cluster-bus-port`.")],
+    history=[("4.0.0", "Added the optional `cluster-bus-port` argument.")],
 )
 def meet(ctx: Context, *arguments: bytes) -> Reply:
     """Adds another node to the cluster."""
@@ -420,7 +420,10 @@ def slaves(ctx: Context, *arguments: bytes) -> Reply:
     tips="nondeterministic_output",
     since="3.0.0",
     complexity="O(N) where N is the total number of Cluster nodes",
-    history=[("4.0.0", "Shows node ids."), ("7.0.0", "Shows more about the nodes' networks.")],
+    history=[
+        ("4.0.0", "The reply includes node IDs."),
+        ("7.0.0", "The reply includes additional network metadata."),
+    ],
     deprecated="`CLUSTER SHARDS`",
     deprecated_since="7.0.0",
 )

@@ -49,7 +49,7 @@ def config(ctx: Context) -> Reply:
     since="2.0.0",
     complexity="O(N) when N is the number of configuration parameters provided",
     usage="parameter [parameter ...]",
-    history=[("7.0.0", "Takes several patterns.")],
+    history=[("7.0.0", "Accepts multiple patterns.")],
 )
 def config_get(ctx: Context, *patterns: bytes) -> Reply:
     """Returns the settings whose names match any of the patterns."""
@@ -76,7 +76,7 @@ def _secret_values(table: Table, argv: Sequence[bytes]) -> Iterator[int]:
     since="2.0.0",
     complexity="O(N) when N is the number of configuration parameters provided",
     usage="parameter value [parameter value ...]",
-    history=[("7.0.0", "Takes several parameters.")],
+    history=[("7.0.0", "Accepts multiple parameters.")],
     secrets=_secret_values,
 )
 def config_set(ctx: DataContext, *words: bytes) -> Reply:

@@ -24,7 +24,7 @@ command = CommandGroup("scripting", acl="scripting")
 
 _FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
 _COMPLEXITY = "Depends on the function that is executed."
-_UNKNOWN_USE = "What a function does with its keys is unknown, so everything is assumed."
+_UNKNOWN_USE = "A function may access its keys in any way, so all kinds of access are assumed."
 _TO_ALL = "request_policy:all_shards response_policy:all_succeeded"
 
 

@@ -97,7 +97,7 @@ def command_list(ctx: Context, *words: bytes) -> Reply:
     since="2.8.13",
     complexity="O(N) where N is the number of commands to look up",
     usage="[command-name [command-name ...]]",
-    history=[("7.0.0", "Without names it describes all commands.")],
+    history=[("7.0.0", "Describes all commands if no names are given.")],
 )
 def command_info(ctx: DataContext, *names: bytes) -> Reply:
     """Describes some commands: arity, flags, keys, categories; null for unknown names."""

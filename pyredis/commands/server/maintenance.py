@@ -31,7 +31,7 @@ def client_maint_notifications(ctx: DataContext, enabled: bytes, *options: bytes
     if options and options[1].lower() not in _ENDPOINTS:
         raise Error("ERR Invalid moving-endpoint-type")
     if not ctx.session.resp3:
-        raise Error("ERR Maintenance notifications need RESP3: say HELLO 3 first")
+        raise Error("ERR Maintenance notifications require RESP3: send HELLO 3 first")
     wants_address = not options or options[1].lower() != b"none"
     ctx.node.replication.notifications.set_enabled(
         ctx.session, enabled.upper() == b"ON" and wants_address

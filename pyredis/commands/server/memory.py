@@ -137,19 +137,20 @@ def memory_doctor(ctx: DataContext) -> Reply:
 
 def _findings(view: Overview, clients: int) -> list[str]:
     if view.used - view.startup < _SMALL_BYTES:
-        return ["This instance is empty or holds very little: there is nothing to diagnose."]
+        return ["This instance uses too little memory for a diagnosis."]
     findings = []
     if view.peak > view.used * _PEAK_RATIO_MAX:
         findings.append(
-            f"Peak: the server once used {view.peak} bytes, far more than the {view.used} of "
-            "now. Part of the difference may stay with the process; MEMORY PURGE returns what "
-            "can be returned."
+            f"Peak: the server once used {view.peak} bytes, far more than the {view.used} that it "
+            "uses now. The process may keep part of the difference; MEMORY PURGE releases as "
+            "much as possible."
         )
     unused = view.held - view.used
     if ratio(view.held, view.used) > _FRAGMENTATION_MAX and unused > _FRAGMENTED_BYTES:
         findings.append(
-            f"Fragmentation: the process holds {unused} bytes more than the server uses. They lie "
-            "between what is still in use and serve what comes next; a restart gives them back."
+            f"Fragmentation: the process holds {unused} bytes more than the server uses. This "
+            "free memory is scattered between live objects and will be reused. A restart "
+            "releases it."
         )
     if clients and view.clients // clients > _CLIENT_BYTES_MAX:
         findings.append(

@@ -15,7 +15,7 @@ command = CommandGroup("scripting", acl="scripting")
 _FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
 _COMPLEXITY = "Depends on the script that is executed."
 _KEYS = (("index", 2), ("keynum", 0, 1, 1))
-_UNKNOWN_USE = "What a script does with its keys is unknown, so everything is assumed."
+_UNKNOWN_USE = "A script may access its keys in any way, so all kinds of access are assumed."
 
 _SHA_BYTES = 40
 

@@ -56,7 +56,7 @@ def time(ctx: Context) -> Reply:
     since="1.0.0",
     complexity="O(1)",
     usage="[section [section ...]]",
-    history=[("7.0.0", "Takes several sections.")],
+    history=[("7.0.0", "Accepts multiple sections.")],
 )
 def info_(ctx: NodeContext, *sections: bytes) -> Reply:
     """Returns information and statistics about the server, in sections of field:value lines."""
@@ -164,7 +164,7 @@ def slowlog(ctx: Context) -> Reply:
     since="2.2.12",
     complexity="O(N) where N is the number of entries returned",
     usage="[count]",
-    history=[("4.0.0", "Shows address and name of the client.")],
+    history=[("4.0.0", "Entries include the client's address and name.")],
 )
 def slowlog_get(ctx: Context, *args: bytes) -> Reply:
     """Returns the latest entries of the slow log, 10 by default, -1 for all."""

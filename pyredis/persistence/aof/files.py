@@ -130,14 +130,17 @@ class AofFiles:
         try:
             folder.sync_directory()  # or a power failure could restore a manifest that needs them
         except OSError as error:
-            log("warning", f"Can't remove history files: fsync of their folder: {error.strerror}")
+            log(
+                "warning",
+                f"Can't remove history files: fsync of their directory failed: {error.strerror}",
+            )
             return
         for part in history:
             log("notice", f"Removing the history file {part.name} in the background")
         left = tuple(part for part in history if not self.remove(part.name))
         if left:
             names = ", ".join(part.name for part in left)
-            log("warning", f"Can't remove {names}: the next rewrite or start tries again")
+            log("warning", f"Can't remove {names}; this is retried at the next rewrite or startup")
         if left != history:
             try:
                 self.store(self.manifest.with_history(left))

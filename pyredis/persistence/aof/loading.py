@@ -333,7 +333,7 @@ class _FileReplay:
         if (entry.children and len(argv) > 1) or not (
             entry.arity_min <= len(argv) <= entry.arity_max
         ):
-            raise Malformed(f"a {entry.name} that has not its arguments", at)
+            raise Malformed(f"a {entry.name} command with the wrong number of arguments", at)
         errors = engine.stats.total_errors
         before = _failures(engine) if errors else {}
         self._cold_count += 1
@@ -397,15 +397,15 @@ class _FileReplay:
             engine.log(
                 "warning",
                 f"!!! Warning: {error.reason} at offset {error.offset} of the AOF file {name}: "
-                f"cutting its last {tail} bytes at offset {self._good}, as "
+                f"truncating its last {tail} bytes at offset {self._good}, as "
                 "aof-load-corrupt-tail-max-size allows !!!",
             )
             self._truncate()
             return
         raise AofError(
             f"Bad file format reading the append only file {name}: make a backup of your AOF "
-            "file, then use pyredis check-aof --fix <filename.manifest>\n"
-            f"Found {error.reason} at offset {error.offset}; all is well up to offset {self._good}."
+            f"file, then use pyredis check-aof --fix <filename.manifest>\nFound {error.reason} at "
+            f"offset {error.offset}; the file is valid up to offset {self._good}."
         )
 
     def _truncate(self) -> None:

@@ -177,8 +177,8 @@ class AofManager:
             self.engine.log(
                 "warning",
                 f"Warning: appendonly is on and there is no append-only file, so {name} is not "
-                "loaded. To take over its data, start with appendonly no and switch it on with "
-                "CONFIG SET appendonly yes.",
+                "loaded. To keep its data, start with appendonly no, then run CONFIG SET "
+                "appendonly yes.",
             )
 
     # On and off

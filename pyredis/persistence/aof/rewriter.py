@@ -179,7 +179,7 @@ class AofRewriter:
         temporary = _temporary(self._child_id)
         if self._state_at_start != manager.state:
             # The AOF was enabled or disabled meanwhile, so no incremental file continues this base.
-            log("notice", "Background AOF rewrite of no use any more")
+            log("notice", "Background AOF rewrite discarded: it is no longer needed")
         elif end.succeeded:
             log("notice", "Background AOF rewrite terminated with success")
             self.last_cow_bytes = self._process.report.cow_bytes
@@ -277,7 +277,7 @@ class AofRewriter:
             and not manager.feed.error
         ):
             if not self._is_backing_off():
-                engine.log("notice", "Rewriting the AOF, as not all of it may be on disk")
+                engine.log("notice", "Rewriting the AOF, because an fsync has failed")
                 self.begin()
             return
         percentage, size = engine.config.auto_aof_rewrite_percentage, manager.current_bytes

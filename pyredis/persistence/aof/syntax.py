@@ -76,13 +76,13 @@ def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
         if end < 0:
             if len(data) - at < _ANNOTATION_MAX_BYTES and b"\0" not in data[at:]:
                 raise Truncated(len(data) + 1)
-            raise Malformed("an annotation that does not end", at)
+            raise Malformed("an unterminated annotation", at)
         return [], end + 1
     head = _HEADER.match(data, at)
     if head is None:
         if _HEADER_START.match(data, at):
             raise Truncated(len(data) + 1)
-        raise Malformed("neither a request nor an annotation", at)
+        raise Malformed("data that is neither a command nor an annotation", at)
     argv: list[bytes] = []
     pos = head.end()
     left = int(head[1])
@@ -92,13 +92,13 @@ def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
         if found is None:
             if _SIZE_START.match(data, pos):
                 raise Truncated(max(size + 1, pos + 6 * left))
-            raise Malformed("no length of an argument", pos)
+            raise Malformed("an invalid argument length", pos)
         start = found.end()
         end = start + int(found[1])
         if data[end : end + 2] != b"\r\n":
             if end + 2 > size and data[end : end + 2] in (b"", b"\r"):
                 raise Truncated(end + 2 + 6 * (left - 1))
-            raise Malformed("an argument that does not end where it should", end)
+            raise Malformed("an argument that does not match its length", end)
         argv.append(data[start:end])
         pos = end + 2
         left -= 1

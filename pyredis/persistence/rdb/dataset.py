@@ -170,12 +170,16 @@ class Loader:
             self._dataset.functions.append(event.code)
         elif isinstance(event, ModuleAux):
             name = module_name(event.module_id)
-            raise UnreadableError(f"data of the module {name}, which is not here", event.offset)
+            raise UnreadableError(
+                f"data of the module {name}, which is not available", event.offset
+            )
 
     def _select(self, found: SelectDb) -> DatabaseContents:
         number, offset = found
         if number >= self._count:
-            raise UnreadableError(f"database {number}, while there are only {self._count}", offset)
+            raise UnreadableError(
+                f"database {number}, but the number of databases is {self._count}", offset
+            )
         self._index = number
         return self._dataset.dbs.setdefault(number, DatabaseContents())
 
@@ -189,7 +193,7 @@ class Loader:
         data = self._contents.data
         if not data.keys().isdisjoint(values):
             twice = next(iter(data.keys() & values.keys()))
-            raise RdbError("key that is there twice", offset, twice)
+            raise RdbError("duplicate key", offset, twice)
         data.update(values)
         self._contents.expires.update(expires)
 
@@ -206,7 +210,7 @@ class Loader:
             contents.expires[name] = expiry_ms
         data = contents.data
         if name in data:
-            raise RdbError("key that is there twice", found.offset, name)
+            raise RdbError("duplicate key", found.offset, name)
         data[name] = value
         if idle_s is not None:
             contents.idle_s[name] = idle_s

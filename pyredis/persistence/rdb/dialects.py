@@ -53,15 +53,15 @@ class Dialect(NamedTuple):
 _REDIS: Final = Dialect(
     decode_value,
     frozenset((KEY_METADATA,)),
-    {242: "a template of hashes", FUNCTION_PRE_RELEASE: "functions of a pre-release"},
+    {242: "a hash template", FUNCTION_PRE_RELEASE: "functions in a pre-release format"},
 )
 _EARLY: Final = Dialect(
     decoding(
         {**DECODERS, _HASH_TTLS: decode_valkey},
         {
-            6: "a value of a module in the first format",
+            6: "a module value in the pre-release format",
             30: "a JSON document (Dragonfly)",
-            31: "a hash whose fields have TTLs in an old form (Dragonfly)",
+            31: "a hash with field TTLs in an old format (Dragonfly)",
             32: "a set whose members have TTLs (Dragonfly)",
             33: "a Bloom filter (Dragonfly)",
             34: "a Bloom filter (Dragonfly)",
@@ -75,7 +75,7 @@ _EARLY: Final = Dialect(
     {
         201: "data compressed as a whole (Dragonfly)",
         202: "data compressed as a whole (Dragonfly)",
-        FUNCTION_PRE_RELEASE: "functions of a pre-release",
+        FUNCTION_PRE_RELEASE: "functions in a pre-release format",
     },
 )
 _VALKEY: Final = Dialect(
@@ -87,7 +87,7 @@ _VALKEY: Final = Dialect(
         {23: "a hash of paths", 24: "a set whose members have TTLs"},
     ),
     frozenset(),
-    {242: "commands among the data", 243: "a slot that is being imported"},
+    {242: "embedded commands", 243: "a slot that is being imported"},
 )
 
 
@@ -108,7 +108,7 @@ def read_header(header: bytes) -> tuple[int, Dialect]:
     magic = MAGIC_VALKEY if header.startswith(MAGIC_VALKEY) else MAGIC
     digits = header[len(magic) : HEADER_BYTES]
     if not header.startswith(magic) or not digits.isdigit():
-        raise ValueError("wrong signature: this is no RDB file")
+        raise ValueError("wrong signature: not an RDB file")
     version = int(digits)
     if (magic == MAGIC_VALKEY) != (version in _VALKEY_VERSIONS):
         raise Unsupported(f"cannot read RDB format version {version}")

@@ -290,7 +290,7 @@ class Reader:
                 code = source.take(9)[-1]
             self._name = source.string()
             if self._name in seen:
-                raise ValueError("key that is there twice")
+                raise ValueError("duplicate key")
             seen.add(self._name)
             self._dialect.decode(code, source, self._limits)
 
@@ -313,7 +313,7 @@ class Reader:
             self._detailed(code, source, start, prefixes)
         else:
             if prefixes.has_metadata:
-                raise Unsupported("metadata that a module has given a key cannot be read")
+                raise Unsupported("key metadata of a module cannot be read")
             value = self._dialect.decode(code, source, self._limits)
             self._add(name, value, prefixes, self.offset + start)
         self._prefixes = _NO_PREFIXES
@@ -360,7 +360,7 @@ class Reader:
         expiry_ms, idle_s, frequency, _ = prefixes
         if value is not None and idle_s is None and frequency is None:
             if name in self._run:
-                raise ValueError("key that is there twice")
+                raise ValueError("duplicate key")
             self._run[name] = value
             if expiry_ms is not None:
                 self._expires[name] = expiry_ms
@@ -404,7 +404,7 @@ class Reader:
             if isinstance(value, Hash) and self._member in value.fields:
                 value.set_deadline(self._member, int(aux.value))
             else:
-                self._warn("expiry of a member, which is not kept")
+                self._warn("the expiration time of a member was dropped")
 
     def _end(self, source: Source) -> End:
         if self.version < CHECKSUM_SINCE:

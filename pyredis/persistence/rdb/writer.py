@@ -225,7 +225,7 @@ def _records_of(
         else:
             code = record.rdb_type(value, version)
             if version_of(code) > version:
-                on_newer(f"TTLs of fields, in key {repr(name)[1:]}")
+                on_newer(f"hash field TTLs, in key {repr(name)[1:]}")
             leads.append(lead + HEADS[code])
             pieces = iter(record.encode(value, code, encoder))
             lead = next(pieces)
