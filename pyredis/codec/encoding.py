@@ -13,9 +13,9 @@ decimal number stored as a little-endian integer of 8, 16 or 32 bits; 3 for LZF 
 (compressed length, original length, data).
 
 ``Source`` decodes. It raises ``Truncated`` if the data ends too early, which tells a streaming
-reader to retry with more input, and ``ValueError`` if the data is invalid. A *flaw* is data that is
-inconsistent but unambiguous, such as a wrong count; ``Source.report_inconsistency`` decides whether
-to accept it.
+reader to retry with more input, and ``ValueError`` if the data is invalid. An *inconsistency* is
+data that is inconsistent but unambiguous, such as a wrong count; ``Source.report_inconsistency``
+decides whether to accept it.
 
 ``Encoder`` encodes. Like Redis, it tries to compress strings longer than 20 bytes. In Python an
 attempt costs about as much as all other work for a string, so the encoder backs off exponentially:
@@ -202,11 +202,11 @@ def _integer(text: bytes) -> int | None:
 
 
 def _ignore(warn: str) -> None:
-    """Discard a remark. This is the default ``warn`` callback of ``Source``."""
+    """Discard a warning. This is the default ``warn`` callback of ``Source``."""
 
 
 class Source:
-    """A cursor over RDB data. Its read methods advance ``pos``, and raise Short at the end."""
+    """A cursor over RDB data. Its read methods advance ``pos``, and raise Truncated at the end."""
 
     __slots__ = ("data", "pos", "strict", "warn")
 
@@ -219,8 +219,9 @@ class Source:
     ) -> None:
         """Create a cursor at offset ``pos``.
 
-        With ``strict``, every flaw (see ``report_inconsistency``) is an error. ``warn`` is called
-        with a description of each flaw that is tolerated and of any content that is dropped.
+        With ``strict``, every inconsistency (see ``report_inconsistency``) is an error. ``warn`` is
+        called with a description of each inconsistency that is tolerated and of any content that is
+        dropped.
         """
         self.data = data
         self.pos = pos
@@ -230,7 +231,7 @@ class Source:
     def report_inconsistency(self, what: str, repairable: bool = True) -> None:
         """Report an inconsistency in the data, described by ``what``.
 
-        Raise ValueError in strict mode or if it is not ``repairable``. Otherwise record a remark
+        Raise ValueError in strict mode or if it is not ``repairable``. Otherwise record a warning
         and return, so that the caller can correct the data.
         """
         if self.strict or not repairable:
@@ -238,7 +239,7 @@ class Source:
         self.warn(what)
 
     def need(self, size: int) -> None:
-        """Raise Short unless at least ``size`` bytes remain."""
+        """Raise Truncated unless at least ``size`` bytes remain."""
         if self.pos + size > len(self.data):
             raise Truncated(self.pos + size)
 
@@ -290,7 +291,7 @@ class Source:
     def count(self, size_min: int = 1) -> int:
         """Read the number of items that follow, each of which takes at least ``size_min`` bytes.
 
-        Raises Short at once if they cannot fit, so that a corrupt count causes no work.
+        Raises Truncated at once if they cannot fit, so that a corrupt count causes no work.
         """
         count = self.length()
         self.need(count * size_min)

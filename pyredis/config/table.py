@@ -91,12 +91,12 @@ class Directive:
 AT_START, PROTECTED = Mutability.AT_START, Mutability.PROTECTED
 
 
-def _row(kind: Kind[Any], default: object, facts: DirectiveOptions) -> Any:
-    return Directive(kind, default, **facts)
+def _row(kind: Kind[Any], default: object, options: DirectiveOptions) -> Any:
+    return Directive(kind, default, **options)
 
 
-def yes_no(default: bool, **facts: Unpack[DirectiveOptions]) -> Any:
-    return _row(YesNo(), default, facts)
+def yes_no(default: bool, **options: Unpack[DirectiveOptions]) -> Any:
+    return _row(YesNo(), default, options)
 
 
 def number(
@@ -104,13 +104,13 @@ def number(
     low: int = 0,
     high: int = INT_MAX,
     clamp: tuple[int, int] | None = None,
-    **facts: Unpack[DirectiveOptions],
+    **options: Unpack[DirectiveOptions],
 ) -> Any:
-    return _row(Integer(low, high, clamp), default, facts)
+    return _row(Integer(low, high, clamp), default, options)
 
 
-def tcp_port(default: int = 0, **facts: Unpack[DirectiveOptions]) -> Any:
-    return _row(Integer(0, 65535), default, facts)
+def tcp_port(default: int = 0, **options: Unpack[DirectiveOptions]) -> Any:
+    return _row(Integer(0, 65535), default, options)
 
 
 def size(
@@ -118,30 +118,30 @@ def size(
     low: int = 0,
     high: int = LONG_MAX,
     clamp: tuple[int, int] | None = None,
-    **facts: Unpack[DirectiveOptions],
+    **options: Unpack[DirectiveOptions],
 ) -> Any:
-    return _row(Memory(low, high, clamp), default, facts)
+    return _row(Memory(low, high, clamp), default, options)
 
 
-def choice(default: str, names: str, **facts: Unpack[DirectiveOptions]) -> Any:
-    return _row(Choice(names.split()), default, facts)
+def choice(default: str, names: str, **options: Unpack[DirectiveOptions]) -> Any:
+    return _row(Choice(names.split()), default, options)
 
 
-def text(default: str, **facts: Unpack[DirectiveOptions]) -> Any:
-    return _row(Text(), default, facts)
+def text(default: str, **options: Unpack[DirectiveOptions]) -> Any:
+    return _row(Text(), default, options)
 
 
-def optional(**facts: Unpack[DirectiveOptions]) -> Any:
+def optional(**options: Unpack[DirectiveOptions]) -> Any:
     """Declare a string directive that is empty by default and not rewritten while empty."""
-    return _row(Text(unset_by_empty=True), "", facts)
+    return _row(Text(unset_by_empty=True), "", options)
 
 
-def special(kind: Kind[Any], default: object, **facts: Unpack[DirectiveOptions]) -> Any:
-    return _row(kind, default, facts)
+def special(kind: Kind[Any], default: object, **options: Unpack[DirectiveOptions]) -> Any:
+    return _row(kind, default, options)
 
 
-def tls_file(**facts: Unpack[DirectiveOptions]) -> Any:
-    return _row(Text(unset_by_empty=True), "", {"always_applied": True, **facts})
+def tls_file(**options: Unpack[DirectiveOptions]) -> Any:
+    return _row(Text(unset_by_empty=True), "", {"always_applied": True, **options})
 
 
 _KB, _MB, _GB = 1 << 10, 1 << 20, 1 << 30

@@ -13,7 +13,7 @@ request that the session's fast-path filter (see ``gates.py``) does not accept.
 
 Most pipelines are uniform: they repeat one command with the same number of arguments.
 ``_run_uniform`` detects this with a few slices, after which a request costs little more than its
-handler. GET, SET and MSET can even process a whole pipeline in one call (``Spec.at_once``).
+handler. GET, SET and MSET can even process a whole pipeline in one call (``Spec.bulk``).
 
 Apart from calling the handler, the hot path does little more than encode the reply. A command
 signals any other effect with one flag, ``ks.work_pending``. Consecutive calls of the same command
@@ -282,8 +282,8 @@ def _run_uniform(
     ks.unit.mark = ks.dirty
     idle: list[int] = []
     start_ns = engine.clock_ns()
-    at_once = entry.spec.at_once
-    replies = None if at_once is None else at_once(engine.ctx, columns)
+    bulk = entry.spec.bulk
+    replies = None if bulk is None else bulk(engine.ctx, columns)
     done = _call_all(engine, session, entry, columns, idle) if replies is None else len(replies)
     if replies is not None:
         _put_replies(engine, session, replies)

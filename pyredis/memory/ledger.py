@@ -22,10 +22,10 @@ place, so its key is only marked *dirty*, and ``measure_changed`` measures it ag
     ledger.bytes == recount(...), after ``measure_changed``
 
 Initial measurement: a million keys cannot be measured at once, so the *initial scan* walks a list
-of the initial keys in time slices. Size differences are recorded from the start, so the census must
+of the initial keys in time slices. Size differences are recorded from the start, so the scan must
 add the size that each value had at the start. The first change to a key therefore saves its
-previous size in ``touched``, and the census adds that size when it reaches the key. For a
-collection the saved size is 0: its whole size is added by ``measure_changed`` or by the census,
+previous size in ``touched``, and the scan adds that size when it reaches the key. For a
+collection the saved size is 0: its whole size is added by ``measure_changed`` or by the scan,
 whichever comes first.
 """
 
@@ -73,7 +73,7 @@ class Ledger:
         self.soft = self.hard = NO_LIMIT
         self.sizes: dict[bytes, int] = {}  # the last recorded size of each mutable value
         self.dirty: set[bytes] = set()
-        self.pending: list[bytes] | None = None  # keys that the census has yet to measure
+        self.pending: list[bytes] | None = None  # keys that the scan has yet to measure
         self.touched: dict[bytes, int] = {}
 
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
@@ -101,8 +101,9 @@ class Ledger:
     ) -> bool:
         """Record, in bulk, string values that are about to be stored. O(n).
 
-        Return False and record nothing if the caller must use ``replaced`` for each key: during a
-        census, for duplicate keys or non-``bytes`` old values, or if ``hard`` would be exceeded.
+        Return False and record nothing if the caller must use ``replaced`` for each key: during the
+        initial scan, for duplicate keys or non-``bytes`` old values, or if ``hard`` would be
+        exceeded.
         """
         if self.pending is not None or len(set(keys)) < len(keys):
             return False
@@ -160,7 +161,7 @@ class Ledger:
         dirty.clear()
 
     def begin(self, data: dict[bytes, Value]) -> None:
-        """Reset the ledger and start a census (incremental initial measurement) of ``data``."""
+        """Reset the ledger and start the initial scan of ``data``."""
         self.bytes = 0
         self.sizes = {}
         self.dirty = set()
@@ -168,7 +169,7 @@ class Ledger:
         self.pending = list(data) if data else None
 
     def walk(self, data: dict[bytes, Value], count: int) -> None:
-        """Measure the next ``count`` keys of the census and add them to the total."""
+        """Measure the next ``count`` keys of the scan and add them to the total."""
         pending, touched, sizes = self.pending, self.touched, self.sizes
         assert pending is not None
         page = pending[-count:]
@@ -205,7 +206,7 @@ def evict(
     volatile, keys, ledger = db.field_deadlines.when, db.key_index, db.ledger
     order = keys.order if keys is not None else []
     count = freed = expired = 0
-    plain = ledger.pending is None  # no census: strings need no bookkeeping but their size
+    plain = ledger.pending is None  # no scan: strings need no bookkeeping but their size
     for key, place in victims:
         value = data.pop(key, None)
         if value is None:

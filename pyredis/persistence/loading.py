@@ -236,14 +236,14 @@ class Loading:
 
 def log_summary(engine: Engine, dataset: Dataset) -> None:
     """Log the summary of a completed RDB load, including skipped and corrected keys."""
-    skipped, remarks = dataset.skipped_keys, dataset.warnings
+    skipped, warnings = dataset.skipped_keys, dataset.warnings
     if not engine.config.hide_user_data_from_log:
         for name in skipped[:_SKIPPED_SHOWN]:
             engine.log("notice", f"rdbLoadObject skipping empty key: {_shown(name)}")
-        for name, remark in islice(remarks.items(), _SKIPPED_SHOWN):
-            engine.log("notice", f"Key loaded with a warning: {_shown(name)}: {remark}")
-    if remarks:
-        engine.log("notice", f"Keys of the RDB file corrected while loading: {len(remarks)}.")
+        for name, warning in islice(warnings.items(), _SKIPPED_SHOWN):
+            engine.log("notice", f"Key loaded with a warning: {_shown(name)}: {warning}")
+    if warnings:
+        engine.log("notice", f"Keys of the RDB file corrected while loading: {len(warnings)}.")
     counts = f"keys loaded: {dataset.keys}, keys expired: {dataset.expired}"
     if skipped:
         counts += f", empty keys skipped: {len(skipped)}"

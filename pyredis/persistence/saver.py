@@ -360,16 +360,16 @@ class Saver:
 
     def _aux(self, aof_base: bool) -> list[tuple[bytes, bytes]]:
         engine = self.engine
-        facts: dict[str, object] = {
+        fields: dict[str, object] = {
             "redis-ver": REDIS_VERSION,
             "redis-bits": engine.host.arch_bits,
             "ctime": self.now_s,
             "used-mem": self._used_bytes(),
             "aof-base": int(aof_base),
         }
-        for note in self.aux_providers:
-            facts |= note()
-        return [(name.encode(), str(value).encode()) for name, value in facts.items()]
+        for provider in self.aux_providers:
+            fields |= provider()
+        return [(name.encode(), str(value).encode()) for name, value in fields.items()]
 
     # Save points and child exit
 

@@ -591,16 +591,16 @@ class Replication(StateMachineComponent):
         self.perform(self.replica.loaded(self.engine.monotonic_ms, False))
 
     def _close_snapshot(self) -> None:
-        intake, self._snapshot = self._snapshot, None
-        if intake is not None:
-            intake.close()
+        snapshot, self._snapshot = self._snapshot, None
+        if snapshot is not None:
+            snapshot.close()
             self.apply_gates()
 
     @property
     def async_loading(self) -> Loading | None:
         """The load in progress while the old dataset is still served (``swapdb``), or None."""
-        intake = self._snapshot
-        return intake.loading if intake is not None and intake.is_async_loading else None
+        snapshot = self._snapshot
+        return snapshot.loading if snapshot is not None and snapshot.is_async_loading else None
 
     @property
     def incoming_snapshot(self) -> IncomingSnapshot | None:

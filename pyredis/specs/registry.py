@@ -97,7 +97,7 @@ class Spec:
     replaced_by: str = ""
     deprecated_since: str = ""
     secrets: Secrets | None = None
-    at_once: BulkHandler | None = None
+    bulk: BulkHandler | None = None
 
     @property
     def summary(self) -> str:
@@ -155,7 +155,7 @@ class CommandGroup:
         internal: bool = False,
         group: str | None = None,
         secrets: Secrets | None = None,
-        at_once: BulkHandler | None = None,
+        bulk: BulkHandler | None = None,
     ) -> Callable[[Handler], Handler]:
         """Return a decorator that records a ``Spec`` for a handler.
 
@@ -183,7 +183,7 @@ class CommandGroup:
                 replaced_by=deprecated,
                 deprecated_since=deprecated_since,
                 secrets=secrets,
-                at_once=at_once,
+                bulk=bulk,
             )
             self.specs.append(spec)
             return handler

@@ -99,7 +99,7 @@ def _set_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
     since="1.0.0",
     complexity="O(1)",
     usage="key",
-    at_once=_get_bulk,
+    bulk=_get_bulk,
 )
 def get(ctx: Context, key: bytes) -> Reply:
     """Returns the string value of a key."""
@@ -131,7 +131,7 @@ def get(ctx: Context, key: bytes) -> Reply:
         ("7.0.0", "`NX` and `GET` can be used together."),
         ("8.4.0", "Added the conditions `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
     ],
-    at_once=_set_bulk,
+    bulk=_set_bulk,
 )
 def set_(ctx: Context, key: bytes, value: bytes, *options: bytes) -> Reply:
     """Sets the string value of a key, overwriting a value of any type."""
@@ -460,7 +460,7 @@ def _string_or_none(value: Value | None) -> bytes | None:
     since="1.0.1",
     complexity="O(N) where N is the number of keys to set.",
     usage="key value [key value ...]",
-    at_once=_mset_bulk,
+    bulk=_mset_bulk,
 )
 def mset(ctx: Context, *pairs: bytes) -> Reply:
     """Sets several strings at once."""

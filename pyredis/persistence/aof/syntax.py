@@ -68,7 +68,7 @@ class Item(NamedTuple):
 def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
     """Parse the item at offset ``at``. Return (argv, end offset); argv is [] for an annotation.
 
-    Raises Cut if the item is incomplete, or Malformed (with an offset into ``data``) if it is
+    Raises Truncated if the item is incomplete, or Malformed (with an offset into ``data``) if it is
     invalid.
     """
     if data.startswith(b"#", at):

@@ -92,7 +92,7 @@ _VALKEY: Final = Dialect(
 
 
 def dialect_of(version: int) -> Dialect:
-    """Return the dialect for an RDB version. Raises Unknown if the version is unsupported."""
+    """Return the dialect for an RDB version. Raises Unsupported if the version is unsupported."""
     if version in _VALKEY_VERSIONS:
         return _VALKEY
     if not 1 <= version <= _VERSION_MAX:
@@ -103,7 +103,7 @@ def dialect_of(version: int) -> Dialect:
 def read_header(header: bytes) -> tuple[int, Dialect]:
     """Parse an RDB file header and return (version, dialect).
 
-    Raises ValueError if the signature is wrong, and Unknown if the version is unsupported.
+    Raises ValueError if the signature is wrong, and Unsupported if the version is unsupported.
     """
     magic = MAGIC_VALKEY if header.startswith(MAGIC_VALKEY) else MAGIC
     digits = header[len(magic) : HEADER_BYTES]

@@ -181,7 +181,7 @@ class Reader:
         return events
 
     def _warn(self, what: str) -> None:
-        """Record a remark about the key that is being read."""
+        """Record a warning about the key that is being read."""
         self.warnings[self._name or b""] = what
 
     def _advance(self, data: bytes, start: int, needed: int) -> None:
@@ -207,7 +207,7 @@ class Reader:
     def _keys(self, source: Source) -> None:
         """Read consecutive complete keys without LRU/LFU data into the current ``KeyBatch``.
 
-        An incomplete or invalid key raises Short or ValueError, or is left for ``_record``.
+        An incomplete or invalid key raises Truncated or ValueError, or is left for ``_record``.
         """
         start, held = source.pos, len(self._run)
         if not held:
@@ -295,7 +295,7 @@ class Reader:
             self._dialect.decode(code, source, self._limits)
 
     def _record(self, source: Source) -> None:
-        """Read one record of any kind. Raises Short or ValueError before anything changes."""
+        """Read one record of any kind. Raises Truncated or ValueError before anything changes."""
         self._name = None
         start = source.pos
         prefixes = self._prefixes
