@@ -42,7 +42,7 @@ def decompress(data: bytes, size: int) -> bytes:
     """
     end = len(data)
     if end > _WORST_FACTOR * size or size > _BEST_FACTOR * end:
-        raise ValueError("decompressed size does not match the declared size")
+        raise ValueError("compressed string does not have its declared size")
     # Concatenating bytes is faster for small outputs, but would be O(n * n) for large ones.
     out: bytes | bytearray = b"" if size <= _SMALL_BYTES else bytearray()
     at = 0
@@ -78,7 +78,7 @@ def decompress(data: bytes, size: int) -> bytes:
     except IndexError:
         raise ValueError("truncated compressed string") from None
     if at != end or len(out) != size:
-        raise ValueError("decompressed size does not match the declared size")
+        raise ValueError("compressed string does not have its declared size")
     return bytes(out)
 
 

@@ -68,7 +68,7 @@ def test_a_replica_that_ignores_the_request_is_passed_over(monkeypatch: pytest.M
     text = """
         at 4s stop a1
         expect at 5300ms down a1
-        expect log a1 contains "is asked to take over"
+        expect log a1 contains "was asked to take over"
         expect log a1 contains "No replica has taken over"
         end 5400ms
     """
@@ -81,7 +81,7 @@ def test_an_aborted_shutdown_asks_no_replica() -> None:
         at 4100ms stop a1
         at 4200ms a1: SHUTDOWN ABORT
         at 4300ms resume a2
-        expect log a1 lacks "is asked to take over"
+        expect log a1 lacks "was asked to take over"
         expect a1: SET {3560}k v == OK
         end 6s
     """

@@ -124,7 +124,7 @@ def test_migrate_times_out_on_an_endless_reply(source: Twin, piece: bytes) -> No
 
 def test_migrate_fails_without_a_process(client: EngineClient) -> None:
     client("SET", "a", 1)
-    assert client("MIGRATE", "127.0.0.1", 1, "a", 0, 100).startswith(b"ERR this server is not")
+    assert client("MIGRATE", "127.0.0.1", 1, "a", 0, 100).startswith(b"ERR this server does")
 
 
 def test_migrate_works_between_two_pyredis_nodes(node: Node) -> None:

@@ -181,7 +181,7 @@ def test_errors_in_includes_name_the_file() -> None:
     )
     missing = "Fatal error, can't open config file 'no.conf': No such file or directory"
     assert report("include no.conf") == missing
-    assert "without end" in report("include redis.conf")
+    assert "Too many nested includes" in report("include redis.conf")
 
 
 # Command line

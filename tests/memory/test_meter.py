@@ -195,7 +195,7 @@ def test_the_peak_is_kept(client: EngineClient) -> None:
 
 def test_memory_doctor_reports_fragmentation(client: EngineClient) -> None:
     host = on_a_machine(client)
-    assert b"nothing to diagnose" in client("MEMORY", "DOCTOR")
+    assert b"too little memory" in client("MEMORY", "DOCTOR")
     many(client)
     host.use = MemoryUse(50 * MB, 40 * MB)
     assert b"No memory issues" in client("MEMORY", "DOCTOR")

@@ -87,7 +87,7 @@ def test_malformed_bytes_are_fatal_unless_allowed(tail: bytes) -> None:
         LoadError, match="Bad file format reading the append only file i1"
     ) as caught:
         load_parts(SET_A + tail)
-    assert "all is well up to offset" in str(caught.value)
+    assert "the file is valid up to offset" in str(caught.value)
     with pytest.raises(LoadError):
         load_parts(SET_A + tail, aof_load_corrupt_tail_max_size=3)
     server = load_parts(SET_A + tail, aof_load_corrupt_tail_max_size=1000)
@@ -99,7 +99,7 @@ def test_malformed_bytes_are_fatal_unless_allowed(tail: bytes) -> None:
 def test_unknown_commands_and_missing_arguments_are_fatal() -> None:
     with pytest.raises(LoadError, match="Unknown command 'NOSUCH' reading the append only file i1"):
         load_parts(SET_A + encode_command((b"NOSUCH",)))
-    with pytest.raises(LoadError, match="a set that has not its arguments"):
+    with pytest.raises(LoadError, match="a set command with the wrong number of arguments"):
         load_parts(SET_A + encode_command((b"SET", b"a")))
 
 

@@ -86,7 +86,7 @@ def test_decoding_in_slices_matches_decoding_at_once() -> None:
         for layout in (Layout(), LOOSE, Layout(2, len(entries))):
             assert list(listpack.decode(data, layout)) == listpack.decode(data)
             assert list(listpack.decode_entries(data, layout)) == listpack.decode_entries(data)
-    with pytest.raises(ValueError, match="twice"):
+    with pytest.raises(ValueError, match="duplicate"):
         listpack.decode(listpack.encode([b"a", 1] * 100), Layout(2, 5))
     with pytest.raises(ValueError, match="add up"):
         decode_ziplist(b"\x0f\0\0\0\x0c\0\0\0\2\0\0\xf3\3\xf6\xff", Layout())

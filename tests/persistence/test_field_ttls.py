@@ -83,9 +83,9 @@ def test_dump_after_an_hexpire_that_set_nothing() -> None:
     ("kind", "data", "reason"),
     [
         (24, bytes(8) + b"\x02\0\1a\1x\0\1a\1y", "twice"),
-        (24, b"\xff" * 8 + b"\x01\2\1a\1x", "no time"),
-        (24, bytes(8) + b"\x01\1\1a\1x", "no time"),
-        (25, bytes(8) + b"\x0c\x0c\0\0\0\2\0\x81a\2\0\1\xff", "lacks"),
+        (24, b"\xff" * 8 + b"\x01\2\1a\1x", "invalid expiration time"),
+        (24, bytes(8) + b"\x01\1\1a\1x", "invalid expiration time"),
+        (25, bytes(8) + b"\x0c\x0c\0\0\0\2\0\x81a\2\0\1\xff", "without a value"),
     ],
 )
 def test_damaged_field_ttls_are_rejected(kind: int, data: bytes, reason: str) -> None:

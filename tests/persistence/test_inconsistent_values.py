@@ -153,7 +153,7 @@ def test_inconsistent_file_is_loaded_with_a_warning() -> None:
     assert "Key loaded with a warning: h: hash with a field that occurs twice" in server.log
     assert "Keys of the RDB file corrected while loading: 2." in server.log
     hidden = SimServer(disk, appendonly="no", hide_user_data_from_log="yes")
-    assert not any("remark" in line for line in hidden.log)
+    assert not any("with a warning" in line for line in hidden.log)
 
 
 def test_files_can_be_sanitized_like_payloads() -> None:

@@ -486,12 +486,17 @@ def test_large_value_in_small_chunks_is_not_parsed_repeatedly(client: EngineClie
         (file(b"\0\1k\xc4\1"), "unknown encoding of a string", 9, b"k"),
         (file(b"\0\1k\xc3\1\5\0"), "compressed string", 9, b"k"),
         (file(b"\x10\1k\1x"), "Hash listpack integrity check failed", 9, b"k"),
-        (file(b"\2\1k\2\1x\1x"), "member twice", 9, b"k"),
-        (file(b"\0\1k\1v", b"\0\1x\1v", b"\0\1k\1v"), "twice", 9, b"k"),
-        (file(b"\0\1k\1v", b"\1\1k\1\1x"), "twice", 14, b"k"),
-        (file(b"\1\1k\1\1x", b"\1\1k\1\1y"), "twice", 15, b"k"),
-        (file(b"\1\1k\1\1x", b"\1\1k\1\1y", b"\1\1l\2\1z")[:-9], "twice", 15, b"k"),
-        (file(b"\0\1a\1v", b"\5\1k\2" + 2 * (b"\1m" + bytes(8))), "member twice", 14, b"k"),
+        (file(b"\2\1k\2\1x\1x"), "duplicate member", 9, b"k"),
+        (file(b"\0\1k\1v", b"\0\1x\1v", b"\0\1k\1v"), "duplicate key", 9, b"k"),
+        (file(b"\0\1k\1v", b"\1\1k\1\1x"), "duplicate key", 14, b"k"),
+        (file(b"\1\1k\1\1x", b"\1\1k\1\1y"), "duplicate key", 15, b"k"),
+        (file(b"\1\1k\1\1x", b"\1\1k\1\1y", b"\1\1l\2\1z")[:-9], "duplicate key", 15, b"k"),
+        (
+            file(b"\0\1a\1v", b"\5\1k\2" + 2 * (b"\1m" + bytes(8))),
+            "member that occurs twice",
+            14,
+            b"k",
+        ),
         (file(b"\xfe\x10"), "database 16", 9, None),
         (file(b"\xf7\1\2\1\0"), "module AAAAAAAAA, which is not available", 9, None),
     ],
@@ -503,7 +508,7 @@ def test_damage_is_reported_with_reason_and_offset(
         with pytest.raises(RdbError, match=reason) as caught:
             load(chunks, LIMITS, 16)
         assert caught.value.key == key
-        if reason != "twice":  # for a run of strings, only its start offset is reported
+        if reason != "duplicate key":  # for a run of strings, only its start offset is reported
             assert caught.value.offset == offset
 
 

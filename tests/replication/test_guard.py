@@ -50,7 +50,7 @@ def test_guard_can_be_lifted_manually() -> None:
     node.log()
     node.config.set([("startup-guard", "no")])
     assert node.guard.may_full_sync() is None
-    assert "its data will be gone" in node.log()
+    assert "The replica will lose its data" in node.log()
 
 
 def test_guard_is_inactive_on_a_node_with_data() -> None:
@@ -75,7 +75,7 @@ def test_new_replicas_are_accepted_unless_the_node_had_replicas_before() -> None
     assert "persistence is off" in first.log()
     assert MARKER in disk.files
     again = Primary(disk, startup_guard="yes")
-    assert "starts empty, and it had replicas. They keep their data" in again.log()
+    assert "started empty, but it had replicas before. They keep their data" in again.log()
     assert again.guard.may_full_sync(has_history=False) == REFUSAL
 
 
@@ -83,7 +83,7 @@ def test_disabled_guard_only_logs_warnings() -> None:
     disk = MemoryDisk()
     node = Primary(disk, save="", appendonly="no")
     assert node.guard.may_full_sync() is None
-    assert "its data will be gone" in node.log()
+    assert "The replica will lose its data" in node.log()
     node.guard.on_replica_attached()
     assert "persistence is off" in node.log()
     node.guard.on_replica_attached()

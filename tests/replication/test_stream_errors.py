@@ -109,7 +109,7 @@ def test_a_command_that_is_not_understood_causes_a_full_sync(commands: str, read
     replica("CONFIG", "SET", "replica-read-only", read_only)
     primary.engine.ks.dbs[0].put(b"a", b"2")  # the effect of the command on the primary
     inject(primary, commands)
-    assert replica.logged("A full sync follows")
+    assert replica.logged("Requesting a full sync")
     group.wait_for_links()
     assert replica("GET", "a") == b"2"
 
@@ -154,4 +154,4 @@ def test_keys_that_the_replica_has_evicted_cause_no_full_sync() -> None:
     primary("RENAME", "a", "b")
     group.wait(300)
     assert replica.logged("no such key")
-    assert not replica.logged("A full sync follows")
+    assert not replica.logged("Requesting a full sync")

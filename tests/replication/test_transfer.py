@@ -93,8 +93,8 @@ def test_empty_snapshot_is_parsed() -> None:
         (b"$abc\r\n", "Bad protocol from MASTER"),
         (b"$-1\r\n", "Bad protocol from MASTER"),
         (b"$EOF:short\r\n", "Bad protocol from MASTER"),
-        (b"HTTP/1.1 200\r\n", "'HTTP/1.1 200' came"),
-        (b"x" * (LINE_MAX_BYTES + 1), "a line without end"),
+        (b"HTTP/1.1 200\r\n", "received 'HTTP/1.1 200'"),
+        (b"x" * (LINE_MAX_BYTES + 1), "a line that is too long"),
     ],
 )
 def test_invalid_framing_is_rejected(line: bytes, reason: str) -> None:
