@@ -88,5 +88,5 @@ def test_decoding_in_slices_matches_decoding_at_once() -> None:
             assert list(listpack.decode_entries(data, layout)) == listpack.decode_entries(data)
     with pytest.raises(ValueError, match="duplicate"):
         listpack.decode(listpack.encode([b"a", 1] * 100), Layout(2, 5))
-    with pytest.raises(ValueError, match="add up"):
+    with pytest.raises(ValueError, match="entries do not match"):
         decode_ziplist(b"\x0f\0\0\0\x0c\0\0\0\2\0\0\xf3\3\xf6\xff", Layout())
