@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -91,3 +92,18 @@ def test_bad_cluster_calls_are_refused() -> None:
         check_sentence(lambda: move(16384), "16384 is neither a key nor a slot")
         check_sentence(lambda: move(0, to="node1"), "Slot 0 can only move to a primary other")
         check_sentence(lambda: move(0, keys=["key"]), "The key 'key' is not in slot 0")
+
+
+@both
+def test_a_stall_of_the_test_or_a_patched_clock_causes_no_failover(make: Any) -> None:
+    with make() as group:
+        roles = [node.role for node in group.nodes]
+        with group._runtime.lock:
+            group._runtime.clock.advance(600_000)  # as after ten minutes at a breakpoint
+        with mock.patch("time.time", return_value=1e9):
+            group.time.advance(seconds=3)
+            group.settle()
+            assert [node.role for node in group.nodes] == roles
+            group.nodes[0].kill()
+            group.settle()
+        assert not [line for node in group.nodes for line in node.log if "tilt" in line]

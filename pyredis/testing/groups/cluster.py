@@ -254,7 +254,7 @@ class Cluster(Group):
     def async_client(self, **options: Any) -> redis.asyncio.RedisCluster:
         """Return a new ``redis.asyncio.RedisCluster``; see ``client``. ``async with`` closes it."""
         client: redis.asyncio.RedisCluster = self._new_client("redis.asyncio", options)
-        self._async_clients.add(client)
+        self._async_clients.append(client)
         return client
 
     def _new_client(self, package: str, options: dict[str, Any]) -> Any:

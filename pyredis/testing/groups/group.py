@@ -226,7 +226,7 @@ class Group:
         self._nodes: list[GroupNode] = []
         self._cleanup = contextlib.ExitStack()
         self._clients: weakref.WeakSet[Any] = weakref.WeakSet()
-        self._async_clients: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._async_clients: list[Any] = []  # kept, because they cannot close when collected
         self._credentials = _add_credentials(settings)
         try:
             if tls and "tls-cert-file" not in settings:
@@ -415,7 +415,7 @@ class Group:
 
     async def __aexit__(self, *exception: object) -> None:
         try:
-            for client in list(self._async_clients):
+            for client in self._async_clients:
                 await (
                     getattr(client, "aclose", None) or client.close
                 )()  # redis-py 4 has no aclose

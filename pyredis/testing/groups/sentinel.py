@@ -219,13 +219,13 @@ class SentinelGroup(Group):
         client: redis.asyncio.Redis = sentinel.master_for(
             self._name, connection_pool_class=YieldingPool
         )
-        self._async_clients.add(client)
+        self._async_clients.append(client)
         return client
 
     def async_sentinel_client(self, **options: Any) -> redis.asyncio.Sentinel:
         """Return the ``redis.asyncio`` counterpart of ``sentinel_client``."""
         client: redis.asyncio.Sentinel = self._new_sentinel_client("redis.asyncio", options)
-        self._async_clients.update(client.sentinels)
+        self._async_clients.extend(client.sentinels)
         return client
 
     def _remember(self, client: redis.Redis) -> redis.Redis:
