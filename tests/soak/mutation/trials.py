@@ -180,7 +180,7 @@ def _skip_real_world(event: str, arguments: object) -> None:
 
 
 def _module_name(path: str) -> str:
-    return path.removesuffix(".py").replace("/", ".")
+    return "pyredis." + path.removesuffix(".py").replace("/", ".")
 
 
 def _codes(code: CodeType) -> Iterator[CodeType]:
