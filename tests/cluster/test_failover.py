@@ -229,6 +229,7 @@ def test_one_spare_replica_migrates_to_an_orphaned_primary() -> None:
     assert len(shard(world, orphan)) == 1, "only one replica migrates"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("is_forbidden", [False, True])
 def test_the_next_spare_replica_migrates_if_the_first_does_not(is_forbidden: bool) -> None:
     world = formed(replicas=2)

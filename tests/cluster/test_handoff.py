@@ -105,6 +105,7 @@ end 6s
     )
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("option", ["FORCE", "TAKEOVER"])
 def test_a_forced_failover_that_crosses_the_claim_keeps_the_keys(option: str) -> None:
     """Both b1 and a2 own the slot until the heal. The larger epoch of a2 wins, with its writes."""

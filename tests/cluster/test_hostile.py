@@ -16,6 +16,7 @@ from tests.cluster.world import World
 PLACES = (range(10, 40), range(40, 80), range(2128, HEADER_BYTES), range(HEADER_BYTES, 1 << 16))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_no_corrupt_packet_crashes_a_node(seed: int) -> None:
     world, rng = World(seed), Random(seed)

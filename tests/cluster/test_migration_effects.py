@@ -175,6 +175,7 @@ def test_a_replica_that_has_never_synced_is_not_waited_for() -> None:
     play(script, "config b2: masterauth wrong", end_s=4)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("policy", "count", "state"),
     [

@@ -13,6 +13,7 @@ CLOSED = 'expect a1: CLUSTER NODES lacks "->-"\nexpect b1: CLUSTER NODES lacks "
 TWELVE_KEYS = "at 3s a1: MSET " + " ".join(f"{{06S}}{n} v" for n in range(12)) + "\n"  # in slot 0
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("steps", "owner"), [(1, "a1"), (2, "b1"), (4, "b1"), (6, "b1"), (8, "b1"), (9, "b1")]
 )

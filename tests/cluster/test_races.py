@@ -12,6 +12,7 @@ load y to slot 5461 rate 20 from 2s until 7s mix none
 """
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_late_claim_of_the_old_owner_takes_no_keys(seed: int) -> None:
     text = """
@@ -99,6 +100,7 @@ def test_a_primary_that_starts_in_a_minority_serves_no_client() -> None:
     run(text)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_power_cut_does_not_undo_the_import_of_a_whole_slot(seed: int) -> None:
     text = """
@@ -137,6 +139,7 @@ def test_no_manual_failover_to_a_replica_that_has_not_noticed_a_restart() -> Non
     run(text)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_a_stalled_node_sets_no_fail_from_old_reports(seed: int) -> None:
     text = """
@@ -166,6 +169,7 @@ def test_a_write_migrates_with_its_key_while_its_reply_is_in_flight() -> None:
     run(text)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) -> None:
     """Otherwise no node claims the slot, and any old claim to it wins."""

@@ -178,7 +178,7 @@ end 6s
 }
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("name", CASES)
 def test_disabling_a_safeguard_fails_a_check(name: str) -> None:
     assert_needed(CLUSTERS, name, *CASES[name], SEEDS)

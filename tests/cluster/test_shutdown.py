@@ -12,6 +12,7 @@ WRITER = "load w to slot 0 rate 50 from 2500ms until 4s mix none\n"
 AOF, RDB = "appendonly yes", "save 3600 1"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("option", "primary", "replica", "owner"),
     [

@@ -295,6 +295,7 @@ def test_priority_excuses_only_a_better_replica_of_the_same_primary(lines: str) 
 # interrupted-move
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "lines",
     [

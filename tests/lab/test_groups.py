@@ -103,6 +103,7 @@ at 7s s: SENTINEL MYID -> third
     assert first == second != third
 
 
+@pytest.mark.slow
 def test_runs_repeat_byte_for_byte() -> None:
     text = (
         "load x to mymaster\nat 3s power-off a\nat 4s cut-write t 3\nat 5s start a\nat 5s start t\n"

@@ -132,6 +132,7 @@ def test_a_restart_of_the_target_does_not_excuse_a_key_that_was_never_sent() -> 
     assert "a1 deleted them" in violation(run(text, (6.5, deletes("a1"))))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("text", "name", "key"),
     [

@@ -226,6 +226,7 @@ def test_a_server_that_crashed_is_reported() -> None:
     assert "a exited unexpectedly" in outcome.violations[-1].text
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "place", [(RealRun, "_run_action"), (RealRun, "_on_reply"), (ProxyLink, "_transit")]
 )

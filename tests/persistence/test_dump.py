@@ -232,6 +232,7 @@ def test_mutated_payload_is_handled_safely(data: st.DataObject) -> None:
     restore_anything(seal(bytes(content[: data.draw(st.integers(1, len(content)))]), 11))
 
 
+@pytest.mark.slow
 def test_many_mutated_payloads_are_handled_safely() -> None:
     rng = random.Random(7)
     for _ in range(4000):

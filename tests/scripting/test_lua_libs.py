@@ -86,6 +86,7 @@ def test_cmsgpack_interoperates_with_msgpack(value: object) -> None:
     assert same(msgpack.unpackb(wire), value)
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=150)
 @given(VALUES)
 def test_cjson_interoperates_with_json(value: object) -> None:

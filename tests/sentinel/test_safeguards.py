@@ -189,7 +189,7 @@ eventually from 8s within 10s agree mymaster
 }
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("name", CASES)
 def test_a_check_fails_without_the_safeguard(name: str) -> None:
     assert_needed(SENTINELS, name, *CASES[name], SEEDS)
