@@ -312,6 +312,7 @@ def test_one_of_two_competing_replicas_wins(seed: int) -> None:
     world.check_settled()
 
 
+@pytest.mark.slow
 def test_the_invariant_check_detects_two_winners(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(election, "majority", lambda voters: 1)
     with pytest.raises(AssertionError, match="two winners"):

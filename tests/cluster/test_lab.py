@@ -71,6 +71,7 @@ def test_failed_conditions_report_what_they_found() -> None:
         assert expected in outcome.violations[0].text
 
 
+@pytest.mark.slow
 def test_clients_find_the_new_primary_and_follow_a_slot() -> None:
     simulation = run(
         """\

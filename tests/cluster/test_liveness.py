@@ -78,6 +78,7 @@ def test_an_ask_circle_is_a_violation_unless_the_operator_made_it() -> None:
     run(f"{opened}at 3500ms b1: CLUSTER SETSLOT 0 STABLE\nend 11s\n")
 
 
+@pytest.mark.slow
 def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def never_ready(cluster: Cluster) -> None:
         monkeypatch.setattr(availability, "ready_ms", lambda cluster: NEVER)

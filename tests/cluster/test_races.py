@@ -39,6 +39,7 @@ def test_a_slot_can_go_back_at_once() -> None:
     run(WRITERS + text)
 
 
+@pytest.mark.slow
 def test_a_power_cut_does_not_hide_that_keys_have_left() -> None:
     text = """
         at 4s reshard 0 to b1 steps 4
@@ -113,6 +114,7 @@ def test_a_power_cut_does_not_undo_the_import_of_a_whole_slot(seed: int) -> None
     run(WRITERS + text, seed)
 
 
+@pytest.mark.slow
 def test_a_repair_keeps_the_copy_that_clients_have_used() -> None:
     text = """
         at 4s b1: CLUSTER SETSLOT 0 IMPORTING {a1.id}

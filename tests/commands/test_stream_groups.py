@@ -89,6 +89,7 @@ def test_pending_entries_behave_like_a_sorted_dict(monkeypatch: pytest.MonkeyPat
     run_state_machine_as_test(PendingModel, settings=settings(max_examples=40))
 
 
+@pytest.mark.slow
 def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
     """Python hashes an integer modulo 2**61 - 1, so all of these IDs have the same integer hash."""
     ids = [format_id(number * (2**61 - 1)) for number in range(1, 15_001)]

@@ -169,6 +169,7 @@ def test_a_byte_order_mark_is_accepted(folder: Path) -> None:
     assert main(["run", f"{folder}/bom.txt", "--quiet"]) == 0
 
 
+@pytest.mark.slow
 def test_campaigns(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["campaign", "--seeds", "1..4"]) == 0
     assert capsys.readouterr().out.endswith("\n4 seeds, 0 failed\n")

@@ -129,6 +129,7 @@ def test_a_cluster_of_pyredis_and_redis_is_repaired(tmp_path: Path) -> None:
     assert holds(text, tmp_path, "b1=redis-server")
 
 
+@pytest.mark.slow
 def test_lost_writes_are_those_that_the_primary_lacks() -> None:
     """The client writes to a replica, and the only primary has just its first three writes."""
     scenario = """
@@ -158,6 +159,7 @@ def test_lost_writes_cannot_be_checked_without_a_primary() -> None:
     assert "cannot check the writes of w" in run(text, 0).violations[0].text
 
 
+@pytest.mark.slow
 def test_a_disk_is_filled_and_erased() -> None:
     outcome = run("""
         nodes a

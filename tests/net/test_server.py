@@ -289,6 +289,7 @@ def test_existing_file_at_the_unix_socket_path_is_replaced(kind: str, tmp_path: 
     assert stat.S_ISSOCK(path.lstat().st_mode)
 
 
+@pytest.mark.slow
 def test_unusable_unix_socket_path_stops_the_server(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     for name, reason in (

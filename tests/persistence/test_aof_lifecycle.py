@@ -291,6 +291,7 @@ def test_debug_loadaof_loses_no_data_on_an_internal_error(monkeypatch: pytest.Mo
     assert server("GET", "a") == b"1"
 
 
+@pytest.mark.slow
 def test_other_clients_get_a_loading_error_during_debug_loadaof() -> None:
     server = SimServer(
         SimDisk(), PassingClock(), enable_debug_command="yes", busy_reply_threshold=1

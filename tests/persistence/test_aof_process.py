@@ -120,6 +120,7 @@ def test_disabling_the_aof_kills_the_child(tmp_path: Path) -> None:
         until(lambda: not children_of(node))
 
 
+@pytest.mark.slow
 def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         stop = threading.Event()
@@ -204,6 +205,7 @@ def test_clients_get_a_loading_error_while_the_aof_loads(tmp_path: Path) -> None
         until(lambda: client("GET", "k199") == b"199")
 
 
+@pytest.mark.slow
 def test_damaged_aof_stops_the_startup(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         node.client()("SET", "a", 1)

@@ -87,6 +87,7 @@ def test_offsets_begin_where_the_rdb_file_ends() -> None:
 ARGS = st.lists(st.binary(max_size=20), min_size=1, max_size=5)
 
 
+@pytest.mark.slow
 @given(st.lists(ARGS, min_size=1, max_size=8), st.data())
 def test_items_do_not_depend_on_fragmentation(
     requests: list[list[bytes]], data: st.DataObject

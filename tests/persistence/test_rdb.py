@@ -424,6 +424,7 @@ def test_file_can_be_loaded_byte_by_byte() -> None:
     assert installed_digest(loader.finish()) == data_digest(client.engine.ks.dbs)
 
 
+@pytest.mark.slow
 def test_file_can_be_loaded_in_random_chunks(client: EngineClient) -> None:
     fill(client)
     data = whole(client)

@@ -44,6 +44,7 @@ def is_replica(node: Process) -> bool:
     return bool(role[0] == b"slave" and role[3] == b"connected")
 
 
+@pytest.mark.slow
 def test_planned_failovers_cause_no_client_errors(pair: list[Process]) -> None:
     primary, replica = pair
     until(lambda: is_replica(replica), 20)

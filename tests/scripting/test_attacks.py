@@ -81,6 +81,7 @@ DEADLY = {
 }
 
 
+@pytest.mark.slow
 def test_process_survives_every_script() -> None:
     for (script, expected), reply in zip(DEADLY.items(), run_in_child(list(DEADLY)), strict=True):
         assert expected in reply, script

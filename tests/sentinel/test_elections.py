@@ -226,6 +226,7 @@ end 8s
 """)
 
 
+@pytest.mark.slow
 def test_one_full_disk_among_three_delays_no_failover() -> None:
     for full in "stu":
         play(f'at 3s fill-disk {full}\nat 3s kill a\nexpect at 3650ms primary m in "b|c"\nend 4s')

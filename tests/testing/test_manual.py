@@ -21,6 +21,7 @@ def assert_all_pass(run_pytest: RunPytest, source: str, *options: str) -> None:
     assert f" {source.count('def test_')} passed" in run_pytest(source, *options).stdout
 
 
+@pytest.mark.slow
 def test_examples_without_a_framework(run_pytest: RunPytest) -> None:
     readme = re.findall(r"(?ms)^```python\n(.*?)^```", (ROOT / "README.md").read_text())
     sources = [source for title, source in SECTIONS.items() if title not in FRAMEWORKS]

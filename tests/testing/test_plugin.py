@@ -78,6 +78,7 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
     assert " 1 passed in " in run_pytest(source).stdout
 
 
+@pytest.mark.slow
 def test_failures_show_the_last_commands_and_bad_options_one_sentence(
     run_pytest: RunPytest,
 ) -> None:
@@ -104,6 +105,7 @@ def test_failures_show_the_last_commands_and_bad_options_one_sentence(
     assert "UsageError" not in output
 
 
+@pytest.mark.slow
 def test_url_of_a_server_with_keys_is_refused_unless_flush_is_given(
     run_pytest: RunPytest, server: Server
 ) -> None:

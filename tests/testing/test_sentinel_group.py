@@ -137,6 +137,7 @@ def test_a_planned_switch_loses_no_write(group: SentinelGroup) -> None:
     assert (old.role, client.append("key", "!")) == ("replica", 6)
 
 
+@pytest.mark.slow
 def test_days_pass_without_a_false_alarm(group: SentinelGroup) -> None:
     client = group.client()
     client.set("short", 1, ex=86_400)

@@ -211,6 +211,7 @@ def test_no_process_survives_when_up_is_killed(start: Start) -> None:
     until(lambda: not processes_of(group.folder) and not homes(group.folder), LIMIT_S)
 
 
+@pytest.mark.slow
 def test_files_can_be_kept(start: Start, tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     group = start("--keep", str(kept))
