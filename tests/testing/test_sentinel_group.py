@@ -56,6 +56,16 @@ def test_failovers_can_follow_each_other(group: SentinelGroup) -> None:
         group.settle()
 
 
+def test_a_primary_that_restarts_empty_in_time_empties_its_replicas(group: SentinelGroup) -> None:
+    client, primary = group.client(), group.primary
+    client.set("old", 1)
+    primary.restart(keep_data=False)
+    group.settle()
+    client.set("new", 1)
+    assert group.primary is primary
+    assert [node.client().keys() for node in group.replicas] == [[b"new"]] * 2
+
+
 def test_a_lock_is_taken_twice_after_a_failover(group: SentinelGroup) -> None:
     first, second = (group.client().lock("job", timeout=3600, blocking=False) for _ in range(2))
     for replica in group.replicas:

@@ -16,6 +16,7 @@ from pyredis.config.config import encode
 from pyredis.inmemory.disk import SimDisk
 from pyredis.node.node import DataNode, Node
 from pyredis.protocol.resp import encode_command
+from pyredis.replication.attached_replica import Phase
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Fault
 from pyredis.testing.groups.network import FOREVER_MS, Lag, Links, Network, primary_address
@@ -182,10 +183,17 @@ class GroupNode(ServerHandle):
 
     def _follows(self, primary: GroupNode) -> bool:
         """Return whether this node replicates ``primary``, as far as its lag allows."""
-        parts = self._node.parts
-        assert isinstance(parts, DataNode)
-        is_up = parts.replication.link_up or self._group._network.lag_ms(self._node) > 0
-        return is_up and parts.replication.address == (HOST, primary.port)
+        own, other = self._node.parts, primary._node.parts
+        assert isinstance(own, DataNode)
+        assert isinstance(other, DataNode)
+        # After a full synchronization, the link is up before the primary starts the stream.
+        is_streaming = own.replication.link_up and all(
+            each.phase is Phase.ONLINE and not each.starts_on_ack
+            for each in other.replication.primary.replicas.values()
+            if each.port == self.port
+        )
+        is_lagging = self._group._network.lag_ms(self._node) > 0
+        return (is_streaming or is_lagging) and own.replication.address == (HOST, primary.port)
 
     def _reaches(self, other: GroupNode) -> bool:
         """Return whether both nodes are running and no partition separates them."""
