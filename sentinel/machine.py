@@ -35,7 +35,7 @@ from pyredis.sentinel.model.names import RETRY_MS
 from pyredis.sentinel.model.settings import GroupSettings, Settings
 from pyredis.sentinel.model.shared import Environment, Shared
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Vote
-from pyredis.sentinel.rules import election, hello, lineage, transitions
+from pyredis.sentinel.rules import election, hello, replication_history, transitions
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.rules.timer import run_rules
 from pyredis.timers import NEVER
@@ -99,7 +99,7 @@ class Sentinel:
         self.shared.save()  # a newly generated ID must survive a restart
         self.shared.log("warning", f"Sentinel ID is {self.settings.my_id}")
         for group in self.groups.values():
-            primary = group.member(group.primary)
+            primary = group.as_member(group.primary)
             group.emit(MonitoringStarted(group.name, primary, group.settings.quorum))
         self.run_rules(now_ms)
 
@@ -172,7 +172,7 @@ class Sentinel:
         periods = self.shared.periods
         settings = GroupSettings(quorum, periods.down_after_ms, periods.failover_timeout_ms)
         group = self.groups[name] = Group(now_ms, self.shared, name, host, port, settings)
-        group.wake()
+        group.schedule_rules()
         return group
 
     def on_loop_iteration(self, now_ms: int, period_ms: int, has_read_all: bool) -> None:
@@ -203,7 +203,7 @@ class Sentinel:
             for group in self.groups.values():
                 if self.shared.in_tilt:
                     transitions.interrupt(group, now_ms)
-                group.wake()
+                group.schedule_rules()
         new_ms = now_ms - self._discounted_ms  # each interval is subtracted once
         late_ms = min(self.tilt.stalled_ms, new_ms)
         unread_ms = min(now_ms - self._read_ms, new_ms)
@@ -219,15 +219,15 @@ class Sentinel:
 
     def run_rules(self, now_ms: int) -> None:
         """Run the rules of every group that was woken or is due, then scripts and delayed saves."""
-        timers, awake = self._timers, self.shared.awake
+        timers, due_groups = self._timers, self.shared.due_groups
         self._last_run_ms = now_ms
         while timers and timers[0][0] <= now_ms:
             entry = heapq.heappop(timers)
             if self._is_valid(entry):
-                entry[2].wake()
-        while awake:
-            group = awake.pop()
-            if group.is_awake and self.groups.get(group.name) is group:
+                entry[2].schedule_rules()
+        while due_groups:
+            group = due_groups.pop()
+            if group.rules_are_due and self.groups.get(group.name) is group:
                 run_rules(group, now_ms)
                 self._sequence += 1
                 heapq.heappush(timers, (group.deadline_ms, self._sequence, group))
@@ -244,7 +244,7 @@ class Sentinel:
 
     def on_channel_message(self, now_ms: int, group: Group, node: Node, payload: bytes) -> None:
         """Process a message from the hello channel of ``node``, unless that server is unrelated."""
-        if lineage.carries_hellos(group, node):
+        if replication_history.carries_hellos(group, node):
             self.on_hello(now_ms, payload)
 
     def on_hello(self, now_ms: int, payload: bytes) -> None:

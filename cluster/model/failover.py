@@ -76,7 +76,7 @@ class ManualFailover:
         if self.state is ManualState.PAUSING:
             cluster.actions.append(ResumeWrites())
         self.state = state
-        cluster.wake()
+        cluster.schedule_rules()
 
 
 class Stall(NamedTuple):

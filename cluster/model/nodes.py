@@ -114,7 +114,7 @@ class KnownNode(Peer):
         self.pong_ms: int | None = None  # its last PONG, to us or according to gossip
         self.last_message_ms: int | None = None  # its last message of any type
 
-        # Failure detection (health.py, inquiry.py)
+        # Failure detection (health.py, failure_reports.py)
         self.health = Health.OK
         self.health_since_ms = 0
         self.failure_reports: dict[str, int] = {}  # voter ID -> time received

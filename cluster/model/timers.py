@@ -29,7 +29,7 @@ class TimerHeap:
         """Schedule a new peer to run immediately."""
         self.reschedule(_AT_ONCE, peer)
 
-    def wake(self, peer: Peer) -> None:
+    def schedule_now(self, peer: Peer) -> None:
         """Make a peer due immediately, unless it has been removed."""
         self.schedule(_AT_ONCE, peer)
 

@@ -165,7 +165,7 @@ class Cluster:
         # Timers (cron.py)
         self.timers = TimerHeap()  # of the rules for each peer
         self.due_ms = 0  # the earliest deadline of the cluster-wide rules
-        self.is_awake = True  # whether these must run before this step ends
+        self.rules_are_due = True  # whether these must run before this step ends
 
         # Change tracking, and writes of nodes.conf (``changed`` and ``save``)
         self.version = 0
@@ -195,13 +195,13 @@ class Cluster:
         """Return when ``is_stale`` becomes false; ``NEVER`` if it is false now."""
         return self.stale_until_ms if self.stale_until_ms is not None and self.is_stale else NEVER
 
-    def wake(self) -> None:
+    def schedule_rules(self) -> None:
         """Make the cluster-wide rules run before this step ends."""
-        self.is_awake = True
+        self.rules_are_due = True
 
-    def wake_for(self, peer: Peer) -> None:
+    def schedule_rules_for(self, peer: Peer) -> None:
         """Make the rules for ``peer`` run before this step ends."""
-        self.timers.wake(peer)
+        self.timers.schedule_now(peer)
 
     def wall_clock_offset_ms(self) -> int:
         """Return the offset that converts a monotonic time to wall-clock time."""
@@ -215,7 +215,7 @@ class Cluster:
         Votes and epochs are urgent: they must be on disk before a message contains them.
         """
         self.version += 1
-        self.is_awake = True
+        self.rules_are_due = True
         self.save(is_urgent)
 
     def save(self, is_urgent: bool = False) -> None:
@@ -223,7 +223,7 @@ class Cluster:
         delay_ms = 0 if is_urgent else SAVE_DELAY_MS
         self.must_sync = self.must_sync or is_urgent
         self.save_at_ms = min(self.save_at_ms, self.now_ms + delay_ms)
-        self.is_awake = True
+        self.rules_are_due = True
 
     def assign(self, slots: int, node: KnownNode | None) -> None:
         """Assign ``slots`` to ``node``, or unassign them. Every change of owner goes through here.
@@ -249,7 +249,7 @@ class Cluster:
                 self.save_at_ms = self.now_ms
         self.changed(is_urgent=node is myself)
 
-    def reroute(self) -> None:
+    def routing_changed(self) -> None:
         """Record a change of our role or open slots: save it now, and update client routing."""
         self.notify_routes()
         self.save_at_ms = self.now_ms

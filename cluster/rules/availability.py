@@ -124,6 +124,6 @@ def _set_state(cluster: Cluster, reason: DownReason | None) -> None:
     if cluster.is_ok != (reason is None):
         cluster.is_ok = reason is None
         cluster.version += 1
-        cluster.wake()
+        cluster.schedule_rules()
         cluster.notify_routes()
         cluster.emit(ClusterStateChanged(reason, reachable_voters(cluster), len(cluster.voters())))

@@ -79,7 +79,7 @@ def on_header(cluster: Cluster, sender: KnownNode, header: messages.Header) -> b
     if sender is cluster.myself.primary:
         cluster.lost_slots &= header.slots  # it has noticed the other losses, and deletes the keys
     if cluster.withheld_slots:
-        cluster.wake()
+        cluster.schedule_rules()
     if not sender.is_replica:  # a replica only repeats its primary's claim, maybe an old one
         epochs.observe_config_epoch(cluster, sender, header.config_epoch)
         if header.config_epoch < cluster.myself.config_epoch:

@@ -2,7 +2,7 @@
 
 A rule does what is due and returns its next deadline, whereas Redis polls at 10 Hz. The per-node
 rules are in ``heartbeats.run_rules``; the cluster-wide rules are in ``RULES``. A rule that changes
-the input of another calls ``Cluster.wake``, and all of them run again.
+the input of another calls ``Cluster.schedule_rules``, and all of them run again.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.rules import (
     availability,
     election,
+    failure_reports,
     heartbeats,
-    inquiry,
     manual_failover,
     replica_migration,
     withholding,
@@ -34,7 +34,7 @@ def _run_election(cluster: Cluster) -> int:
 
 
 RULES: Final[tuple[Rule, ...]] = (
-    inquiry.collect_failure_reports,
+    failure_reports.collect_failure_reports,
     manual_failover.advance,
     _run_election,
     availability.end_stall,
@@ -54,9 +54,9 @@ def run_rules(cluster: Cluster) -> None:
     for _ in range(_ROUNDS_MAX):
         while (peer := timers.pop(cluster.now_ms)) is not None:
             timers.schedule(heartbeats.run_rules(cluster, peer), peer)
-        if cluster.due_ms > cluster.now_ms and not cluster.is_awake:
+        if cluster.due_ms > cluster.now_ms and not cluster.rules_are_due:
             return
-        cluster.is_awake = False
+        cluster.rules_are_due = False
         cluster.due_ms = min(rule(cluster) for rule in RULES)
     raise AssertionError("the rules do not converge")
 

@@ -56,9 +56,9 @@ def _record_sender(cluster: Cluster, link: Link, sender: KnownNode, message: Mes
         link.sender, sender.inbound = sender, link
     if sender.link is None:  # the node is up, so skip the reconnect backoff
         sender.reset_backoff(cluster.now_ms)
-        cluster.wake_for(sender)
+        cluster.schedule_rules_for(sender)
     if cluster.election is not None and sender.primary is cluster.election.primary:
-        cluster.wake()  # a sibling has sent its offset, which may end our election delay
+        cluster.schedule_rules()  # a sibling has sent its offset, which may end our election delay
 
 
 def _handle_by_type(cluster: Cluster, sender: KnownNode, message: Message) -> None:

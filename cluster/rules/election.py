@@ -120,7 +120,7 @@ def cancel(cluster: Cluster, reason: Ineligibility) -> int:
     if cluster.election is not None:
         cluster.election = None
         cluster.emit(ElectionCanceled(reason))
-    return cluster.stale_deadline()  # every other reason ends with a call of ``wake``
+    return cluster.stale_deadline()  # every other reason ends with a call of ``schedule_rules``
 
 
 # 2. The election delay
@@ -272,7 +272,7 @@ def on_vote(cluster: Cluster, voter: KnownNode, message: Message) -> None:
         vote = VoteReceived(voter.id, message.current_epoch, len(votes), needed)
         cluster.emit(vote)
         cluster.vote_history.append(vote)
-        cluster.wake()
+        cluster.schedule_rules()
 
 
 # 4. Promotion

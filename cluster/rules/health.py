@@ -52,7 +52,7 @@ def set_health(cluster: Cluster, node: KnownNode, health: Health) -> None:
     node.polled_ms = None
     if health is not Health.PFAIL:  # FAIL is kept in nodes.conf, and PFAIL is not
         cluster.save()
-    cluster.wake()
+    cluster.schedule_rules()
 
 
 def check(cluster: Cluster, node: KnownNode) -> int:
@@ -125,7 +125,7 @@ def count_reports(cluster: Cluster, node: KnownNode) -> int:
     return len(node.failure_reports)
 
 
-def count_failure_votes(cluster: Cluster, node: KnownNode) -> int:
+def count_agreeing_voters(cluster: Cluster, node: KnownNode) -> int:
     """Return how many voters, including this node, flag ``node`` PFAIL or FAIL."""
     return count_reports(cluster, node) + (cluster.myself.is_voter and node.health is not Health.OK)
 
@@ -141,7 +141,7 @@ def check_fail(cluster: Cluster, node: KnownNode) -> None:
     if node.health is not Health.PFAIL or cluster.is_stale:
         return
     # A minority must not declare failures: it may be the side that is cut off.
-    reports, needed = count_failure_votes(cluster, node), majority(len(cluster.voters()))
+    reports, needed = count_agreeing_voters(cluster, node), majority(len(cluster.voters()))
     if reports >= needed:
         cluster.emit(MarkedFail(node.id, reports, needed))
         set_health(cluster, node, Health.FAIL)

@@ -164,7 +164,7 @@ def on_connected(cluster: Cluster, link: Link) -> None:
     assert link.peer is not None
     link.since_ms = cluster.now_ms
     ping(cluster, link.peer)
-    cluster.wake_for(link.peer)
+    cluster.schedule_rules_for(link.peer)
 
 
 def on_link_lost(cluster: Cluster, link: Link) -> None:
@@ -178,7 +178,7 @@ def on_link_lost(cluster: Cluster, link: Link) -> None:
     # killed process is flagged PFAIL exactly one node timeout later.
     if peer.ping_pending_since_ms is None:
         peer.ping_pending_since_ms = cluster.now_ms
-    cluster.wake_for(peer)
+    cluster.schedule_rules_for(peer)
 
 
 def on_stall(cluster: Cluster, since_ms: int) -> None:
@@ -200,12 +200,12 @@ def on_stall(cluster: Cluster, since_ms: int) -> None:
         if node.pong_ms is not None:
             node.pong_ms = min(node.pong_ms, since_ms)
         node.reset_backoff(now_ms)
-        cluster.wake_for(node)
+        cluster.schedule_rules_for(node)
     if cluster.myself.is_voter:
         earlier = cluster.stall or Stall(now_ms, cluster.current_epoch)
         cluster.stall = earlier._replace(resumed_ms=now_ms)
         cluster.actions.append(DeferWrites(True))
-        cluster.wake()
+        cluster.schedule_rules()
 
 
 # Sending
@@ -298,11 +298,11 @@ def on_heartbeat(cluster: Cluster, link: Link, sender: KnownNode | None, message
         assert isinstance(peer, KnownNode)
         peer.pong_ms, peer.ping_pending_since_ms = cluster.now_ms, None
         if availability.awaits_answers(cluster):
-            cluster.wake()
+            cluster.schedule_rules()
         if peer.health is Health.OK:  # nothing is due before the next PING
             cluster.timers.reschedule(_ping_ms(cluster, peer), peer)
         else:
-            cluster.wake_for(peer)
+            cluster.schedule_rules_for(peer)
     if sender is None:
         if message.type == messages.MEET:
             gossip.on_gossip(cluster, None, body.gossip)

@@ -114,7 +114,7 @@ def on_paused_offset(cluster: Cluster, primary: KnownNode, message: Message) -> 
             failover.offset = message.offset
         if failover.state is ManualState.REQUESTED:
             failover.transition(cluster, ManualState.CATCHING_UP)
-        cluster.wake()
+        cluster.schedule_rules()
 
 
 def _has_caught_up(cluster: Cluster) -> bool:

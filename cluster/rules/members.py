@@ -51,7 +51,7 @@ def remove(cluster: Cluster, node: KnownNode) -> None:
         for slot in ended:
             del moves[slot]
         if ended:
-            cluster.reroute()
+            cluster.routing_changed()
     for link in (node.link, node.inbound):
         if link is not None:
             cluster.bus.close(link)
@@ -83,7 +83,7 @@ def update_address(
     if node.link is not None and (host, bus_port) != (node.host, node.bus_port):
         cluster.bus.close(node.link)
     node.host, node.port, node.other_port, node.bus_port = host, port, other_port, bus_port
-    cluster.wake_for(node)
+    cluster.schedule_rules_for(node)
     cluster.changed()
     if node is cluster.myself.primary:
         cluster.actions.append(ReplicateFrom(*data_address(cluster, node)))
@@ -196,4 +196,4 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
         cluster.log("notice", f"Node hard reset, now I'm {myself.id}")
     myself.shard_id = cluster.new_id()
     cluster.save(is_urgent=True)
-    cluster.reroute()
+    cluster.routing_changed()

@@ -70,7 +70,7 @@ def resume_imports(cluster: Cluster, source: KnownNode, lost: int) -> None:
         if is_migrating and target is cluster.myself and lost >> slot & 1:
             cluster.log("warning", f"{source.id} is still migrating slot {slot}: importing again")
             cluster.importing[slot] = source
-            cluster.reroute()
+            cluster.routing_changed()
 
 
 def inherit(cluster: Cluster, primary: KnownNode) -> None:
@@ -84,7 +84,7 @@ def inherit(cluster: Cluster, primary: KnownNode) -> None:
             # A slot that was leaving has been claimed early: its remaining keys must stay.
             cluster.importing[slot] = other
     if cluster.migrating or cluster.importing:
-        cluster.reroute()
+        cluster.routing_changed()
 
 
 def replace(cluster: Cluster, old: KnownNode, new: KnownNode) -> None:

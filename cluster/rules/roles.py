@@ -36,7 +36,7 @@ def become_replica(
     cluster.lost_slots = cluster.unconfirmed_slots = 0
     myself.is_replica = True
     set_primary_of(cluster, myself, primary)
-    cluster.reroute()
+    cluster.routing_changed()
     cluster.actions.append(ReplicateFrom(*data_address(cluster, primary)))
     cluster.emit(RoleChanged(primary.id, reason))
 
@@ -48,7 +48,7 @@ def become_primary(
     myself = cluster.myself
     set_primary_of(cluster, myself, None)
     epochs.set_own_config_epoch(cluster, config_epoch)
-    cluster.reroute()
+    cluster.routing_changed()
     cluster.actions.append(StopReplicating())
     cluster.assign(slots, myself)
     cluster.emit(RoleChanged(None, reason))

@@ -155,7 +155,7 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
         _set_owner(cluster, slot, _primary(find(cluster, arguments[0])))
     else:
         raise Error("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")
-    cluster.reroute()
+    cluster.routing_changed()
     heartbeats.announce(cluster, cluster.replicas(cluster.myself))  # they inherit open slots
     return OK
 

@@ -4,8 +4,8 @@ Each answer checks the conditions in the same order as the rules, and stops at t
 met, so it names the one thing that has to change. Nothing is decided here: reasons, deadlines and
 counts come from the functions that the rules use.
 
-``survives`` applies the same arithmetic to a hypothetical loss of one node, or of all nodes on a
-host.
+``outage_without`` applies the same arithmetic to a hypothetical loss of one node, or of all nodes
+on a host.
 """
 
 from __future__ import annotations
@@ -131,7 +131,7 @@ def _expected(cluster: Cluster) -> str:
 
 
 def _pfail(cluster: Cluster, node: KnownNode) -> str:
-    count, voters = health.count_failure_votes(cluster, node), cluster.voters()
+    count, voters = health.count_agreeing_voters(cluster, node), cluster.voters()
     silence = seconds(cluster.now_ms - (node.ping_pending_since_ms or cluster.now_ms))
     line = f"{name(node)} has not answered for {silence}; "
     line += f"{count} of {len(voters)} voters flag it PFAIL"
@@ -156,7 +156,7 @@ def _replicas(cluster: Cluster) -> list[str]:
 # What would happen
 
 
-def survives(cluster: Cluster, lost: Collection[KnownNode]) -> str | None:
+def outage_without(cluster: Cluster, lost: Collection[KnownNode]) -> str | None:
     """Describe what would be unavailable without the nodes ``lost``; None if nothing would."""
     voters = cluster.voters()
     healthy = [node for node in voters if node.health is Health.OK and node not in lost]
@@ -190,7 +190,7 @@ def _losses(cluster: Cluster) -> list[str]:
         groups |= {f"host {host}": nodes for host, nodes in hosts.items()}
     lines = []
     for what, nodes in groups.items():
-        outage = survives(cluster, nodes)
+        outage = outage_without(cluster, nodes)
         if outage is not None:
             lines.append(f"without {what}: {outage}")
     return lines or ["the cluster survives the loss of any single node or host"]

@@ -59,7 +59,8 @@ if TYPE_CHECKING:
 
 PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"
-LONG_MS: Final = 1 << 48
+UNTIL_LIFTED_MS: Final = 1 << 48  # the length of a pause that has no timeout
+NO_CONTACT_MS: Final = 1 << 48  # the silence of a primary that we never reached: above any limit
 PONG_WAIT_MS: Final = 1000  # a primary whose PONG takes longer may have lost its address
 SETTINGS: Final = tuple(
     row.name
@@ -271,11 +272,13 @@ class Service(StateMachineComponent):
         self.node.replication.notifications.notify_failed_over()
 
     def _defer_writes(self, action: DeferWrites) -> None:
-        serving = self.engine.unblocker
+        unblocker = self.engine.unblocker
         if action.is_on:
-            serving.set_pause(STALL_PAUSE, self.engine.monotonic_ms + LONG_MS, all_commands=False)
+            unblocker.set_pause(
+                STALL_PAUSE, self.engine.monotonic_ms + UNTIL_LIFTED_MS, all_commands=False
+            )
         else:
-            serving.lift_pause(STALL_PAUSE)
+            unblocker.lift_pause(STALL_PAUSE)
 
     def _notify_switch(self, action: Switched) -> None:
         self.notices.notify_switch(action)
@@ -365,12 +368,12 @@ class Service(StateMachineComponent):
         return self._is_complete or replication.address is None
 
     def silence_ms(self) -> int:
-        """Return the time since the last contact with our primary; ``LONG_MS`` if none."""
+        """Return the time since the last contact with our primary; ``NO_CONTACT_MS`` if none."""
         replica = self.node.replication.replica
         if not self._has_copy():
-            return LONG_MS
+            return NO_CONTACT_MS
         since_ms = replica.last_io_ms if replica.link_up else replica.down_since_ms
-        return LONG_MS if since_ms is None else self.engine.monotonic_ms - since_ms
+        return NO_CONTACT_MS if since_ms is None else self.engine.monotonic_ms - since_ms
 
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""

@@ -234,7 +234,7 @@ class Rating(NamedTuple):
     """The criteria by which an eligible server is ranked, the most important first."""
 
     has_taken_over: bool
-    evidence: int  # that it has the group's data: a ``lineage.DataEvidence``; smaller is better
+    evidence: int  # that it has the group's data: a ``DataEvidence``; smaller is better
     reports_primary_role: bool
     is_superseded: bool
     is_stale: bool

@@ -75,7 +75,7 @@ class Group:
         self.switched_ms = 0  # when we learned of the current primary
         self.hello_delay_end_ms = 0  # until then, Redis' Sentinels get no hello message
 
-        # monitoring.py and lineage.py
+        # monitoring.py and replication_history.py
         self.next_ping_ms = 0
         self.replids: list[str] = []  # replication IDs of its primaries, the latest last
 
@@ -85,7 +85,7 @@ class Group:
         self.names_version = shared.names.version  # the lookups that the members reflect
 
         # timer.py
-        self.is_awake = False  # the rules must run in this step
+        self.rules_are_due = False  # the rules must run in this step
         self.deadline_ms = 0  # the next deadline of the rules
 
         # configuration.py: the group's lines in the file, and the state that they were made from
@@ -189,12 +189,12 @@ class Group:
         """
         for instance in self.members():
             instance.hello_sent_ms = DUE_NOW
-        self.wake()
+        self.schedule_rules()
 
     def ping_now(self) -> None:
         """Schedule an immediate round of PINGs, as after a change of their period."""
         self.next_ping_ms = 0
-        self.wake()
+        self.schedule_rules()
 
     def reset(self, now_ms: int) -> None:
         """Forget the replicas, the peers and the last failover, and reconnect: SENTINEL RESET.
@@ -216,7 +216,7 @@ class Group:
         primary.report = primary.report._replace(replicas=())
         primary.request_info_now()
         self.emit(GroupReset(self.name))
-        self.wake()
+        self.schedule_rules()
 
     # Events and addresses
 
@@ -224,7 +224,7 @@ class Group:
         """Return an instance's host name if ``announce-hostnames`` is on, else its IP address."""
         return instance.host if self.shared.settings.announce_hostnames else instance.ip
 
-    def member(self, instance: Instance) -> Member:
+    def as_member(self, instance: Instance) -> Member:
         """Return an instance as typed events name it."""
         role = Role.SENTINEL if isinstance(instance, Peer) else Role.REPLICA
         if instance is self.primary:
@@ -233,13 +233,13 @@ class Group:
 
     def describe(self, instance: Instance) -> str:
         """Return an instance as Redis' notifications name it (``notifications.describe``)."""
-        return describe(self.member(instance), self.name, self.member(self.primary))
+        return describe(self.as_member(instance), self.name, self.as_member(self.primary))
 
     def emit(self, event: GroupEvent) -> None:
         """Report a rule's decision to the observers, and publish Redis' notification for it."""
         self.shared.outbox.emit(event)
         primary, old_primary = self.primary, self.old_primary or self.primary
-        if message := notification(event, self.member(primary), self.member(old_primary)):
+        if message := notification(event, self.as_member(primary), self.as_member(old_primary)):
             self.publish(*message)
 
     def notify(self, level: str, channel: str, instance: Instance, tail: str = "") -> None:
@@ -251,8 +251,8 @@ class Group:
 
         As in Redis, it names the old primary.
         """
-        old = self.member(self.old_primary or self.primary)._replace(role=Role.PRIMARY)
-        member = old if replica is None else self.member(replica)
+        old = self.as_member(self.old_primary or self.primary)._replace(role=Role.PRIMARY)
+        member = old if replica is None else self.as_member(replica)
         self.publish(level, channel, describe(member, self.name, old))
 
     def publish(self, level: str, channel: str, text: str) -> None:
@@ -273,8 +273,8 @@ class Group:
 
     # Time
 
-    def wake(self) -> None:
+    def schedule_rules(self) -> None:
         """Schedule this group's rules to run before the current step ends."""
-        if not self.is_awake:
-            self.is_awake = True
-            self.shared.awake.append(self)
+        if not self.rules_are_due:
+            self.rules_are_due = True
+            self.shared.due_groups.append(self)

@@ -104,8 +104,8 @@ class Node(Instance):
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
         self.promoted_while_down = False  # it has become a primary while ours was down
-        self.is_member = False  # this process has had one of the group's replication IDs
-        self.is_promoted = False  # selected to be the next primary
+        self.has_shared_history = False  # this process has had one of the group's replication IDs
+        self.is_failover_target = False  # selected to be the next primary
         self.reconf = Reconf.NONE
         self.reconf_ms = 0  # when SLAVEOF was sent
         self.writes_paused = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
@@ -115,7 +115,7 @@ class Node(Instance):
         )
         self.reconfigured_ms = 0  # when SLAVEOF was last sent outside a failover
         self.is_killing_script = False
-        self.order_error = ""  # its error reply to our last order; empty if it accepted the order
+        self.command_error = ""  # its error reply to our last order; empty if it accepted the order
 
     def address_of(self, replica: Node) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""

@@ -256,7 +256,7 @@ class Link:
         if self._awaits_lookup:
             self._awaits_lookup = False
             self.ping_pending_since_ms = self._lost_ms = now_ms
-            self._wake()
+            self._schedule_rules()
         addresses = self.names.addresses(self.host)
         if not addresses and self.is_open and self.silence_ms(now_ms) < self._down_after_ms // 2:
             return True  # the name is gone, but this connection still leads to the same process
@@ -264,7 +264,7 @@ class Link:
             self.ip = addresses[0]
         if self.commands.is_in_use and self._attempt_ip not in addresses:
             self.reconnect(now_ms)
-            self._wake()
+            self._schedule_rules()
         return bool(addresses)
 
     def _maintain_commands(self, now_ms: int, down_after_ms: int) -> int:
@@ -343,7 +343,7 @@ class Link:
                 self.request("INFO", "server", on_reply=self._on_info_reply)
             if self.on_open is not None:
                 self.on_open()
-        self._wake()
+        self._schedule_rules()
 
     def received(self, now_ms: int, connection: Connection, data: bytes) -> None:
         """Handle received bytes. A protocol error closes the connection."""
@@ -365,16 +365,16 @@ class Link:
             if was_stable:  # a short-lived connection does not reset the backoff
                 self._lost_ms = now_ms
             self._start_silence(now_ms)
-        self._wake()
+        self._schedule_rules()
 
     def _start_silence(self, now_ms: int) -> None:
         self.ping_error = self._login_error = ""
         if self.ping_pending_since_ms is None:
             self.ping_pending_since_ms = now_ms
 
-    def _wake(self) -> None:
+    def _schedule_rules(self) -> None:
         for user in self.users:
-            user.wake()
+            user.schedule_rules()
 
     def _command(self, name: str, *args: bytes | str) -> bytes:
         return _encoded(self._renamed.get(name, name), args)
@@ -393,7 +393,7 @@ class Link:
             self.valid_reply_ms = now_ms
             if silent_ms < self._down_after_ms // 2:
                 return  # too short a silence to have affected any rule
-        self._wake()
+        self._schedule_rules()
 
     def _on_subscribe_reply(self, now_ms: int, reply: Reply) -> None:
         assert self.messages is not None

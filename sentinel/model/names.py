@@ -35,7 +35,7 @@ UNUSED_MS: Final = 60_000  # a full cache evicts the names that were not request
 class Waiter(Protocol):
     """A group that depends on a lookup."""
 
-    def wake(self) -> None:
+    def schedule_rules(self) -> None:
         """Apply the group's rules before the current step ends."""
 
 
@@ -137,7 +137,7 @@ class Names:
         if before != (False, lookup.has_failed, set(lookup.addresses)):
             self.version += 1
         for waiter in lookup.waiters:
-            waiter.wake()
+            waiter.schedule_rules()
         lookup.waiters.clear()
 
     def _has_capacity(self, now_ms: int) -> bool:

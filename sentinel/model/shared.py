@@ -61,7 +61,7 @@ class Shared:
         self.save_at: int | None = None  # index in ``outbox.actions`` before which to save the file
         self.has_unsaved = False  # a change waits for the next save
         self.scripts = Scripts(self.outbox, self.periods, self.publish)
-        self.awake: list[Group] = []  # groups whose rules must run in this step
+        self.due_groups: list[Group] = []  # groups whose rules must run in this step
         self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
         self.owner = sentinel
         self.unsaved_votes: list[Group] = []  # groups whose last vote is not on disk yet

@@ -2,7 +2,7 @@
 
 An epoch numbers an election, like a term in Raft. Each Sentinel has one vote per group and epoch,
 and gives it to the first candidate that asks (Redis: ``sentinelVoteLeader``). ``Refusal`` lists
-when a vote is refused, and ``why_refuse`` is the rule.
+when a vote is refused, and ``why_refused`` is the rule.
 
 There is no explicit "no". The reply carries the voter's previous vote, if any, which the candidate
 counts for the Sentinel named in it, or ignores if it belongs to another epoch.
@@ -117,7 +117,7 @@ def epoch_limit(known_epoch: int) -> int:
     return max(known_epoch, EPOCH_CEILING) + EPOCH_JUMP_MAX
 
 
-def why_refuse(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> Refusal | None:
+def why_refused(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> Refusal | None:
     """Return why a voter must refuse a vote in ``epoch``, or None if it grants the vote.
 
     ``last`` is its previous vote for the group, and ``known_epoch`` the group's latest epoch that

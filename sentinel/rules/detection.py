@@ -10,7 +10,7 @@ An instance is **subjectively down** (SDOWN) as soon as one of these conditions 
 3. It is the group's primary, but has reported the replica role for longer than a switch in progress
    explains. The limit is shorter if the server that it follows reports the primary role: the switch
    is over, and its leader should have announced it in a hello message. It is also shorter if the
-   primary follows a dead member (``is_stranded``): the switch has failed.
+   primary follows a dead member (``is_demoted_without_successor``): the switch has failed.
 4. It is the primary, has restarted, and has not answered PONG within
    ``master-reboot-down-after-period``.
 5. It is the primary, has restarted empty with ``startup-guard``, and a replica has the data.
@@ -35,7 +35,7 @@ from pyredis.sentinel.model.events import (
     SdownReason,
 )
 from pyredis.sentinel.model.instances import Instance, Node, Peer
-from pyredis.sentinel.rules.lineage import has_data
+from pyredis.sentinel.rules.replication_history import has_data
 from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def _demoted_at_ms(group: Group) -> int:
     """Return when a primary that reports the replica role counts as down."""
     periods, since_ms = group.shared.periods, group.primary.role_since_ms
     down_after_ms = group.settings.down_after_ms
-    if is_stranded(group):
+    if is_demoted_without_successor(group):
         followed = group.find(*group.primary.report.primary)
         return since_ms if followed and followed.is_down else since_ms + down_after_ms
     # Redis' limit. It leaves time to learn of a failover that another Sentinel has led.
@@ -96,7 +96,7 @@ def _demoted_at_ms(group: Group) -> int:
     return at_ms
 
 
-def is_stranded(group: Group) -> bool:
+def is_demoted_without_successor(group: Group) -> bool:
     """Return whether the primary follows a member that is down, or that follows it in turn."""
     report = group.primary.report
     followed = None if report.is_primary or report.is_synced else group.find(*report.primary)
@@ -151,19 +151,21 @@ def check_sdown(group: Group, now_ms: int) -> int:
 def _mark_down(group: Group, now_ms: int, instance: Instance, reason: SdownReason) -> None:
     instance.down_since_ms = now_ms
     silence_ms, down_after_ms = instance.link.silence_ms(now_ms), group.settings.down_after_ms
-    group.emit(MarkedSdown(group.name, group.member(instance), reason, silence_ms, down_after_ms))
+    group.emit(
+        MarkedSdown(group.name, group.as_member(instance), reason, silence_ms, down_after_ms)
+    )
     if error := instance.link.ping_error:
         text = f"{group.describe(instance)} is reachable, but answers PING with: {error}"
         group.shared.log("warning", text)
     if instance is group.primary:
         for replica in group.replicas.values():  # replica selection will need fresh offsets
             replica.expect_change(now_ms)
-    group.wake()
+    group.schedule_rules()
 
 
 def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
     assert instance.down_since_ms is not None
-    group.emit(ClearedSdown(group.name, group.member(instance), now_ms - instance.down_since_ms))
+    group.emit(ClearedSdown(group.name, group.as_member(instance), now_ms - instance.down_since_ms))
     instance.down_since_ms = None
     instance.up_since_ms = now_ms
     if isinstance(instance, Node):
@@ -173,7 +175,7 @@ def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
             replica.promoted_while_down = (
                 False  # clients write to the primary again, not to this server
             )
-    group.wake()
+    group.schedule_rules()
 
 
 def _kill_script(node: Node) -> None:
@@ -217,9 +219,9 @@ def check_odown(group: Group, now_ms: int) -> int:
     if is_odown and group.odown_since_ms is None:
         group.odown_since_ms = now_ms
         group.emit(MarkedOdown(group.name, tuple(agreeing), quorum))
-        group.wake()
+        group.schedule_rules()
     elif not is_odown and group.odown_since_ms is not None:
         group.odown_since_ms = None
         group.emit(ClearedOdown(group.name, tuple(agreeing), quorum))
-        group.wake()
+        group.schedule_rules()
     return next_ms

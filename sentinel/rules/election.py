@@ -44,8 +44,8 @@ from pyredis.sentinel.model.events import (
 )
 from pyredis.sentinel.model.failover import Mode, Transition
 from pyredis.sentinel.model.instances import DUE_NOW, Peer
-from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, VoteRecord, why_refuse
-from pyredis.sentinel.rules import epochs, orders, transitions
+from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, VoteRecord, why_refused
+from pyredis.sentinel.rules import epochs, node_commands, transitions
 from pyredis.sentinel.rules.detection import is_responsive
 from pyredis.sentinel.rules.selection import candidates
 from pyredis.timers import NEVER, next_retry_ms
@@ -151,7 +151,11 @@ def become_candidate(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> 
     # A new epoch keeps the votes for this attempt apart from those for any earlier one.
     enter_epoch(group, group.shared.current_epoch + epoch_step(group))
     transitions.take(group, now_ms, Transition.STARTED)
-    primary, voters, needed = group.member(group.primary), len(group.peers) + 1, votes_needed(group)
+    primary, voters, needed = (
+        group.as_member(group.primary),
+        len(group.peers) + 1,
+        votes_needed(group),
+    )
     group.emit(ElectionStarted(group.name, attempt.epoch, mode, primary, voters, needed))
     report_own_vote(group)
     for peer in group.peers.values():
@@ -282,7 +286,7 @@ def _on_down_reply(
         group.emit(VoteReceived(group.name, peer.run_id, vote))
         group.shared.log("warning", f"{peer.run_id} voted for {vote.leader} {vote.epoch}")
         group.record_vote(VoteRecord(peer.run_id, group.shared.settings.my_id, epoch, vote))
-    group.wake()
+    group.schedule_rules()
 
 
 def _is_down_reply(reply: Reply) -> bool:
@@ -302,7 +306,7 @@ def ask_again(group: Group, now_ms: int) -> None:
     for peer in group.peers.values():
         if now_ms - peer.asked_ms > (peer.asked_ms - since_ms) // 20:
             peer.ask_now()
-    group.wake()
+    group.schedule_rules()
 
 
 # 3. Voting
@@ -311,20 +315,20 @@ def ask_again(group: Group, now_ms: int) -> None:
 def on_vote_request(group: Group, now_ms: int, epoch: int, candidate: str) -> Vote:
     """Handle a vote request. Return the new vote if it is granted, otherwise the previous one.
 
-    ``votes.why_refuse`` has the conditions. Redis: ``sentinelVoteLeader``.
+    ``votes.why_refused`` has the conditions. Redis: ``sentinelVoteLeader``.
     """
     # Differs from Redis: a huge epoch is refused, because it would leave none for later elections.
     if not epochs.admit(group.shared, epoch):
         _refuse(group, candidate, epoch, Refusal.EPOCH_TOO_LARGE)
         return group.vote
-    refusal = why_refuse(group.vote, election_epoch(group), epoch, group.failover.is_leading)
+    refusal = why_refused(group.vote, election_epoch(group), epoch, group.failover.is_leading)
     # As with a term in Raft, a greater epoch is adopted whether or not the vote is granted.
     epochs.advance(group, epoch)
     if refusal is None:
         _grant(group, now_ms, candidate, epoch)
     elif group.vote != Vote(candidate, epoch):  # else the candidate has only repeated its request
         _refuse(group, candidate, epoch, refusal)
-    group.wake()
+    group.schedule_rules()
     return group.vote
 
 
@@ -354,7 +358,7 @@ def withdraw_vote(group: Group) -> None:
         _refuse(group, candidate, epoch, Refusal.NOT_SAVED)
     text = f"The vote for {group.name} in epoch {epoch} is withdrawn: it could not be saved"
     group.shared.log("warning", text)
-    group.wake()
+    group.schedule_rules()
 
 
 # 4. Counting the votes
@@ -399,7 +403,7 @@ def watch_leader(group: Group, now_ms: int) -> int:
         end_ms = now_ms if peer.is_down else schedule.wait_end_ms
     if end_ms <= now_ms:
         if peer is not None and peer.is_down:  # it cannot lift its own CLIENT PAUSE any more
-            orders.resume_writes(group.primary)
+            node_commands.resume_writes(group.primary)
         _stop_waiting(group, now_ms, now_ms)
         return NEVER
     if peer is None or not peer.link.is_open:
@@ -438,4 +442,4 @@ def _stop_waiting(group: Group, now_ms: int, wait_end_ms: int) -> None:
     group.schedule.stop_waiting(wait_end_ms)
     for node in group.nodes():  # the leader may have changed roles before it stopped
         node.expect_change(now_ms)
-    group.wake()
+    group.schedule_rules()

@@ -33,8 +33,8 @@ from pyredis.sentinel.model.events import (
 )
 from pyredis.sentinel.model.failover import Mode, Promotion, State, Transition
 from pyredis.sentinel.model.instances import Node, Reconf
-from pyredis.sentinel.rules import election, epochs, orders, selection, transitions
-from pyredis.sentinel.rules.lineage import is_own_replica
+from pyredis.sentinel.rules import election, epochs, node_commands, selection, transitions
+from pyredis.sentinel.rules.replication_history import is_own_replica
 from pyredis.sentinel.rules.selection import INFO_WAIT_MS, candidates, has_fresh_info
 from pyredis.sentinel.rules.switch import switch_primary
 from pyredis.timers import NEVER
@@ -131,7 +131,7 @@ def select_best(group: Group, now_ms: int, eligible: list[Node]) -> None:
     selection.report_selection(group, now_ms, eligible)
     if eligible:
         attempt.target = eligible[0]
-        attempt.target.is_promoted = True
+        attempt.target.is_failover_target = True
         attempt.promotion = Promotion(attempt.target.run_id)
         transitions.take(group, now_ms, Transition.REPLICA_SELECTED)
     elif attempt.failed_targets:
@@ -157,7 +157,7 @@ def send_slaveof_noone(group: Group, now_ms: int) -> int:
         return wait_for_link(group, now_ms, target)
     promotion = group.failover.promotion
     promotion.connected_ms = target.link.commands.since_ms
-    orders.promote(now_ms, target, partial(on_promotion_reply, group, promotion, target))
+    node_commands.promote(now_ms, target, partial(on_promotion_reply, group, promotion, target))
     transitions.take(group, now_ms, Transition.PROMOTION_SENT)
     return NEVER
 
@@ -175,7 +175,7 @@ def on_promotion_reply(group: Group, promotion: Promotion, node: Node) -> None:
     """Record that a server has processed the command, so that its next INFO shows the result."""
     promotion.report = node.report
     node.request_info_now()
-    group.wake()
+    group.schedule_rules()
 
 
 # 4. The promotion
@@ -196,7 +196,7 @@ def wait_promotion(group: Group, now_ms: int) -> int:
         transitions.take(group, now_ms, Transition.TARGET_LOST)
     elif attempt.promotion.has_result(target):
         # It has processed the command and is still a replica, so another try would fail too.
-        error = target.order_error
+        error = target.command_error
         attempt.failed_targets[target] = f"replied: {error}" if error else "is still a replica"
         transitions.take(group, now_ms, Transition.TARGET_LOST)
     elif _is_command_lost(group) and now_ms < attempt.started_ms + timeout_ms:
@@ -230,14 +230,14 @@ def _is_command_lost(group: Group) -> bool:
 def commit(group: Group, now_ms: int) -> None:
     """Commit the failover: the target becomes the primary, and our epoch the config epoch."""
     attempt, old, target = group.failover, group.primary, target_of(group)
-    group.emit(ReplicaPromoted(group.name, attempt.epoch, group.member(target)))
+    group.emit(ReplicaPromoted(group.name, attempt.epoch, group.as_member(target)))
     attempt.promotion = Promotion()
     attempt.set_outcome(f"promoted {target.name}")
     if target is old:
         _confirm_primary(group, now_ms)
         return
     transitions.take(group, now_ms, Transition.PROMOTED)
-    target.is_promoted = False
+    target.is_failover_target = False
     # Differs from Redis: +switch-master is published now, not after the last replica has been
     # reconfigured, whose full synchronization may take minutes.
     reason = SwitchReason.OWN_FAILOVER
@@ -249,7 +249,7 @@ def commit(group: Group, now_ms: int) -> None:
     else:
         # Differs from Redis: the old primary is sent SLAVEOF even if it does not answer. A frozen
         # one then reads the command when it resumes, before it accepts writes.
-        orders.point_at_primary(group, now_ms, old, ReconfigurationReason.WRONG_ROLE)
+        node_commands.point_at_primary(group, now_ms, old, ReconfigurationReason.WRONG_ROLE)
 
 
 def _confirm_primary(group: Group, now_ms: int) -> None:
@@ -291,7 +291,7 @@ def reconf_slaves(group: Group, now_ms: int) -> int:
     syncing = sum(node.reconf in (Reconf.SENT, Reconf.IN_PROGRESS) for node in remaining)
     waiting = [node for node in remaining if node.reconf is Reconf.NONE and node.link.is_open]
     for node in waiting[: max(0, group.settings.parallel_syncs - syncing)]:
-        orders.point_at_primary(group, now_ms, node, ReconfigurationReason.NEW_PRIMARY)
+        node_commands.point_at_primary(group, now_ms, node, ReconfigurationReason.NEW_PRIMARY)
         node.reconf, node.reconf_ms = Reconf.SENT, now_ms
     return next_ms
 
@@ -305,7 +305,7 @@ def _expire_commands(group: Group, now_ms: int, replicas: list[Node]) -> int:
             if late_ms <= now_ms:  # let the next replica start; reconfigure.py retries this one
                 node.reconf = Reconf.DONE
                 group.notify_reconf("notice", "-slave-reconf-sent-timeout", node)
-                group.wake()
+                group.schedule_rules()
             next_ms = min(next_ms, late_ms)
     return next_ms
 
@@ -314,7 +314,9 @@ def _end(group: Group, now_ms: int, remaining: list[Node]) -> None:
     """End the failover. If replicas remain, it has timed out, and they all get SLAVEOF at once."""
     for node in remaining:
         if node.reconf is Reconf.NONE:
-            orders.point_at_primary(group, now_ms, node, ReconfigurationReason.FAILOVER_TIMEOUT)
+            node_commands.point_at_primary(
+                group, now_ms, node, ReconfigurationReason.FAILOVER_TIMEOUT
+            )
     transitions.take(group, now_ms, Transition.RECONFIGURED)
     if remaining:
         group.notify_reconf("warning", "+failover-end-for-timeout")

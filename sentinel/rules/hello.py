@@ -148,7 +148,7 @@ def _add_sender(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> 
         group.notify("notice", "+sentinel", peer)
     else:
         peer.reported_vote, peer.last_hello_ms = known.reported_vote, known.last_hello_ms
-    group.wake()
+    group.schedule_rules()
     return peer
 
 
@@ -157,7 +157,7 @@ def _adopt(group: Group, now_ms: int, hello: Hello, peer: Peer) -> None:
     if group.primary.is_at(hello.primary_host, hello.primary_port):
         epochs.set_config_epoch(group, hello.config_epoch)
         group.primary.expect_change(now_ms)  # it may have been promoted again
-        group.wake()
+        group.schedule_rules()
         group.shared.save()
         if group.failover.epoch <= hello.config_epoch:  # our result would not be newer
             transitions.abandon(group, now_ms)

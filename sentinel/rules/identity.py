@@ -62,8 +62,8 @@ def discover(group: Group, now_ms: int) -> None:
             known.aliases.clear()  # it may still be reachable at the address that is listed
         if is_usable(group, now_ms, host) and (replica := group.add_replica(now_ms, host, port)):
             group.shared.save_soon()
-            group.emit(ReplicaAdded(group.name, group.member(replica)))
-            group.wake()
+            group.emit(ReplicaAdded(group.name, group.as_member(replica)))
+            group.schedule_rules()
 
 
 def merge(group: Group) -> None:
@@ -82,7 +82,7 @@ def merge(group: Group) -> None:
                 group.old_primary = None if kept is group.primary else kept
             group.drop(duplicate)
             group.shared.save_soon()
-            group.wake()
+            group.schedule_rules()
             merge(group)
             return
 
@@ -123,7 +123,7 @@ def probe(group: Group, now_ms: int, host: str, port: int, epoch: int | None = N
             "INFO", *sections, on_reply=partial(_on_probe_reply, group, link, epoch)
         )
         group.probes[host, port] = (link, now_ms + PROBE_MS)
-        group.wake()
+        group.schedule_rules()
 
 
 def run_probes(group: Group, now_ms: int) -> int:

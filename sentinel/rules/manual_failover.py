@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.sentinel.model.events import AbortReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.info import read
-from pyredis.sentinel.rules import election, failover, orders, transitions
+from pyredis.sentinel.rules import election, failover, node_commands, transitions
 from pyredis.sentinel.rules.selection import INFO_WAIT_MS
 from pyredis.timers import NEVER
 
@@ -56,7 +56,7 @@ def forced_wait_start(group: Group, now_ms: int) -> int:
         failover.end_election(group, now_ms, tally)
     if group.failover.is_leading and not primary.is_down and primary.link.is_open:
         # Differs from Redis: pause writes, which would be lost from the promotion on.
-        orders.pause_writes(primary, PAUSE_MS, partial(_on_final_offset, group))
+        node_commands.pause_writes(primary, PAUSE_MS, partial(_on_final_offset, group))
     return NEVER
 
 
@@ -87,7 +87,7 @@ def _on_final_offset(group: Group, now_ms: int, reply: Reply) -> None:
     """Record the old primary's final offset, from the INFO that follows the pause."""
     if isinstance(reply, bytes):
         group.failover.final_offset = read(reply).offset
-        group.wake()
+        group.schedule_rules()
 
 
 def forced_select_slave(group: Group, now_ms: int) -> int:
@@ -128,7 +128,7 @@ def send_failover_to(group: Group, now_ms: int) -> int:
         promotion = group.failover.promotion
         promotion.is_handover = True
         on_done = partial(failover.on_promotion_reply, group, promotion, primary)
-        orders.start_handover(primary, target, _handover_ms(group), on_done)
+        node_commands.start_handover(primary, target, _handover_ms(group), on_done)
         for node in (primary, target):
             node.expect_change(now_ms)
         transitions.take(group, now_ms, Transition.PROMOTION_SENT)
@@ -142,11 +142,11 @@ def wait_handover(group: Group, now_ms: int) -> int:
         failover.commit(group, now_ms)
     elif group.odown_since_ms is not None:
         _select_again(group, now_ms, Transition.PRIMARY_LOST)
-    elif primary.order_error:
+    elif primary.command_error:
         promotion.is_handover = False
-        if "already in progress" in primary.order_error:  # the other handover needs the pause
+        if "already in progress" in primary.command_error:  # the other handover needs the pause
             primary.writes_paused = False
-        detail = f"the primary replied: {primary.order_error}"
+        detail = f"the primary replied: {primary.command_error}"
         failover.fail(group, now_ms, AbortReason.HANDOVER_REJECTED, detail)
     elif not promotion.has_result(primary) or primary.report.is_failing_over:
         return _limit_handover(group, now_ms)
@@ -178,7 +178,7 @@ def _limit_handover(group: Group, now_ms: int) -> int:
         # The handover may finish before the abort arrives: only a later INFO can tell.
         aborted_ms = now_ms
         promotion = attempt.promotion = replace(attempt.promotion, aborted_ms=now_ms, report=None)
-        orders.abort_handover(
+        node_commands.abort_handover(
             primary, lambda now_ms, reply: failover.on_promotion_reply(group, promotion, primary)
         )
     if now_ms < aborted_ms + ping_ms:
@@ -198,7 +198,7 @@ def _select_again(group: Group, now_ms: int, transition: Transition) -> None:
     """Let the old primary accept writes again, and return to the selection."""
     transitions.cancel_handover(group)
     if group.primary.writes_paused:
-        orders.resume_writes(group.primary)
+        node_commands.resume_writes(group.primary)
     transitions.take(group, now_ms, transition)
 
 

@@ -25,7 +25,7 @@ from pyredis.client.replies import Reply
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.instances import DUE_NOW, Instance, Node, Peer, Reconf
 from pyredis.sentinel.model.links import HELLO_CHANNEL
-from pyredis.sentinel.rules import hello, identity, lineage
+from pyredis.sentinel.rules import hello, identity, replication_history
 from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def send_info_and_hello(group: Group, now_ms: int) -> int:
                 at_ms = due_ms
     for member in group.members():
         if isinstance(member, Node) and (
-            _would_block(group, member) or not lineage.carries_hellos(group, member)
+            _would_block(group, member) or not replication_history.carries_hellos(group, member)
         ):
             continue
         if group.hello_delay_end_ms > now_ms and not member.link.is_pyredis:
@@ -117,7 +117,7 @@ def _send_hello(group: Group, member: Instance) -> None:
     def on_reply(now_ms: int, reply: Reply) -> None:
         if isinstance(member, Peer) and epoch > member.acknowledged_epoch:
             member.acknowledged_epoch = epoch
-            group.wake()
+            group.schedule_rules()
 
     member.link.request(
         "PUBLISH", HELLO_CHANNEL, hello.build_payload(group, member.link), on_reply=on_reply
@@ -139,12 +139,13 @@ def _request_info(group: Group, now_ms: int, node: Node) -> None:
     if node.report.is_empty and not is_full:  # replica selection depends on the keyspace
         is_full = (
             group.primary.is_down
-            or lineage.data_evidence(group, node) is lineage.DataEvidence.EMPTY
+            or replication_history.data_evidence(group, node)
+            is replication_history.DataEvidence.EMPTY
         )
     # Replicas with different histories are compared by their keys (``selection._is_superseded``).
     if group.primary.is_down and group.primary.report.replids and not is_full:
         is_full = not all(
-            lineage.has_latest_history(group, each) for each in group.replicas.values()
+            replication_history.has_latest_history(group, each) for each in group.replicas.values()
         )
     sections = () if is_full else ("replication",)
     node.link.request("INFO", *sections, on_reply=partial(_on_info, group, node, is_full))
@@ -174,18 +175,20 @@ def _on_info(group: Group, node: Node, is_full: bool, now_ms: int, reply: Reply)
             node.change_since_ms = now_ms  # its role and replication ID may change again soon
             if node is group.primary and group.settings.reboot_down_after_ms:
                 node.rebooted_ms = now_ms
-        node.run_id, node.is_member = new.run_id, False
+        node.run_id, node.has_shared_history = new.run_id, False
     group.shared.names.request(now_ms, new.primary[0], (group,))
     if node is group.primary:
         identity.discover(group, now_ms)
-        lineage.record_replids(group, new)
-    elif not group.primary.is_down and lineage.follows_external(group, node):
+        replication_history.record_replids(group, new)
+    elif not group.primary.is_down and replication_history.follows_external(group, node):
         # That may be a second address of the primary. While the primary is down, the probe is left
         # to the hello messages, which can also show that it has moved.
-        is_related = lineage.shares_history(group, node)
+        is_related = replication_history.shares_history(group, node)
         if is_related:
             identity.probe(group, now_ms, *new.primary)
-    node.is_member = node.is_member or lineage.shares_history(group, node)
+    node.has_shared_history = node.has_shared_history or replication_history.shares_history(
+        group, node
+    )
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms
         sign = "+" if new.is_primary is (node is group.primary) else "-"
@@ -196,7 +199,7 @@ def _on_info(group: Group, node: Node, is_full: bool, now_ms: int, reply: Reply)
     _track_reconf(group, node)
     if is_full:
         identity.merge(group)
-    group.wake()
+    group.schedule_rules()
 
 
 def is_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
@@ -206,7 +209,7 @@ def is_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> 
     of an empty or foreign replica does not count either.
     """
     is_role_change = new.is_primary and not has_restarted
-    return is_role_change and group.primary.is_down and lineage.has_data(group, node)
+    return is_role_change and group.primary.is_down and replication_history.has_data(group, node)
 
 
 def _track_reconf(group: Group, node: Node) -> None:

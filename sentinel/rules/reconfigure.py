@@ -24,9 +24,9 @@ from typing import TYPE_CHECKING
 
 from pyredis.quorum import majority
 from pyredis.sentinel.model.events import ReconfigurationReason
-from pyredis.sentinel.rules import orders
+from pyredis.sentinel.rules import node_commands
 from pyredis.sentinel.rules.election import RANK_DELAY_MS, rank
-from pyredis.sentinel.rules.lineage import is_own_replica
+from pyredis.sentinel.rules.replication_history import is_own_replica
 from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def fix_servers(group: Group, now_ms: int) -> int:
             node.link.reconnect(
                 now_ms
             )  # an order would wait behind a hello that its FAILOVER blocks
-            group.wake()
+            group.schedule_rules()
             continue
         if not is_own_replica(group, node) or _awaits_lookup(group, node):
             continue
@@ -75,7 +75,7 @@ def fix_servers(group: Group, now_ms: int) -> int:
         if at_ms > now_ms:
             next_ms = min(next_ms, at_ms)
             continue
-        orders.point_at_primary(group, now_ms, node, reason)
+        node_commands.point_at_primary(group, now_ms, node, reason)
         node.reconfigured_ms = now_ms
     return next_ms
 

@@ -8,16 +8,16 @@ The basis is "Replica selection and priority" in the Sentinel documentation (Red
 3. its INFO comes from the current connection, and is no older than five ping periods if the primary
    is down, or three INFO periods otherwise;
 4. its priority is not 0, which means *never*, and no other server has taken over its address;
-5. it is not empty or foreign (``lineage.py``) while a server with the data may be alive;
-6. it has been connected to the primary, or the primary has been silent for the whole of
+5. it is not empty or foreign (``replication_history.py``) while a server with the data may be
+alive; 6. it has been connected to the primary, or the primary has been silent for the whole of
    ``down-after-milliseconds``. With ``fast-fail``, a replica that starts before its primary would
    otherwise win with older data;
 7. it lost its link to the primary at most ten times ``down-after-milliseconds`` before the primary
    failed.
 
 If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary that is down, and
-rule 5 if no server with the data answers. A stranded primary (``detection.is_stranded``) is a
-candidate too.
+rule 5 if no server with the data answers. A stranded primary
+(``detection.is_demoted_without_successor``) is a candidate too.
 
 Rule 7 cannot assess a server that has restarted or was detached. If such a server is the best one,
 the rule is waived for the replicas that are known to have later data (``_is_ahead``).
@@ -27,7 +27,7 @@ The eligible servers are sorted by these criteria, the most important first:
 1. a server that has already taken over, through an operator or a failover whose leader died: it
    reports the primary role, and our primary follows it, or we saw its promotion while our primary
    was down, or it had more data than any replica has;
-2. the best evidence that it has the group's data (``lineage.py``);
+2. the best evidence that it has the group's data (``replication_history.py``);
 3. a replica before any other server that reports the primary role, whose data may have diverged;
 4. a server whose replication history has not been replaced by a later one (``_is_superseded``);
 5. a server that is not known to be out of date (``_is_stale``);
@@ -51,8 +51,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.sentinel.model.events import Ineligibility, Rating, ReplicaIneligible, ReplicaSelected
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.instances import Node
-from pyredis.sentinel.rules.detection import is_responsive, is_stranded
-from pyredis.sentinel.rules.lineage import (
+from pyredis.sentinel.rules.detection import is_demoted_without_successor, is_responsive
+from pyredis.sentinel.rules.replication_history import (
     DataEvidence,
     data_evidence,
     follows_external,
@@ -233,7 +233,7 @@ def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
 
 def candidates(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> list[Node]:
     """Return the eligible servers, the best first."""
-    nodes = group.nodes() if is_stranded(group) else list(group.replicas.values())
+    nodes = group.nodes() if is_demoted_without_successor(group) else list(group.replicas.values())
     if mode is Mode.COORDINATED:  # a primary hands over only to a replica that receives its stream
         nodes = [node for node in nodes if node.report.is_synced]
     eligible = [node for node in nodes if not why_ineligible(group, now_ms, node)]
@@ -269,10 +269,10 @@ def report_selection(group: Group, now_ms: int, eligible: list[Node]) -> None:
     attempt.ranking = ranking(group, now_ms, eligible)
     for node, reason in _excluded(group, now_ms, eligible):
         numbers = node.report.priority, node.report.link_down_ms
-        group.emit(ReplicaIneligible(group.name, group.member(node), reason, *numbers))
+        group.emit(ReplicaIneligible(group.name, group.as_member(node), reason, *numbers))
     if eligible:
-        ratings = tuple((group.member(node), rate(group, node)) for node in eligible)
-        best, primary = group.member(eligible[0]), group.member(group.primary)
+        ratings = tuple((group.as_member(node), rate(group, node)) for node in eligible)
+        best, primary = group.as_member(eligible[0]), group.as_member(group.primary)
         is_odown = group.odown_since_ms is not None
         group.emit(ReplicaSelected(group.name, attempt.epoch, best, primary, is_odown, ratings))
 

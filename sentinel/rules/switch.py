@@ -54,10 +54,10 @@ def switch_primary(
 
     # Save first: a restart must not bring back the old primary once clients know the new one.
     group.shared.save()
-    members = group.member(old), group.member(new)
+    members = group.as_member(old), group.as_member(new)
     group.emit(PrimarySwitched(group.name, *members, old_config_epoch, config_epoch, reason))
     for node in group.replicas.values():
-        group.emit(ReplicaAdded(group.name, group.member(node)))
+        group.emit(ReplicaAdded(group.name, group.as_member(node)))
     group.send_hello_now()
     if script := group.settings.client_reconfig_script:
         role = "leader" if reason is SwitchReason.OWN_FAILOVER else "observer"

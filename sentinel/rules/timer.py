@@ -2,7 +2,7 @@
 
 A *rule* is a function of the group and the current time. It does the work that is due and returns
 its next deadline, or ``NEVER``. A rule that changes state on which other rules depend calls
-``Group.wake``, and all rules run again.
+``Group.schedule_rules``, and all rules run again.
 
 Differs from Redis: it runs the corresponding steps (``sentinelHandleRedisInstance``) from a timer,
 about ten times a second. Here they run after an event and at their deadlines.
@@ -53,9 +53,9 @@ def run_rules(group: Group, now_ms: int) -> None:
     """Run the rules until none is due, and store the next deadline in ``group.deadline_ms``."""
     rules = ALWAYS if group.shared.in_tilt else RULES
     for _ in range(_ROUNDS_MAX):
-        group.is_awake = False
+        group.rules_are_due = False
         at_ms = min([rule(group, now_ms) for rule in rules])
-        if at_ms > now_ms and not group.is_awake:
+        if at_ms > now_ms and not group.rules_are_due:
             group.deadline_ms = at_ms
             return
     raise AssertionError(f"the rules for {group.name} keep waking the group")

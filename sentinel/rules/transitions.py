@@ -16,7 +16,7 @@ from pyredis.sentinel.model.events import (
 )
 from pyredis.sentinel.model.failover import TRANSITIONS, Mode, State, Transition
 from pyredis.sentinel.model.instances import Reconf
-from pyredis.sentinel.rules import orders
+from pyredis.sentinel.rules import node_commands
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
@@ -40,17 +40,17 @@ def take(group: Group, now_ms: int, transition: Transition) -> None:
     old = attempt.state
     new = State.NONE if transition is Transition.ABANDONED else TRANSITIONS[old][transition]
     attempt.state, attempt.state_ms = new, now_ms
-    target = None if attempt.target is None else group.member(attempt.target)
+    target = None if attempt.target is None else group.as_member(attempt.target)
     group.emit(FailoverStateChanged(group.name, attempt.epoch, old, new, transition, target))
     if new in (State.NONE, State.SELECT_SLAVE) and attempt.target is not None:
-        attempt.target.is_promoted = False
+        attempt.target.is_failover_target = False
         attempt.target = None
     if new is State.NONE:
         _undo_manual_steps(group, now_ms)
         attempt.mode = Mode.AUTOMATIC
         for node in group.nodes():
             node.reconf = Reconf.NONE
-    group.wake()
+    group.schedule_rules()
 
 
 def abort(group: Group, now_ms: int, reason: AbortReason, detail: str) -> None:
@@ -89,14 +89,14 @@ def _undo_manual_steps(group: Group, now_ms: int) -> None:
     release_old_primary(group, now_ms)
     for node in group.nodes():
         if node.writes_paused:
-            orders.resume_writes(node)
+            node_commands.resume_writes(node)
 
 
 def cancel_handover(group: Group) -> None:
     """Abort our own FAILOVER command, if the old primary may still be executing it."""
     if group.failover.promotion.is_handover:
         group.failover.promotion.is_handover = False
-        orders.abort_handover(group.primary)
+        node_commands.abort_handover(group.primary)
 
 
 def release_old_primary(group: Group, now_ms: int) -> None:
@@ -106,7 +106,7 @@ def release_old_primary(group: Group, now_ms: int) -> None:
         return
     attempt.is_release_pending = False
     if attempt.mode is Mode.COORDINATED:  # its FAILOVER command has already made it a replica
-        orders.finish_handover(old)
-        orders.rewrite_config(group.primary)
+        node_commands.finish_handover(old)
+        node_commands.rewrite_config(group.primary)
     else:
-        orders.point_at_primary(group, now_ms, old, ReconfigurationReason.WRONG_ROLE)
+        node_commands.point_at_primary(group, now_ms, old, ReconfigurationReason.WRONG_ROLE)

@@ -86,7 +86,7 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
     # Differs from Redis: a group that was removed a moment ago may have had our vote in this epoch.
     epochs.use_up_vote(group, sentinel.shared.current_epoch)
     sentinel.shared.save()
-    group.emit(MonitoringStarted(name, group.member(group.primary), votes))
+    group.emit(MonitoringStarted(name, group.as_member(group.primary), votes))
     return True
 
 

@@ -15,7 +15,12 @@ from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.instances import Reconf
 from pyredis.sentinel.model.votes import Refusal, VoteRecord
 from pyredis.sentinel.rules import election
-from pyredis.sentinel.rules.detection import confirms_sdown, down_at_ms, has_lost_data, is_stranded
+from pyredis.sentinel.rules.detection import (
+    confirms_sdown,
+    down_at_ms,
+    has_lost_data,
+    is_demoted_without_successor,
+)
 from pyredis.sentinel.rules.selection import candidates, ranking
 from pyredis.timers import NEVER
 
@@ -40,7 +45,7 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         "replicas": ranking(group, now_ms, candidates(group, now_ms)),
         "last-attempt": group.failover.outcome,
         "refused-orders": [
-            f"{each.name}: {each.order_error}" for each in group.nodes() if each.order_error
+            f"{each.name}: {each.command_error}" for each in group.nodes() if each.command_error
         ],
         "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),
@@ -96,7 +101,7 @@ def _failure_cause(group: Group) -> str:
         return f"; the primary answers PING with: {link.ping_error}"
     if has_lost_data(group):
         return "; the primary has restarted empty, and startup-guard protects its replicas"
-    if is_stranded(group):
+    if is_demoted_without_successor(group):
         return "; the primary is now a replica of a server that is down or that follows it"
     if primary.is_down and primary.info_ms is None:
         return f"; {primary.name} has not answered since this Sentinel started monitoring it"

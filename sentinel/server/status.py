@@ -48,7 +48,7 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
     if is_primary and failover.is_active:
         yield "failover_in_progress"
     if isinstance(instance, Node):
-        if instance.is_promoted:
+        if instance.is_failover_target:
             yield "promoted"
         if instance.reconf is not Reconf.NONE and not is_primary:
             yield instance.reconf.value

@@ -62,7 +62,7 @@ class Rig:
         cluster = self.cluster
         cluster.actions.clear()
         cluster.after_save.clear()
-        cluster.is_awake = cluster.must_sync = False
+        cluster.rules_are_due = cluster.must_sync = False
         cluster.save_at_ms = NEVER
         while cluster.timers.pop(self.now):
             pass

@@ -25,9 +25,9 @@ from pyredis.cluster.rules import (
     availability,
     election,
     epochs,
+    failure_reports,
     health,
     heartbeats,
-    inquiry,
     manual_failover,
     replica_migration,
     roles,
@@ -77,11 +77,11 @@ def test_fail_requires_our_own_pfail() -> None:
 def test_only_voters_count_towards_a_failure(me: str, count: int) -> None:
     rig = Rig(me)
     health.set_health(rig.cluster, rig.c, Health.PFAIL)
-    assert (rig.cluster.is_awake, rig.is_saved) == (True, False)
+    assert (rig.cluster.rules_are_due, rig.is_saved) == (True, False)
     for voter in (rig.b, rig.c, rig.s):
         health.add_report(rig.cluster, rig.c, voter)
-    assert health.count_failure_votes(rig.cluster, rig.c) == count
-    assert health.count_failure_votes(rig.cluster, rig.b) == 0
+    assert health.count_agreeing_voters(rig.cluster, rig.c) == count
+    assert health.count_agreeing_voters(rig.cluster, rig.b) == 0
     health.add_report(rig.cluster, rig.cluster.myself, rig.b)
     assert not rig.cluster.myself.failure_reports
 
@@ -123,17 +123,17 @@ def test_a_fail_message_applies_to_other_known_nodes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("me", "delay_ms"), [("b", 0), ("r", 0), ("t", inquiry.BYSTANDER_DELAY_MS)]
+    ("me", "delay_ms"), [("b", 0), ("r", 0), ("t", failure_reports.BYSTANDER_DELAY_MS)]
 )
 def test_healthy_voters_are_pinged_when_a_voter_is_flagged_pfail(me: str, delay_ms: int) -> None:
     rig = Rig(me)
     fail(rig, rig.e, how=Health.PFAIL)
-    assert inquiry.collect_failure_reports(rig.cluster) == NEVER
+    assert failure_reports.collect_failure_reports(rig.cluster) == NEVER
     fail(rig, rig.a, how=Health.PFAIL)
-    inquiry.collect_failure_reports(rig.cluster)
+    failure_reports.collect_failure_reports(rig.cluster)
     assert bool(rig.sent_to(PING)) == (delay_ms == 0)
     rig.wait(delay_ms)
-    inquiry.collect_failure_reports(rig.cluster)
+    failure_reports.collect_failure_reports(rig.cluster)
     assert rig.sent_to(PING) == "bc".replace(me, "")
     assert rig.cluster.myself.ping_pending_since_ms is None
 
@@ -155,7 +155,7 @@ def test_only_votes_of_primaries_with_slots_in_our_epoch_count() -> None:
     assert (rig.r.is_replica, len(rig.cluster.vote_history)) == (True, 1)
     assert rig.sent_to(AUTH_REQUEST) == "ac", "those that have not voted are asked again"
     rig.receive(rig.c, AUTH_ACK)
-    assert rig.cluster.is_awake
+    assert rig.cluster.rules_are_due
     election.run(rig.cluster)
     assert (rig.r.slots, rig.r.config_epoch, rig.cluster.must_sync) == (A, 4, True)
     assert (rig.actions_of(DropKeys), len(rig.actions_of(Switched))) == ([DropKeys(1 << 100)], 1)
@@ -227,9 +227,9 @@ def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
     rig.server.written = 0
     assert election_delay_ms(rig) == at_ms - rig.now + election.NO_DATA_MS
     rig.receive(rig.t, AUTH_ACK)
-    assert not rig.cluster.is_awake
+    assert not rig.cluster.rules_are_due
     rig.receive(rig.s, AUTH_ACK)
-    assert (rig.cluster.is_awake, election_delay_ms(rig)) == (True, 0)
+    assert (rig.cluster.rules_are_due, election_delay_ms(rig)) == (True, 0)
 
 
 def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> None:
@@ -329,7 +329,7 @@ def test_a_primary_pauses_only_for_its_own_replica_and_not_during_a_handoff() ->
     assert not rig.cluster.actions
     rig.cluster.paused_slots = 0
     manual_failover.resume(rig.cluster)
-    assert (len(rig.actions_of(PauseWrites)), rig.sent_to(PING), rig.cluster.is_awake) == (
+    assert (len(rig.actions_of(PauseWrites)), rig.sent_to(PING), rig.cluster.rules_are_due) == (
         1,
         "r",
         True,
@@ -371,7 +371,7 @@ def test_a_replica_asks_for_votes_at_exactly_the_final_offset_of_its_primary() -
     rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED)
     rig.clear()
     rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED)
-    assert rig.cluster.is_awake
+    assert rig.cluster.rules_are_due
     rig.wait(100)
     assert state_at(6) is state_at(8) is ManualState.CATCHING_UP
     assert not rig.sent_to(PING)
@@ -414,7 +414,7 @@ def test_a_primary_that_rejoins_the_majority_waits_before_it_serves(me: str, del
     rig = Rig(me)
     fail(rig, rig.b, rig.c, how=Health.PFAIL)
     availability.update(rig.cluster)
-    assert (rig.cluster.is_ok, rig.cluster.is_awake) == (False, True)
+    assert (rig.cluster.is_ok, rig.cluster.rules_are_due) == (False, True)
     health.set_health(rig.cluster, rig.b, Health.OK)
     assert availability.update(rig.cluster) == (rig.now + delay_ms if delay_ms else NEVER)
     rig.wait(delay_ms)
@@ -445,7 +445,7 @@ def test_after_a_stall_writes_wait_for_a_majority(me: str, news: str, serves: bo
     rig.wait(5000)
     rig.t.health, rig.t.ping_pending_since_ms = Health.FAIL, 1
     heartbeats.on_stall(rig.cluster, rig.now - 4000)
-    assert (rig.cluster.bus.links, rig.cluster.is_awake, rig.is_due(rig.b)) == ({}, True, True)
+    assert (rig.cluster.bus.links, rig.cluster.rules_are_due, rig.is_due(rig.b)) == ({}, True, True)
     assert (rig.t.ping_pending_since_ms, rig.cluster.myself.ping_pending_since_ms) == (1, None)
     availability.end_stall(rig.cluster)
     assert rig.actions_of(DeferWrites) == [DeferWrites(True)]

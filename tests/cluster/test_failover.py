@@ -21,9 +21,9 @@ from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import (
     dispatch,
     election,
+    failure_reports,
     health,
     heartbeats,
-    inquiry,
     manual_failover,
     roles,
     votes,
@@ -66,7 +66,7 @@ def test_a_killed_primary_is_replaced(node_timeout_ms: int) -> None:
 def test_all_nodes_collect_failure_reports_if_the_voters_do_not(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    rule = inquiry.witnesses
+    rule = failure_reports.witnesses
     world = formed(node_timeout_ms=15_000)
     victim = world.members[0]
 
@@ -75,7 +75,7 @@ def test_all_nodes_collect_failure_reports_if_the_voters_do_not(
         is_like_redis = myself.is_voter or myself.shard.id == victim.id
         return [] if is_like_redis else rule(cluster)
 
-    monkeypatch.setattr(inquiry, "witnesses", witnesses)
+    monkeypatch.setattr(failure_reports, "witnesses", witnesses)
     world.kill(victim)
     assert world.run(15_000 + 200, world.is_served)
 
@@ -339,7 +339,7 @@ def test_the_failure_report_of_a_replaced_voter_is_dropped() -> None:
     health.add_report(cluster, suspect, voter)
     cluster.assign(voter.slots, successor)
     health.add_report(cluster, suspect, successor)
-    assert health.count_failure_votes(cluster, suspect) == 1
+    assert health.count_agreeing_voters(cluster, suspect) == 1
 
 
 def test_a_node_that_crashes_right_after_joining_is_still_a_member() -> None:

@@ -135,9 +135,9 @@ def test_only_a_pong_answers_a_ping() -> None:
         rig.wait(1)
     rig.receive(rig.b, PING)
     assert (rig.b.ping_pending_since_ms, rig.sent_to(PONG)) == (rig.now - 2, "b")
-    rig.cluster.is_awake = False
+    rig.cluster.rules_are_due = False
     rig.receive(rig.b, PONG)
-    assert (rig.b.ping_pending_since_ms, rig.sent_to(PONG), rig.cluster.is_awake) == (
+    assert (rig.b.ping_pending_since_ms, rig.sent_to(PONG), rig.cluster.rules_are_due) == (
         None,
         "b",
         False,
@@ -203,7 +203,7 @@ def test_a_forgotten_node_leaves_no_trace_and_is_banned_for_a_minute() -> None:
         {rig.b.id: rig.now},
     )
     health.set_health(cluster, rig.b, Health.FAIL)
-    cluster.wake_for(rig.b)
+    cluster.schedule_rules_for(rig.b)
     admin.forget(cluster, rig.b.raw_id)
     assert (cluster.migrating, cluster.importing, cluster.table.owned & B) == ({1: rig.c}, {}, 0)
     assert not any((cluster.new_members, cluster.fail_nodes, rig.c.failure_reports, rig.b.link))
@@ -390,7 +390,7 @@ def test_a_pong_wakes_the_rules_that_wait_for_it(waits_for: str) -> None:
     rig.b.health = Health.PFAIL if waits_for == "suspect" else Health.OK
     rig.clear()
     rig.receive(rig.b, PONG)
-    assert rig.is_due(rig.b) if waits_for == "suspect" else rig.cluster.is_awake
+    assert rig.is_due(rig.b) if waits_for == "suspect" else rig.cluster.rules_are_due
 
 
 def test_reconnects_alternate_between_address_and_host_name() -> None:

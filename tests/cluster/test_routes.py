@@ -181,7 +181,7 @@ def test_a_change_within_a_pipeline_takes_effect_at_once() -> None:
     client = start()
     cluster = client.node.service.cluster
     cluster.migrating[ONE] = cluster.nodes[OTHER]
-    cluster.reroute()
+    cluster.routing_changed()
     mixed = [(b"GET", b"a"), (b"PUBLISH", b"x", b"y"), (b"GET", b"a"), (b"GET", b"foo")]
     replies = client.raw(b"".join(map(encode_command, mixed)))
     assert replies == b"$-1\r\n:0\r\n-ASK %d 10.0.0.2:7001\r\n$-1\r\n" % ONE

@@ -11,7 +11,7 @@ from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
-from pyredis.sentinel.model.votes import Vote, why_refuse
+from pyredis.sentinel.model.votes import Vote, why_refused
 
 GROUP = """\
 nodes a b c
@@ -119,6 +119,6 @@ def test_a_safeguard_is_restored_after_the_run() -> None:
     def never(*asked: object) -> bool:
         return False
 
-    with without([Safeguard("x", "", place, "why_refuse", never)]):
-        assert not place.why_refuse(Vote(), 0, 1, True)
-    assert place.why_refuse is why_refuse
+    with without([Safeguard("x", "", place, "why_refused", never)]):
+        assert not place.why_refused(Vote(), 0, 1, True)
+    assert place.why_refused is why_refused

@@ -46,7 +46,7 @@ class Rig:
     def clear(self) -> None:
         """Forget what the rules have done so far."""
         self.machine.take()
-        self.group.is_awake = self.shared.has_unsaved = False
+        self.group.rules_are_due = self.shared.has_unsaved = False
         for requests in self._requests.values():
             requests.clear()
 

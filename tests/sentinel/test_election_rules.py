@@ -31,7 +31,7 @@ def rig() -> Rig:
 
 def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
     rig.a.link.ping_pending_since_ms = rig.now - 5000
-    rig.group.wake()
+    rig.group.schedule_rules()
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*") == (True, "", 0)
     rig.shared.in_tilt, rig.machine.tilt.since_ms = True, rig.now
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*") == (False, "", 0)
@@ -40,11 +40,11 @@ def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
 
 def test_a_reply_includes_an_sdown_that_is_due_now(rig: Rig) -> None:
     rig.a.link.ping_pending_since_ms = rig.now - 1000
-    rig.group.wake()
+    rig.group.schedule_rules()
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")[0]
     rig.clear()
     rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")
-    assert not rig.group.is_awake
+    assert not rig.group.rules_are_due
     assert rig.machine.is_master_down(rig.now, *address(rig.b), 1, "x") == (False, "", 0)
 
 
@@ -55,21 +55,25 @@ def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:
     assert not rig.events
     rig.a.down_since_ms = rig.now
     assert detection.check_odown(rig.group, rig.now) == rig.now + 5000
-    assert (rig.events, rig.group.is_awake) == (["+odown"], True)
+    assert (rig.events, rig.group.rules_are_due) == (["+odown"], True)
     rig.clear()
     detection.check_odown(rig.group, rig.now + 5000)
-    assert (rig.events, rig.group.is_awake, rig.group.odown_since_ms) == (["-odown"], True, None)
+    assert (rig.events, rig.group.rules_are_due, rig.group.odown_since_ms) == (
+        ["-odown"],
+        True,
+        None,
+    )
 
 
 def test_a_change_of_sdown_requests_info_at_once(rig: Rig) -> None:
     rig.b.link.ping_pending_since_ms = rig.now - 1000
     detection.detect_failures(rig.group, rig.now)
-    assert (rig.events, rig.group.is_awake) == (["+sdown"], True)
+    assert (rig.events, rig.group.rules_are_due) == (["+sdown"], True)
     assert rig.c.info_requested_ms, "only the loss of the primary calls for fresh offsets"
     rig.clear()
     rig.b.link.ping_pending_since_ms = None
     detection.detect_failures(rig.group, rig.now)
-    assert (rig.events, rig.group.is_awake, rig.b.info_requested_ms) == (["-sdown"], True, 0)
+    assert (rig.events, rig.group.rules_are_due, rig.b.info_requested_ms) == (["-sdown"], True, 0)
     rig.a.link.ping_pending_since_ms = rig.now - 1000
     detection.detect_failures(rig.group, rig.now)
     assert rig.c.info_requested_ms == 0
@@ -151,7 +155,7 @@ def test_a_reply_carries_a_vote_and_its_epoch(rig: Rig) -> None:
     election.ask_peers(rig.group, rig.now)
     for _ in range(2):
         rig.reply(rig.p, ASK, [1, b"x", 7])
-    assert (rig.p.reported_vote, rig.shared.current_epoch, rig.group.is_awake) == (
+    assert (rig.p.reported_vote, rig.shared.current_epoch, rig.group.rules_are_due) == (
         Vote("x", 7),
         7,
         True,
@@ -165,7 +169,7 @@ def test_a_reply_carries_a_vote_and_its_epoch(rig: Rig) -> None:
 def test_one_vote_in_an_epoch_is_saved_and_published(rig: Rig) -> None:
     assert election.on_vote_request(rig.group, rig.now, 3, "x") == Vote("x", 3)
     assert rig.events == ["+new-epoch", "+vote-for-leader"]
-    assert (rig.is_saved, rig.group.is_awake, rig.group.schedule.leader) == (True, True, "x")
+    assert (rig.is_saved, rig.group.rules_are_due, rig.group.schedule.leader) == (True, True, "x")
     rig.clear()
     assert election.on_vote_request(rig.group, rig.now, 3, "y") == Vote("x", 3)
     assert (rig.events, rig.is_saved, rig.group.schedule.leader) == ([], False, "x")
@@ -208,7 +212,7 @@ def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
     assert rig.p.asked_ms
     rig.group.odown_since_ms = None
     election.ask_again(rig.group, rig.now)
-    assert (rig.p.asked_ms, rig.q.asked_ms, rig.group.is_awake) == (0, rig.now, True)
+    assert (rig.p.asked_ms, rig.q.asked_ms, rig.group.rules_are_due) == (0, rig.now, True)
 
 
 # Waiting for a leader
@@ -235,7 +239,7 @@ def test_a_voter_waits_until_its_leader_is_idle(rig: Rig, reply: Any, is_idle: b
     rig.reply(rig.p, "SENTINEL MASTER", reply)
     assert (
         (not rig.group.schedule.leader)
-        == rig.group.is_awake
+        == rig.group.rules_are_due
         == (rig.b.info_requested_ms == 0)
         == is_idle
     )
@@ -313,7 +317,7 @@ def test_a_hello_that_confirms_the_primary_ends_only_older_failovers(
     rig.clear()
     hello.receive(rig.group, rig.now, hello_of(rig, config_epoch=config_epoch))
     assert (rig.group.config_epoch, rig.group.failover.is_active) == (config_epoch, goes_on)
-    assert (rig.is_saved, rig.group.is_awake, rig.a.info_requested_ms) == (True, True, 0)
+    assert (rig.is_saved, rig.group.rules_are_due, rig.a.info_requested_ms) == (True, True, 0)
 
 
 def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
@@ -340,7 +344,7 @@ def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) ->
         1,
         rig.p.reported_vote,
     )
-    assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.is_awake) == ([], True, True)
+    assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.rules_are_due) == ([], True, True)
     assert rig.p.link not in rig.shared.peer_links.values()
     rig.q.announced_ms = rig.now
     hello.receive(rig.group, rig.now + 4000, hello_of(rig, run_id=rig.q.run_id, port=2))

@@ -123,7 +123,7 @@ def test_sdown_has_its_reason(reason: SdownReason) -> None:
         rig.report(rig.a, is_guarded=True)
     detection.check_sdown(rig.group, rig.now)
     silence_ms = 1000 if reason is SdownReason.NO_VALID_REPLY else 0
-    primary = rig.group.member(rig.a)
+    primary = rig.group.as_member(rig.a)
     assert rig.decisions == [events.MarkedSdown(NAME, primary, reason, silence_ms, 1000)]
 
 

@@ -13,8 +13,14 @@ from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.instances import Reconf
 from pyredis.sentinel.model.votes import Vote
-from pyredis.sentinel.rules import election, lineage, reconfigure, selection, transitions
-from pyredis.sentinel.rules.lineage import DataEvidence
+from pyredis.sentinel.rules import (
+    election,
+    reconfigure,
+    replication_history,
+    selection,
+    transitions,
+)
+from pyredis.sentinel.rules.replication_history import DataEvidence
 from pyredis.sentinel.rules.timer import run_failover
 from pyredis.sentinel.server import admin
 from pyredis.timers import NEVER
@@ -67,24 +73,26 @@ def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
 def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: DataEvidence) -> None:
     rig.group.replids = ["ours"]
     rig.report(rig.b, **facts)
-    assert lineage.data_evidence(rig.group, rig.b) is expected
+    assert replication_history.data_evidence(rig.group, rig.b) is expected
 
 
 def test_the_server_that_the_primary_has_synchronized_with_has_the_data(rig: Rig) -> None:
     rig.report(rig.b, is_primary=True)
     rig.report(rig.a, is_primary=False, primary=address(rig.b))
-    assert lineage.data_evidence(rig.group, rig.b) is DataEvidence.UNKNOWN
+    assert replication_history.data_evidence(rig.group, rig.b) is DataEvidence.UNKNOWN
     rig.report(rig.a, is_synced=True)
-    assert lineage.data_evidence(rig.group, rig.b) is DataEvidence.PROVEN
-    assert lineage.data_evidence(rig.group, rig.c) is DataEvidence.LIKELY
+    assert replication_history.data_evidence(rig.group, rig.b) is DataEvidence.PROVEN
+    assert replication_history.data_evidence(rig.group, rig.c) is DataEvidence.LIKELY
     assert selection.has_taken_over(rig.group, rig.b)
 
 
 def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:
     for facts in ({"is_primary": False}, {"is_guarded": True}):
-        lineage.record_replids(rig.group, rig.a.report._replace(replids=("other",), **facts))
+        replication_history.record_replids(
+            rig.group, rig.a.report._replace(replids=("other",), **facts)
+        )
     for replids in (("1",), ("2", "1")):
-        lineage.record_replids(rig.group, rig.a.report._replace(replids=replids))
+        replication_history.record_replids(rig.group, rig.a.report._replace(replids=replids))
     assert rig.group.replids == ["2", "1"]
 
 
@@ -92,9 +100,12 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
     rig.report(rig.a, replica_position=("old", 10))
     rig.report(rig.b, replids=("old",), offset=20)
     rig.report(rig.c, replids=("new", "old"), offset=15)
-    assert [lineage.useful_offset(rig.group, node) for node in (rig.b, rig.c)] == [10, 15]
+    assert [replication_history.useful_offset(rig.group, node) for node in (rig.b, rig.c)] == [
+        10,
+        15,
+    ]
     rig.report(rig.a, is_primary=False)
-    assert lineage.useful_offset(rig.group, rig.b) == 20
+    assert replication_history.useful_offset(rig.group, rig.b) == 20
 
 
 @pytest.mark.parametrize(
@@ -212,16 +223,16 @@ def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> N
     assert rig.b.info_requested_ms == 0
     assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
     rig.reply(rig.a, "INFO", Failure("NOPERM"))
-    rig.group.is_awake = False
+    rig.group.rules_are_due = False
     rig.reply(rig.a, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
-    assert rig.group.is_awake
+    assert rig.group.rules_are_due
     assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
     rig.report(rig.b, offset=7)
     run_failover(rig.group, rig.now)
     assert rig.group.failover.target is rig.b
     transitions.abandon(rig.group, rig.now)
     assert rig.sent(rig.a)[-1] == "CLIENT UNPAUSE"
-    assert (rig.sent(rig.b), rig.b.is_promoted) == ([], False)
+    assert (rig.sent(rig.b), rig.b.is_failover_target) == ([], False)
 
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
@@ -241,7 +252,7 @@ def test_a_lost_target_is_replaced(rig: Rig, state: State, change: Any) -> None:
     rig.report(rig.b, is_primary="run_id" in change)
     run_failover(rig.group, rig.now)
     assert rig.group.failover.state is State.SELECT_SLAVE
-    assert (rig.group.primary, rig.b.is_promoted) == (rig.a, False)
+    assert (rig.group.primary, rig.b.is_failover_target) == (rig.a, False)
 
 
 @pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
@@ -263,9 +274,9 @@ def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> No
 
 def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
-    rig.group.is_awake = False
+    rig.group.rules_are_due = False
     rig.reply(rig.b, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
-    assert (rig.b.order_error, rig.group.is_awake) == ("ERR no", True)
+    assert (rig.b.command_error, rig.group.rules_are_due) == ("ERR no", True)
     assert run_failover(rig.group, rig.now) == rig.now + 20_000, (
         "only a later INFO shows the result"
     )
@@ -330,7 +341,7 @@ def test_a_replica_that_ignores_its_order_does_not_hold_up_the_end(rig: Rig) -> 
     run_failover(rig.group, rig.now)
     rig.clear()
     run_failover(rig.group, rig.now + 10_000)
-    assert rig.group.is_awake
+    assert rig.group.rules_are_due
     run_failover(rig.group, rig.now + 10_000)
     assert rig.events == ["-slave-reconf-sent-timeout", "+failover-end"]
 
@@ -342,7 +353,7 @@ def test_reconfiguration_ends_when_the_new_primary_is_down(rig: Rig) -> None:
     assert (rig.group.failover.is_active, rig.sent(rig.c)) == (False, [])
 
 
-def test_a_stranded_primary_is_restored_in_a_new_epoch(rig: Rig) -> None:
+def test_a_primary_without_a_successor_is_restored_in_a_new_epoch(rig: Rig) -> None:
     rig.report(rig.a, is_primary=False, primary=address(rig.b), priority=1)
     rig.b.down_since_ms = rig.now
     reach(rig, State.WAIT_PROMOTION)
@@ -423,7 +434,7 @@ def test_a_misconfigured_replica_is_corrected_once_per_info_and_ping_period(rig:
     misconfigure(rig)
     assert reconfigure.fix_servers(rig.group, rig.now - 1) == rig.now
     reconfigure.fix_servers(rig.group, rig.now)
-    assert (rig.events, rig.group.is_awake, rig.b.info_requested_ms) == (
+    assert (rig.events, rig.group.rules_are_due, rig.b.info_requested_ms) == (
         ["+convert-to-slave"],
         True,
         0,
@@ -487,7 +498,7 @@ def test_a_connection_blocked_by_a_hello_is_reopened_once(rig: Rig) -> None:
         node.link.ping_pending_since_ms = rig.now
     rig.c.link.commands.since_ms = rig.now
     reconfigure.fix_servers(rig.group, rig.now)
-    assert (rig.b.link.is_open, rig.c.link.is_open, rig.group.is_awake) == (False, True, True)
+    assert (rig.b.link.is_open, rig.c.link.is_open, rig.group.rules_are_due) == (False, True, True)
 
 
 @pytest.mark.parametrize("host", ["", "name"])

@@ -14,7 +14,7 @@ from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, Scri
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
 from pyredis.sentinel.model.instances import Node, Reconf
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
-from pyredis.sentinel.rules import election, hello, identity, monitoring, orders
+from pyredis.sentinel.rules import election, hello, identity, monitoring, node_commands
 from pyredis.sentinel.rules.switch import switch_primary
 from pyredis.sentinel.server import admin
 from pyredis.timers import NEVER
@@ -81,9 +81,9 @@ def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
     assert (rig.b.link.ping_pending_since_ms, rig.c.info_requested_ms) == (rig.now, 0)
     monitoring.send_info_and_hello(rig.group, rig.now)
     assert bool(rig.sent(rig.p)) != is_down
-    rig.group.is_awake = False
+    rig.group.rules_are_due = False
     rig.reply(rig.q, "PUBLISH", 1)
-    assert (rig.q.acknowledged_epoch, rig.group.is_awake) == (1, True)
+    assert (rig.q.acknowledged_epoch, rig.group.rules_are_due) == (1, True)
     monitoring.send_info_and_hello(rig.group, rig.now + 200)
     assert rig.sent(rig.p)
 
@@ -100,7 +100,7 @@ def test_a_repeated_info_asks_only_for_the_replication_section(rig: Rig, reason:
     monitoring.send_info_and_hello(rig.group, rig.now)
     assert rig.sent(node, "INFO") == ["INFO" if reason else "INFO replication"]
     rig.reply(node, "INFO", Failure("NOPERM"))
-    assert not rig.group.is_awake
+    assert not rig.group.rules_are_due
 
 
 @pytest.mark.parametrize("period_ms", [0, 5000])
@@ -166,7 +166,7 @@ def test_a_listed_replica_is_added_once(rig: Rig) -> None:
     rig.report(rig.a, replicas=listed)
     rig.fail_primary()
     identity.discover(rig.group, rig.now)
-    assert (rig.events, rig.shared.has_unsaved, rig.group.is_awake) == (["+slave"], True, True)
+    assert (rig.events, rig.shared.has_unsaved, rig.group.rules_are_due) == (["+slave"], True, True)
     assert rig.group.replicas["10.0.0.2:1"].change_since_ms == rig.now
     rig.shared.names.resolved(rig.now, "name", ())
     identity.discover(rig.group, rig.now)
@@ -181,7 +181,11 @@ def test_duplicates_are_merged_except_the_target_of_a_failover(rig: Rig) -> None
     rig.group.failover.target, rig.group.old_primary = rig.b, rig.c
     identity.merge(rig.group)
     assert (rig.group.nodes(), rig.group.old_primary) == ([rig.a, rig.b], None)
-    assert (rig.events, rig.shared.has_unsaved, rig.group.is_awake) == (["-dup-slave"], True, True)
+    assert (rig.events, rig.shared.has_unsaved, rig.group.rules_are_due) == (
+        ["-dup-slave"],
+        True,
+        True,
+    )
     assert (rig.a.is_at(*address(rig.c)), rig.c.link.is_open) == (True, False)
 
 
@@ -203,7 +207,7 @@ def test_different_run_ids_outweigh_a_shared_address(rig: Rig) -> None:
 def test_probes_are_bounded_and_expire(rig: Rig) -> None:
     for port in range(identity.PROBES_MAX + 1):
         identity.probe(rig.group, rig.now, "10.0.0.2", port)
-    assert rig.group.is_awake
+    assert rig.group.rules_are_due
     identity.run_probes(rig.group, rig.now)
     assert count(rig, Connect) == identity.PROBES_MAX
     assert identity.run_probes(rig.group, rig.now + identity.PROBE_MS) == NEVER
@@ -241,7 +245,7 @@ def test_a_lookup_is_repeated_only_when_it_is_old_or_has_failed(rig: Rig) -> Non
         0,
     )
     cache.resolved(0, "name", ["10.0.0.2"])
-    assert (rig.group.is_awake, cache.is_confirmed("name")) == (True, True)
+    assert (rig.group.rules_are_due, cache.is_confirmed("name")) == (True, True)
     rig.clear()
     for host in ("name", "", "10.0.0.2"):
         assert cache.request(names.REFRESH_MS - 1, host, (rig.group,))
@@ -249,7 +253,7 @@ def test_a_lookup_is_repeated_only_when_it_is_old_or_has_failed(rig: Rig) -> Non
     cache.request(names.REFRESH_MS, "name")
     version = cache.version
     cache.resolved(0, "name", ["10.0.0.2"])
-    assert (cache.version, rig.group.is_awake) == (version, False)
+    assert (cache.version, rig.group.rules_are_due) == (version, False)
     cache.resolved(0, "name", [])
     assert (cache.addresses("name"), cache.is_confirmed("name")) == (("10.0.0.2",), False)
     cache.request(names.RETRY_MS, "name")
@@ -274,9 +278,9 @@ def test_a_full_cache_evicts_only_unused_names(rig: Rig, monkeypatch: pytest.Mon
 def test_a_ping_reply_wakes_the_group_only_if_late_or_invalid(rig: Rig) -> None:
     for silence_ms, reply, wakes in ((0, "PONG", False), (500, "PONG", True), (0, "OK", True)):
         rig.b.link.ping(rig.now - silence_ms)
-        rig.group.is_awake = False
+        rig.group.rules_are_due = False
         rig.reply(rig.b, "PING", Status(reply))
-        assert rig.group.is_awake == wakes
+        assert rig.group.rules_are_due == wakes
     rig.reply(rig.b, "PING", b"PONG")
     assert rig.b.link.ping_pending_since_ms is not None
 
@@ -296,7 +300,11 @@ def test_only_refusals_in_a_row_are_counted(rig: Rig) -> None:
         link.lost(rig.now + later_ms, link.commands, is_refused=True)
     assert link.messages is not None
     link.lost(rig.now, link.messages)
-    assert (link.refused_connects, link.refused_since_ms, rig.group.is_awake) == (2, rig.now, True)
+    assert (link.refused_connects, link.refused_since_ms, rig.group.rules_are_due) == (
+        2,
+        rig.now,
+        True,
+    )
     for later_ms in (100, 100 + CONNECT_TIMEOUT_MS):
         link.maintain(rig.now + later_ms, 1000)
     assert (link.refused_connects, count(rig, Connect), count(rig, Close)) == (0, 2, 3)
@@ -313,12 +321,12 @@ def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
 
 def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) -> None:
     rig.report(rig.b, failover="waiting-for-sync")
-    orders.point_at_primary(rig.group, rig.now, rig.b, ReconfigurationReason.WRONG_ROLE)
+    node_commands.point_at_primary(rig.group, rig.now, rig.b, ReconfigurationReason.WRONG_ROLE)
     assert rig.sent(rig.b)[:3] == ["MULTI", "FAILOVER ABORT", "SLAVEOF 10.0.0.1 7000"]
     assert rig.sent(rig.b)[-1] == "EXEC"
     rig.reply(rig.b, "SLAVEOF", Failure("NOPERM"))
     rig.reply(rig.b, "EXEC", Failure("EXECABORT"))
-    assert rig.b.order_error == "NOPERM / EXECABORT"
+    assert rig.b.command_error == "NOPERM / EXECABORT"
 
 
 # Stalls
@@ -349,7 +357,7 @@ def test_only_unsaved_votes_are_withdrawn(rig: Rig) -> None:
     for epoch, error in ((1, ""), (2, "disk full")):
         election.on_vote_request(rig.group, rig.now, epoch, "x")
         rig.clear()
-        assert rig.machine.saved(error) == rig.group.is_awake == bool(error)
+        assert rig.machine.saved(error) == rig.group.rules_are_due == bool(error)
         assert rig.group.vote == ("" if error else "x", epoch)
 
 
@@ -368,10 +376,10 @@ def test_only_unsaved_votes_are_withdrawn(rig: Rig) -> None:
 def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, event: str) -> None:
     election.become_candidate(rig.group, rig.now)
     failover = rig.group.failover
-    rig.shared.awake.clear()
+    rig.shared.due_groups.clear()
     rig.clear()
     getattr(admin, name)(rig.machine, rig.now, *arguments)
-    assert (rig.events, rig.is_saved, bool(rig.shared.awake)) == ([event], True, True)
+    assert (rig.events, rig.is_saved, bool(rig.shared.due_groups)) == ([event], True, True)
     is_kept = name in ("monitor", "set_options")
     assert failover.is_active == rig.a.link.is_open == rig.b.link.is_open == is_kept
 
@@ -455,7 +463,7 @@ def test_options_and_periods_take_effect(rig: Rig) -> None:
         with pytest.raises(Error):
             admin.set_periods(rig.machine, words.split())
     admin.set_periods(rig.machine, ["ping-period", "7"])
-    assert (rig.shared.periods.ping_ms, rig.group.is_awake) == (7, True)
+    assert (rig.shared.periods.ping_ms, rig.group.rules_are_due) == (7, True)
     assert admin.get_settings(rig.machine, ["*-PORT"]) == {b"announce-port": b"0"}
 
 

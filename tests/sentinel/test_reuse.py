@@ -70,7 +70,7 @@ def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted(
 
 @pytest.mark.parametrize("by_name", [True, False])
 @pytest.mark.parametrize("replicas", [1, 2])
-def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_order(
+def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_command(
     by_name: bool, replicas: int
 ) -> None:
     world = pods(1 + replicas, by_name)

@@ -152,7 +152,7 @@ def test_the_order_of_replicas() -> None:
         found = Node.__new__(Node)
         found.report = Report(priority=priority, offset=offset, is_primary=bool(what))
         found.run_id, found.promoted_while_down = run_id, what.get("promoted_while_down", False)
-        found.is_member = True
+        found.has_shared_history = True
         return found
 
     best_first = [

@@ -116,7 +116,7 @@ end 8500ms
     play(steps, down_after="30s")
 
 
-def test_the_next_replica_is_promoted_if_the_best_rejects_the_order() -> None:
+def test_the_next_replica_is_promoted_if_the_best_rejects_the_command() -> None:
     play("""
 config b: replica-priority 1
 config b: rename-command CONFIG ""

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.quorum import is_split, majority, winner
-from pyredis.sentinel.model.votes import Refusal, Vote, why_refuse
+from pyredis.sentinel.model.votes import Refusal, Vote, why_refused
 
 
 def test_two_majorities_share_a_voter() -> None:
@@ -43,4 +43,4 @@ def test_a_vote_is_split_if_no_outstanding_votes_can_produce_a_winner(
 def test_when_a_vote_is_refused(
     last_epoch: int, known_epoch: int, epoch: int, is_leading: bool, refusal: Refusal | None
 ) -> None:
-    assert why_refuse(Vote("x", last_epoch), known_epoch, epoch, is_leading) is refusal
+    assert why_refused(Vote("x", last_epoch), known_epoch, epoch, is_leading) is refusal

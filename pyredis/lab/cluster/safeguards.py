@@ -183,7 +183,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "quorum",
         "FAIL needs reports from a majority, because a single node may itself be cut off.",
-        *(health, "count_failure_votes", count_all_as_reporting),
+        *(health, "count_agreeing_voters", count_all_as_reporting),
     ),
     Safeguard(
         "minority-stops",

@@ -16,7 +16,7 @@ from pyredis.quorum import majority
 from pyredis.sentinel import configuration
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
-from pyredis.sentinel.model.votes import Refusal, Vote, why_refuse
+from pyredis.sentinel.model.votes import Refusal, Vote, why_refused
 from pyredis.sentinel.rules import (
     detection,
     election,
@@ -54,7 +54,7 @@ def without_config_epoch(sentinel: Sentinel) -> list[tuple[str, str]]:
 
 def grant_repeatedly(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> Refusal | None:
     """Ignore the previous vote, so that a Sentinel can vote twice in one epoch."""
-    return why_refuse(Vote(), known_epoch, epoch, is_leading)
+    return why_refused(Vote(), known_epoch, epoch, is_leading)
 
 
 def quorum_only(group: Group) -> int:
@@ -154,7 +154,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "one-vote",
         "A Sentinel has one vote in an epoch, so there are never two majorities.",
-        *(election, "why_refuse", grant_repeatedly),
+        *(election, "why_refused", grant_repeatedly),
     ),
     Safeguard(
         "majority",

@@ -22,14 +22,15 @@ from typing import Any, NamedTuple
 RULES = {
     "sentinel": "machine",
     "sentinel/model": "failover group instances links messages names shared votes",
-    "sentinel/rules": """detection election epochs failover hello identity lineage manual_failover
-        monitoring orders reconfigure selection switch tilt timer transitions""",
+    "sentinel/rules": """detection election epochs failover hello identity manual_failover
+        monitoring node_commands reconfigure replication_history selection switch tilt timer
+        transitions""",
     "sentinel/server": "admin",
     "cluster": "machine",
     "cluster/model": "failover view",
-    "cluster/rules": """availability claims cron dispatch election epochs gossip health heartbeats
-        inquiry manual_failover members open_slots redirects replica_migration roles votes
-        withholding""",
+    "cluster/rules": """availability claims cron dispatch election epochs failure_reports gossip
+        health heartbeats manual_failover members open_slots redirects replica_migration roles
+        votes withholding""",
     "cluster/server": "admin",
     "cluster/server/migration": "copying exporting importing trimming",
 }

@@ -3,7 +3,7 @@
 A role change is one MULTI/EXEC transaction, as in Redis' ``sentinelSendSlaveOf``: SLAVEOF, then
 CONFIG REWRITE so that the role survives a restart, then CLIENT KILL so that clients ask Sentinel
 for the primary again. A reply can be lost, so the result is read from the INFO that is requested
-right afterwards. An error reply is kept in ``Node.order_error``.
+right afterwards. An error reply is kept in ``Node.command_error``.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.client.replies import Failure
 from pyredis.sentinel.model.events import ReconfigurationReason, ReconfigurationSent
-from pyredis.sentinel.rules.lineage import is_own_replica
+from pyredis.sentinel.rules.replication_history import is_own_replica
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
@@ -29,14 +29,14 @@ def point_at_primary(group: Group, now_ms: int, node: Node, reason: Reconfigurat
     # SLAVEOF would erase an unrelated server, or make the primary replicate from itself.
     if not node.link.is_open or not is_own_replica(group, node):
         return
-    primary = group.member(group.primary)
+    primary = group.as_member(group.primary)
     _change_role(node, ("SLAVEOF", primary.host, str(primary.port)))
     if node.writes_paused:
         resume_writes(node)
     node.expect_change(now_ms)
-    server = group.member(node)
+    server = group.as_member(node)
     group.emit(ReconfigurationSent(group.name, server, primary, group.config_epoch, reason))
-    group.wake()
+    group.schedule_rules()
 
 
 def promote(now_ms: int, node: Node, on_done: OnDone) -> None:
@@ -127,11 +127,11 @@ def _transaction(node: Node, *commands: tuple[str, ...], on_done: OnDone | None 
         for command, result in zip(commands, reply if type(reply) is list else (), strict=False):
             if command[0] == "SLAVEOF" or command[:2] == ("FAILOVER", "TO"):
                 queued(now_ms, result)
-        node.order_error = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_ERROR_MAX]
+        node.command_error = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_ERROR_MAX]
         if on_done is not None:
             on_done()
 
-    node.order_error = ""
+    node.command_error = ""
     for command in (("MULTI",), *commands):
         node.link.request(*command, on_reply=queued)
     node.link.request("EXEC", on_reply=executed)

@@ -94,7 +94,7 @@ def is_unrelated(group: Group, node: Node) -> bool:
     Differs from Redis: it makes any server at a known address a replica, which erases its data.
     """
     report = node.report
-    if node is group.primary or node.is_member or not (report.replids and group.replids):
+    if node is group.primary or node.has_shared_history or not (report.replids and group.replids):
         return False
     if shares_history(group, node) or (report.primary[0] and not follows_external(group, node)):
         return False
