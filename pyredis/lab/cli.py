@@ -6,6 +6,8 @@
     pyredis lab run FILE --seed 7 --trace t.lab   run once, and save the trace
     pyredis lab run FILE --real --server b=redis-server   use real processes, with Redis as b
     pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
+    pyredis lab run FILE --story s.json           run once, and save the story
+    pyredis lab explain FILE --at 6s              print what each node believes and waits for
     pyredis lab show t.lab --node b --kind log    print a trace as text
     pyredis lab replay t.lab                      repeat a run, and compare all events
     pyredis lab shrink FILE --seed 7 -o small.txt find the smallest scenario that still fails
@@ -27,7 +29,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from pyredis.commands.table import command_table
 from pyredis.lab.checks.outcome import Outcome
@@ -40,6 +42,10 @@ from pyredis.lab.runner import KINDS, Runner, reduced_gc
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_time
+from pyredis.lab.scenario.tokenizer import Words
+from pyredis.lab.story.format import Story, StoryError, dumps, loads
+from pyredis.lab.story.recorder import record
+from pyredis.lab.story.summary import explain, list_milestones
 from pyredis.lab.world.trace import Record, Trace, read_trace, show_record
 from pyredis.lab.world.world import US_PER_S
 
@@ -93,6 +99,13 @@ def _parser(program: str) -> argparse.ArgumentParser:
     show.add_argument("--from", dest="start", type=float, default=0.0, metavar="SECONDS")
     show.add_argument("--until", type=float, default=1e12, metavar="SECONDS")
 
+    explained = commands.add_parser("explain", help="explain a run, or one moment of it")
+    explained.set_defaults(run=_explain)
+    explained.add_argument("file", help="a scenario, or a story whose name ends in .json")
+    explained.add_argument("--at", type=_time, metavar="TIME", help="a moment, such as 6.5s")
+    explained.add_argument("--seed", type=_seed, help="the random seed (default: 1)")
+    _add_without(explained)
+
     replay = commands.add_parser("replay", help="repeat the run of a trace and compare the events")
     replay.set_defaults(run=_replay)
     replay.add_argument("file", type=Path)
@@ -144,6 +157,7 @@ def _add_run(run: argparse.ArgumentParser) -> None:
         "--jobs", type=_count, default=1, help="number of worker processes (default: 1)"
     )
     run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to this file")
+    run.add_argument("--story", type=Path, metavar="OUT", help="write the story to this JSON file")
     run.add_argument("--real", action="store_true", help="use real processes, in real time")
     run.add_argument(
         "--server",
@@ -194,6 +208,13 @@ def _seconds(text: str) -> float:
     return float(text.removesuffix("s"))
 
 
+def _time(text: str) -> int:
+    def fail(expected: str, found: str) -> NoReturn:
+        raise argparse.ArgumentTypeError(f"expected {expected}")
+
+    return Words([text], fail).time()
+
+
 def _range(text: str) -> range:
     first, dots, last = text.partition("..")
     if not dots or not first or not last:
@@ -228,6 +249,13 @@ def _read(name: str) -> tuple[str, Scenario]:
     return text, scenario
 
 
+def _write(path: Path, data: bytes) -> None:
+    try:
+        path.write_bytes(data)
+    except OSError as error:
+        raise LabError(f"cannot write {path}: {error.strerror}") from error
+
+
 def _warnings(scenario: Scenario) -> Iterator[str]:
     """Yield warnings about probable mistakes: unknown commands, and steps after the end."""
     known = {entry.spec.name.split()[0] for entry in command_table().all()}
@@ -256,6 +284,8 @@ def _run(options: argparse.Namespace) -> int:
         raise LabError("--without cannot be combined with --real")
     if options.seeds is not None and (options.real or options.trace or options.verbose):
         raise LabError("--seeds cannot be combined with --real, --trace or --verbose")
+    if options.story and (options.real or options.seeds is not None):
+        raise LabError("--story cannot be combined with --real or --seeds")
     text, scenario = _read(options.file)
     runner = _runner(scenario.kind, options.without)
     programs = _parse_programs(options.server, scenario)
@@ -266,10 +296,15 @@ def _run(options: argparse.Namespace) -> int:
     trace = Trace(
         keep=options.trace is not None, on_record=_print_record if options.verbose else None
     )
+    story: Story | None = None
     if options.real:
         outcome = _run_real(options, scenario, runner.kind, trace, programs)
-    else:
+    elif options.story is None and (options.json or options.quiet):
         outcome = runner.run(scenario, options.seed, trace)
+    else:
+        outcome, story = record(scenario, options.seed, runner, trace)
+    if story is not None and options.story is not None:
+        _write(options.story, dumps(story).encode())
     if options.trace is not None:
         data = trace.encode(
             source=options.file,
@@ -278,14 +313,13 @@ def _run(options: argparse.Namespace) -> int:
             real=options.real,
             without=options.without or "",
         )
-        try:
-            options.trace.write_bytes(data)
-        except OSError as error:
-            raise LabError(f"cannot write {options.trace}: {error.strerror}") from error
+        _write(options.trace, data)
     if options.json:
         print(outcome.as_json())
     elif not (options.quiet and outcome.succeeded):
         print("\n".join(outcome.lines(options.file)))
+        if story is not None:
+            print("", *story["summary"], sep="\n")
     return 0 if outcome.succeeded else 1
 
 
@@ -353,6 +387,37 @@ def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -
     return 1 if failed else 0
 
 
+# Stories
+
+
+def _load_story(path: Path) -> Story:
+    """Read a story file. Raises LabError."""
+    try:
+        return loads(path.read_bytes())
+    except OSError as error:
+        raise LabError(f"cannot read {path}: {error.strerror}") from error
+    except StoryError as error:
+        raise LabError(f"{path}: {error}") from error
+
+
+def _explain(options: argparse.Namespace) -> int:
+    """Implement ``explain``: print all milestones of a run, or the state of its nodes at a time."""
+    if options.file.endswith(".json"):
+        if options.seed is not None or options.without:
+            raise LabError("--seed and --without apply to a scenario, not to a story")
+        story = _load_story(Path(options.file))
+    else:
+        scenario = _read(options.file)[1]
+        runner = _runner(scenario.kind, options.without)
+        check_config(scenario, scenario.servers, runner.kind)
+        story = record(scenario, 1 if options.seed is None else options.seed, runner).story
+    if options.at is not None and options.at > story["end"]:
+        raise LabError(f"--at {show_time(options.at)}: the run ends at {show_time(story['end'])}")
+    lines = list_milestones(story) if options.at is None else explain(story, options.at)
+    print("\n".join(lines))
+    return 0
+
+
 # Traces
 
 
@@ -380,15 +445,15 @@ def _show(options: argparse.Namespace) -> int:
     if absent:
         known = ", ".join(sorted(present))
         print(f"no events of kind {', '.join(absent)}; the trace has: {known}", file=sys.stderr)
-    for record in records:
-        time_us, kind, *rest = record
+    for each in records:
+        time_us, kind, *rest = each
         if not options.start * US_PER_S <= time_us <= options.until * US_PER_S:
             continue
         if kinds is not None and kind not in kinds:
             continue
         if options.node and not any(_mentions(value, options.node) for value in rest):
             continue
-        _print_record(record)
+        _print_record(each)
     return 0
 
 
@@ -445,10 +510,7 @@ def _shrink(options: argparse.Namespace) -> int:
     if options.output is None:
         print(head + render(found), end="")
     else:
-        try:
-            options.output.write_text(head + render(found), "utf-8")
-        except OSError as error:
-            raise LabError(f"cannot write {options.output}: {error.strerror}") from error
+        _write(options.output, (head + render(found)).encode())
         print(
             f"{shrinker.runs} runs: {len(found.nodes)} nodes, {len(found.loads)} clients and "
             f"{len(found.steps)} steps are left in {options.output}"

@@ -38,9 +38,17 @@ class Runner(NamedTuple):
         trace: Trace | None = None,
     ) -> Outcome:
         """Run a scenario in the simulator."""
+        with self.simulation(scenario, seed, trace) as simulation:
+            return simulation.run()
+
+    @contextlib.contextmanager
+    def simulation(
+        self, scenario: Scenario, seed: int, trace: Trace | None = None
+    ) -> Iterator[Simulation]:
+        """Provide a simulation that has not begun. The safeguards are disabled in the block."""
         kind = KINDS[scenario.kind]
         with without(each for each in kind.safeguards if each.name in self.disabled):
-            return Simulation(scenario, seed, trace, kind).run()
+            yield Simulation(scenario, seed, trace, kind)
 
     def run_seeds(
         self, scenario: Scenario, seeds: Sequence[int], jobs: int = 1

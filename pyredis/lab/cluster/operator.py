@@ -262,6 +262,8 @@ class Operator:
             name, *commands = request
             node, on_reply = self._run.nodes[name], partial(self._on_reply, job, number)
             self._run.trace.add(world.now_us, "fault", f"{name}: {'; '.join(commands)}")
+            if self._run.observer is not None:
+                self._run.observer.on_operator_command(job.words, name, "; ".join(commands))
             # A new connection for each pipeline, so that a MULTI without EXEC affects no other.
             connection = f"operator {number}" if commands[1:] else ""
             for left, command in enumerate(commands, 1 - len(commands)):

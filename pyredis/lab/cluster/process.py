@@ -9,7 +9,6 @@ node has received the vote.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.server.kind import ClusterKind
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
     from pyredis.lab.nodes.node import OnReply
     from pyredis.lab.world.network import Endpoint
-    from pyredis.ports.machine import Decision
 
 NODES_CONF: Final = "/etc/nodes.conf"
 
@@ -39,11 +37,6 @@ class SimClusterNode(SimDataNode):
     def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
         return ClusterProgram(self)
-
-    @cached_property
-    def decisions(self) -> list[tuple[int, Decision]]:
-        """The typed events of the node's rules, across restarts, each with its time in µs."""
-        return []
 
     @property
     def cluster(self) -> Cluster:

@@ -36,6 +36,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 if TYPE_CHECKING:
     from pyredis.lab.world.trace import Trace
+    from pyredis.ports.machine import Decision
 
 _SHORT_BLOCK_US: Final = US_PER_MS
 _SYNCING: Final = frozenset(("sync", "sync_directory"))
@@ -152,6 +153,7 @@ class SimNode:
         self.fault_free_us = 0  # the time from which no fault affects it; during a fault, its start
         self.exited_unexpectedly = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
+        self.decisions: list[tuple[int, Decision]] = []  # time and typed event, over all restarts
         self.on_defect: Callable[[str], None] = lambda text: None
         self.on_request: Callable[[SimNode, list[bytes]], None] | None = None  # before each command
         self.on_batch: Callable[[Any], None] | None = None  # after a batch, before its output

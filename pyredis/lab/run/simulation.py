@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final
+from typing import Final, Protocol
 
 from pyredis.client.replies import Failure, Reply, show
 from pyredis.keyspace.digest import data_digest
@@ -59,6 +59,19 @@ _DEFAULT_SYNC_US: Final = 100
 _EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive while a process exits
 
 
+class RunObserver(Protocol):
+    """An observer of what the scenario does to a run. It must not change the run."""
+
+    def on_step(self, step: Step) -> None:
+        """Handle a step that is about to be carried out."""
+
+    def after_step(self) -> None:
+        """Handle the end of that step."""
+
+    def on_operator_command(self, words: tuple[str, ...], node: str, command: str) -> None:
+        """Handle a command that the procedure for the action ``words`` sends to a node."""
+
+
 class Simulation:
     """A run of a scenario with one seed. It implements ``RunQueries``, which conditions query."""
 
@@ -78,6 +91,7 @@ class Simulation:
         self.world = World(seed)
         self.network = SimNetwork(self.world, self.trace, NetworkSettings())
         self.replies: dict[str, Reply] = {}
+        self.observer: RunObserver | None = None
         self._kind = kind
         self._outcome = Outcome(seed, self.scenario)
         if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
@@ -222,6 +236,13 @@ class Simulation:
                     f"{show_action(step.words)}: {args[0]} is {state.value}"
                 )
         self.trace.add(self.world.now_us, "fault", show_action(step.words))
+        if self.observer is not None:
+            self.observer.on_step(step)
+        self._apply(verb, args)
+        if self.observer is not None:
+            self.observer.after_step()
+
+    def _apply(self, verb: str, args: list[str]) -> None:
         if verb == "command":
             self._command(*args)
         elif verb == "partition":
@@ -240,7 +261,7 @@ class Simulation:
         elif verb == "network":
             self.network.settings.set(args)
         elif verb in OPERATIONS:
-            self._kind.operate(self, step.words)
+            self._kind.operate(self, (verb, *args))
         else:
             self._apply_to_node(verb, self.servers[args[0]], args[1:])
 

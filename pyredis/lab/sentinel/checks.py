@@ -78,9 +78,9 @@ class GroupChecks:
         """Check a Sentinel's new events and its state, which is on disk by now."""
         sentinel = node.sentinel
         known = self._read.get(node.name, 0)
-        self._read[node.name] = len(node.events)
+        self._read[node.name] = len(node.decisions)
         candidacies = self._candidacies.setdefault(sentinel.settings.my_id, {})
-        for _, event in node.events[known:]:
+        for _, event in node.decisions[known:]:
             if isinstance(event, VoteGranted) and event.candidate == sentinel.settings.my_id:
                 candidacies[event.epoch] = event.group
             if isinstance(event, GroupEvent) and event.group in sentinel.groups:

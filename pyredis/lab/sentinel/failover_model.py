@@ -117,7 +117,7 @@ class SentinelFailoverModel(FailoverModel):
         down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
         times = (
             time_us
-            for time_us, event in selection.sentinel.events
+            for time_us, event in selection.sentinel.decisions
             if isinstance(event, MarkedSdown)
             and (event.group, event.member.role) == (selection.group, Role.PRIMARY)
         )
@@ -150,7 +150,7 @@ class SentinelFailoverModel(FailoverModel):
         found = []
         for sentinel in self._sentinels():
             begun_us: dict[str, int] = {}  # by group
-            for time_us, event in sentinel.events:
+            for time_us, event in sentinel.decisions:
                 if isinstance(event, ElectionStarted):
                     begun_us[event.group] = time_us
                 elif (
@@ -173,7 +173,7 @@ class SentinelFailoverModel(FailoverModel):
             for words in (self.run.resolve(line).split() for line in lines)
             if words[1:3] in (["known-replica", selection.group], ["known-slave", selection.group])
         }
-        for time_us, event in selection.sentinel.events:
+        for time_us, event in selection.sentinel.decisions:
             if time_us >= selection.begun_us:
                 break
             if isinstance(event, ReplicaAdded) and event.group == selection.group:

@@ -42,7 +42,6 @@ class SimSentinelNode(SimNode):
     ) -> None:
         """Create the host. ``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
-        self.events: list[tuple[int, Decision]] = []  # time and typed event, over all restarts
         # Called at the end of a batch in which the Sentinel has logged, saved or decided something.
         self.on_change: Callable[[SimSentinelNode], None] | None = None
         self.current_program: SentinelProgram
@@ -87,7 +86,7 @@ class SentinelProgram(EngineProgram):
 
     def _record(self, event: Decision) -> None:
         self._has_changed = True
-        self._node.events.append((self._node.world.now_us, event))
+        self._node.decisions.append((self._node.world.now_us, event))
 
     def report(self) -> None:
         """Call the host's ``on_change`` callback if anything has happened since the last call."""

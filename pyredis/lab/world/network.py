@@ -248,6 +248,8 @@ class Endpoint:
             return
         if self.on_send is not None:
             self.on_send(self, data)
+        if self.network.on_send is not None:
+            self.network.on_send(self, data)
         if self._queue or self.flight_bytes + len(data) > self.network.settings.window_bytes:
             self._queue.append(data)
             self.unsent_bytes += len(data)
@@ -478,6 +480,7 @@ class SimNetwork:
         self.settings = settings or NetworkSettings()
         self.hosts: dict[str, NetworkHost] = {}  # by name and by address
         self.routes: dict[tuple[str, str], Route] = {}  # by the names of source and target
+        self.on_send: Callable[[Endpoint, bytes], None] | None = None  # observes all sent data
         self._numbers: dict[tuple[str, str], int] = {}
 
     def note(self, *what: str) -> None:

@@ -42,7 +42,7 @@ class Trace:
     ) -> None:
         """``keep``: keep all records. ``on_record`` is called with each record."""
         self._keep = keep
-        self._on_record = on_record
+        self.observers = [] if on_record is None else [on_record]  # called with each record
         self._fresh: list[Record] = []
         self._packed: list[bytes] = []
         self._hash = sha256()
@@ -56,8 +56,9 @@ class Trace:
         self._fresh.append(record)
         if len(self._fresh) >= _PART:
             self._pack_fresh()
-        if self._on_record is not None:
-            self._on_record(record)
+        if self.observers:
+            for observe in self.observers:
+                observe(record)
 
     def _pack_fresh(self) -> None:
         if self._fresh:

@@ -1,0 +1,56 @@
+"""The times in which a client got no service, derived from its acknowledged writes.
+
+An *outage* begins when a write is due that is not acknowledged before the next write is due. It
+ends with the next acknowledgement, or with the client's work. So its precision is the time between
+two writes: 100 ms for a mix of commands at 20 operations a second.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.client import Load, SimClient
+
+_CONNECTING: Final = 1  # a client's first operation only opens its connection
+
+
+class Gap(NamedTuple):
+    """An outage of one client."""
+
+    start_us: int
+    end_us: int
+    before: str  # the server that acknowledged the last write before it; "" if there is none
+    after: str  # the server that ended it; "" if it did not end
+
+
+def outages(client: SimClient, now_us: int) -> Iterator[Gap]:
+    """Yield the outages of a client until ``now_us``, in order. O(acknowledged writes)."""
+    load = client.load
+    per_write = 2 if load.mix else 1
+    due_us, before = _operation_us(load, load.start_us, _CONNECTING + per_write - 1), ""
+    marks = [(mark.time_us, mark.node) for mark in client.acknowledged.values()]
+    for time_us, node in (*marks, (min(now_us, load.end_us), "")):
+        if time_us > _operation_us(load, due_us, per_write):
+            yield Gap(due_us, time_us, before, node)
+        due_us, before = _operation_us(load, time_us, per_write), node
+
+
+def longest_outage_us(clients: Iterable[SimClient], now_us: int) -> int:
+    """Return the length of the longest outage of any of these clients; 0 if there is none."""
+    gaps = (gap for client in clients for gap in outages(client, now_us))
+    return max((gap.end_us - gap.start_us for gap in gaps), default=0)
+
+
+def _operation_us(load: Load, after_us: int, count: int) -> int:
+    """Return when the ``count``-th operation after ``after_us`` is due; idle times have none."""
+    interval_us, elapsed_us = load.interval_us, after_us - load.start_us
+    for _ in range(count):
+        elapsed_us += interval_us - elapsed_us % interval_us
+        if load.busy_us is not None:
+            busy_us, period_us = load.busy_us
+            if elapsed_us % period_us >= busy_us:
+                elapsed_us += period_us - elapsed_us % period_us
+                elapsed_us += -elapsed_us % interval_us
+    return load.start_us + elapsed_us

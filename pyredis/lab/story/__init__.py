@@ -1,0 +1,1 @@
+"""The story of a run: what each node sent, believed and decided, and what the clients saw."""

@@ -1,0 +1,187 @@
+"""The typed events of Sentinel and the cluster as plain values and sentences, and their sources."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from enum import Enum
+from pathlib import PurePath
+from string import Formatter
+from types import CodeType
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from pyredis.cluster.model import events as cluster
+from pyredis.cluster.model.view import Cluster
+from pyredis.lab.story.wording import duration, listed
+from pyredis.lab.world.world import US_PER_MS
+from pyredis.sentinel.model import events as sentinel
+from pyredis.sentinel.model.actions import Outbox
+
+if TYPE_CHECKING:
+    from pyredis.lab.story.journal import Journal
+    from pyredis.ports.machine import Decision
+
+PREDICATES: Final[dict[type[Decision], str]] = {
+    sentinel.MonitoringStarted: "began to monitor {primary} as {group}, with quorum {quorum}",
+    sentinel.GroupReset: "forgot the replicas and Sentinels of {group}",
+    sentinel.ReplicaAdded: "listed {replica} as a replica",
+    sentinel.MarkedSdown: (
+        "marked {member} as down (SDOWN): {reason:words} "
+        "(silent for {silence_ms:ms}, down-after {down_after_ms:ms})"
+    ),
+    sentinel.ClearedSdown: "saw {member} answer again, after {down_ms:ms} of SDOWN",
+    sentinel.MarkedOdown: (
+        "reached the quorum of {quorum} for {group} (ODOWN), counting {agreeing:list}"
+    ),
+    sentinel.ClearedOdown: "cleared ODOWN: the quorum of {quorum} no longer sees the primary down",
+    sentinel.TiltEntered: (
+        "entered TILT mode after a {reason:words} of {gap_ms:ms}, and stopped judging servers"
+    ),
+    sentinel.TiltExited: "left TILT mode",
+    sentinel.EpochAdvanced: "advanced to epoch {epoch}",
+    sentinel.ElectionScheduled: "scheduled an election in {delay_ms:ms} (rank {rank})",
+    sentinel.ElectionStarted: (
+        "started an election in epoch {epoch} to replace {primary}, "
+        "needing {needed} of {voters} votes"
+    ),
+    sentinel.VoteGranted: "voted for {candidate} in epoch {epoch}",
+    sentinel.VoteRefused: "refused to vote for {candidate} in epoch {epoch}: {reason:words}",
+    sentinel.VoteReceived: "learned that {voter} voted for {vote[leader]} in epoch {vote[epoch]}",
+    sentinel.Elected: "became the leader for {group} in epoch {epoch}",
+    sentinel.ElectionLost: "lost the election in epoch {epoch} (votes needed: {tally[needed]})",
+    sentinel.ReplicaIneligible: "excluded {replica} from the selection: {reason:words}",
+    sentinel.ReplicaSelected: "selected {replica} to replace {primary}",
+    sentinel.FailoverStateChanged: "moved the failover to {new:words}: {transition:words}",
+    sentinel.FailoverAborted: "aborted the failover of epoch {epoch}: {reason:words}",
+    sentinel.ReplicaPromoted: "promoted {replica} to primary in epoch {epoch}",
+    sentinel.PrimarySwitched: "began to send clients to {new} instead of {old}",
+    sentinel.ReconfigurationSent: "made {server} a replica of {primary}: {reason:words}",
+    cluster.MarkedPfail: (
+        "suspected {node_id} (PFAIL): silent for {silence_ms:ms}, node timeout {node_timeout_ms:ms}"
+    ),
+    cluster.MarkedFail: "marked {node_id} as failed (FAIL): {reports} reports, {needed} needed",
+    cluster.FailReceived: "learned from {sender_id} that {node_id} has failed",
+    cluster.PfailCleared: "saw {node_id} answer again, after {flagged_ms:ms} of PFAIL",
+    cluster.FailCleared: "saw {node_id} answer again, after {flagged_ms:ms} of FAIL",
+    cluster.ElectionScheduled: "scheduled an election in {delay_ms:ms} (rank {rank})",
+    cluster.ElectionStarted: (
+        "started an election in epoch {epoch} to replace {primary_id} (votes needed: {needed})"
+    ),
+    cluster.VoteReceived: "got the vote of {voter_id}: {votes} of {needed} in epoch {epoch}",
+    cluster.ElectionTimedOut: "lost the election in epoch {epoch}: {votes} of {needed} votes",
+    cluster.ElectionWon: (
+        "won the election in epoch {epoch} with the votes of {voter_ids:list}, "
+        "and replaced {primary_id}"
+    ),
+    cluster.ElectionCanceled: "canceled the election: {reason:words}",
+    cluster.VoteGranted: "voted for {candidate_id} in epoch {epoch}",
+    cluster.VoteRefused: "refused to vote for {candidate_id} in epoch {epoch}: {reason:words}",
+    cluster.ClaimWon: (
+        "assigned slots {slots} to {claimant_id} (config epoch {config_epoch}): {reason:words}"
+    ),
+    cluster.ClaimLost: "rejected the claim of {claimant_id} to slots {slots}: {reason:words}",
+    cluster.EpochCollisionResolved: (
+        "took config epoch {new_epoch}, because {other_id} also had {old_epoch}"
+    ),
+    cluster.RoleChanged: "became {primary_id:role}: {reason:words}",
+    cluster.ReplicaMigrated: "left {old_primary_id} for {new_primary_id}, which had no replica",
+    cluster.ClusterStateChanged: "{reason:service} ({reachable_voters} of {voters} voters reached)",
+    cluster.ManualFailoverStarted: "began a manual failover of {primary_id} ({mode:words})",
+    cluster.ManualFailoverPaused: "paused writes, so that {replica_id} can catch up",
+    cluster.ManualFailoverCaughtUp: "caught up with the paused primary at offset {offset}",
+    cluster.ManualFailoverTimedOut: "gave up the manual failover after {limit_ms:ms}",
+    cluster.SlotMigrationStarted: "began to {is_import:direction} slots {slots}",
+    cluster.SlotMigrationCompleted: "completed the {is_import:direction} of slots {slots}",
+    cluster.SlotMigrationAborted: "aborted the {is_import:direction} of slots {slots}: {error}",
+}
+"""What a node did. The past tense lets several nodes share a predicate: "s and t left ..."."""
+
+MAJOR: Final = frozenset(
+    "MarkedSdown MarkedOdown TiltEntered TiltExited Elected ElectionLost FailoverAborted "
+    "ReplicaPromoted MarkedPfail MarkedFail ElectionWon ElectionTimedOut RoleChanged "
+    "ReplicaMigrated SlotMigrationCompleted SlotMigrationAborted ManualFailoverTimedOut".split()
+)
+"""The rules whose decisions are milestones."""
+
+_PACKAGES: Final = ("sentinel", "cluster")
+_FORMATS: Final[dict[str, Callable[[Any], str]]] = {
+    "ms": lambda time_ms: duration(time_ms * US_PER_MS) if time_ms else "0 ms",
+    "list": listed,
+    "words": lambda name: name.lower().replace("_", " "),
+    "role": lambda primary: f"a replica of {primary}" if primary else "a primary",
+    "direction": lambda is_import: "import" if is_import else "export",
+    "service": lambda reason: (
+        f"stopped serving: {_FORMATS['words'](reason)}" if reason else "began to serve clients"
+    ),
+}
+
+
+class _Wording(Formatter):
+    def format_field(self, value: Any, format_spec: str) -> str:
+        return _FORMATS.get(format_spec, str)(value)
+
+
+def numbers_of(decision: Decision, journal: Journal) -> dict[str, Any]:
+    """Return the fields of a typed event as JSON values: enums and nodes become names."""
+
+    def plain(value: Any) -> Any:
+        if isinstance(value, Enum):
+            return value.name
+        if isinstance(value, sentinel.Member):
+            return journal.host(value.host)
+        if isinstance(value, tuple):
+            items, keys = list(map(plain, value)), getattr(value, "_fields", None)
+            return items if keys is None else dict(zip(keys, items, strict=True))
+        return journal.named(value) if isinstance(value, str) else value
+
+    return {each.name: plain(getattr(decision, each.name)) for each in dataclasses.fields(decision)}
+
+
+def predicate(decision: Decision, numbers: dict[str, Any]) -> str:
+    """Return the sentence for a decision, without its subject."""
+    return _Wording().vformat(PREDICATES[type(decision)], (), numbers)
+
+
+class Site(NamedTuple):
+    """The place in the source code that emitted a decision."""
+
+    code: CodeType
+    line: int
+
+    @property
+    def file(self) -> str:
+        """The path of the module as it is imported, such as "pyredis/sentinel/rules/tilt.py"."""
+        parts = PurePath(self.code.co_filename).parts
+        start = max((at for at, part in enumerate(parts) if part in _PACKAGES), default=-1)
+        is_in_lab = parts[start - 1] == "lab"  # a replacement for a safeguard
+        return "/".join(("pyredis", *parts[start - is_in_lab :]))
+
+
+@contextmanager
+def emission_sites() -> Iterator[dict[int, Site]]:
+    """Provide the site of each decision that is emitted in the ``with`` block, by its ``id()``.
+
+    Like ``run/safeguards.py``, this patches the whole process, so that the rules need no support.
+    """
+    sites: dict[int, Site] = {}
+
+    def traced(emit: Callable[[Any, Any], None]) -> Callable[[Any, Any], None]:
+        def traced_emit(self: object, decision: Decision) -> None:
+            frame = sys._getframe(1)
+            while frame.f_code.co_name.endswith("emit") and frame.f_back is not None:
+                frame = frame.f_back
+            sites[id(decision)] = Site(frame.f_code, frame.f_lineno)
+            emit(self, decision)
+
+        return traced_emit
+
+    originals: dict[Any, Any] = {Outbox: Outbox.emit, Cluster: Cluster.emit}
+    try:
+        for place, emit in originals.items():
+            place.emit = traced(emit)
+        yield sites
+    finally:
+        for place, emit in originals.items():
+            place.emit = emit

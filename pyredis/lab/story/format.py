@@ -1,0 +1,270 @@
+"""The format of a story: plain values that are saved as JSON. The types here are its definition.
+
+Times are integer microseconds of virtual time. Nodes have their names from the scenario, never IDs
+or addresses. Lists are in the order of time. ``VERSION`` changes when a key is removed or changes
+its meaning; readers must ignore keys and event types that they do not know.
+"""
+
+import json
+from functools import cache
+from types import UnionType
+from typing import (
+    Any,
+    Final,
+    NotRequired,
+    TypedDict,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+    is_typeddict,
+)
+
+VERSION: Final = 1
+MARKER: Final = "pyredis-story"
+"""The key that identifies a story. Its value is the version."""
+
+
+class StoryError(ValueError):
+    """A text is not a valid story. The message is one sentence for the user."""
+
+
+class Node(TypedDict):
+    """A host of the scenario."""
+
+    name: str
+    type: str  # "data", "sentinel" or "client"
+
+
+class Event(TypedDict):
+    """One thing that happened. ``EVENT_KEYS`` says which of the optional keys each type has."""
+
+    id: int  # its index in ``Story.events``
+    time: int
+    type: str
+    node: str  # "" if it concerns no single node
+    text: str  # one sentence
+    cause: int | None  # the ID of an earlier event
+    major: bool  # a milestone of the run
+    action: NotRequired[str]  # a step of the scenario, in its syntax
+    line: NotRequired[int]  # a fault's in the scenario (0 if random), a decision's in ``file``
+    nodes: NotRequired[list[str]]  # the hosts that a fault names
+    command: NotRequired[str]  # sent to ``node`` by an operator's procedure, such as ``reshard``
+    rule: NotRequired[str]  # the class of the typed event
+    numbers: NotRequired[dict[str, Any]]  # its fields
+    file: NotRequired[str]
+    function: NotRequired[str]
+    to: NotRequired[str]
+    arrived: NotRequired[int | None]  # None if the message was never delivered
+    name: NotRequired[str]  # of the command or packet type
+    fields: NotRequired[dict[str, Any]]
+    reply_to: NotRequired[int]  # absent if the request was a heartbeat
+    group: NotRequired[str]  # that a WHY answer is about; "" in a cluster
+    lines: NotRequired[list[str]]  # the whole WHY answer
+    status: NotRequired[str]  # "up", "down" or "paused"
+    kind: NotRequired[str]  # of the violated check
+
+
+EVENT_KEYS: Final = {
+    "fault": ("action", "line", "nodes"),
+    "command": ("command",),
+    "decision": ("rule", "numbers", "file", "line", "function"),
+    "message": ("to", "arrived", "name", "fields"),
+    "why": ("group", "lines", "file", "line", "function"),
+    "process": ("status",),
+    "violation": ("kind",),
+}
+
+Heartbeats = TypedDict(
+    "Heartbeats", {"from": str, "to": str, "name": str, "sent": list[int], "delay": list[int]}
+)
+"""The routine messages of one type between two hosts. A delay of -1 means never delivered."""
+
+
+class Deadline(TypedDict):
+    """A running timer."""
+
+    name: str
+    since: int
+    at: int
+
+
+class State(TypedDict, total=False):
+    """What a node is and believes. Each kind of node has only some of these keys."""
+
+    # All servers
+    status: str  # "up", "down" or "paused"
+    role: str  # "primary", "replica" or "sentinel"
+    primary: str | None  # the one that a replica follows, or that a Sentinel names
+    # Data nodes
+    offset: int  # of replication; sampled at most every 100 ms while nothing else happens
+    link: bool  # whether a replica's link is up
+    # Sentinels and cluster nodes
+    epoch: int
+    config_epoch: int
+    vote: str | None
+    suspects: list[str]  # SDOWN or PFAIL
+    failed: list[str]  # ODOWN or FAIL
+    phase: str  # of its election or failover, "tilt", or ""
+    deadline: Deadline | None  # the first timer that it waits for
+    # Sentinels
+    groups: dict[str, str]  # the primary of each; the keys for one group describe the first
+    # Cluster nodes
+    slots: list[list[int]]  # its own, as ranges
+    ok: bool  # whether it serves clients
+    primaries: list[str]  # the owners of slots, in its view
+    # Clients
+    server: str  # that acknowledged the last write
+    # The network
+    blocked: list[list[str]]  # routes: source and target
+    slow: list[list[Any]]  # routes: source, target and added delay
+
+
+class StateChange(TypedDict):
+    """The keys of a node's state that have changed."""
+
+    time: int
+    node: str  # "" is the network
+    set: State
+
+
+Phase = TypedDict(
+    "Phase", {"name": str, "from": int, "until": int, "text": str, "event": int | None}
+)
+"""A part of an outage, and the event that ends it; ``phases.py`` lists the names."""
+
+Outage = TypedDict(
+    "Outage",
+    {
+        "client": str,
+        "from": int,
+        "until": int,
+        "ended": bool,  # False if the client was never served again
+        "cause": int | None,  # a fault
+        "text": str,
+        "phases": list[Phase],  # they cover the outage without gaps
+    },
+)
+
+Writes = TypedDict(
+    "Writes",
+    {
+        "client": str,
+        "count": int,
+        "ranges": list[list[int]],  # of the writes' numbers: first and last
+        "nodes": list[str],  # that acknowledged them
+        "from": int,
+        "until": int,
+        "why": str,
+    },
+)
+
+
+class Loss(TypedDict):
+    """The acknowledged writes that were lost for one cause (``checks/losses.py``)."""
+
+    cause: str
+    count: int
+    text: str
+    writes: list[Writes]
+
+
+class Unavailable(TypedDict):
+    """Acknowledged writes that still exist, but that no primary serves at the end."""
+
+    client: str
+    count: int
+    where: str
+
+
+class Source(TypedDict):
+    """The source code of a function that made a decision."""
+
+    line: int  # of its first line
+    text: str
+
+
+class Story(TypedDict):
+    """Everything that is known about one run."""
+
+    title: str
+    source: str
+    seed: int
+    kind: str  # "replication", "sentinels" or "cluster"
+    scenario: str  # as text, with random faults expanded
+    without: list[str]  # the disabled safeguards
+    end: int
+    trace: str  # the hash
+    passed: bool
+    summary: list[str]
+    nodes: list[Node]
+    events: list[Event]
+    heartbeats: list[Heartbeats]
+    states: list[StateChange]
+    outages: list[Outage]
+    losses: list[Loss]
+    unavailable: list[Unavailable]
+    sources: dict[str, Source]  # by "file:function"
+
+
+def dumps(story: Story) -> str:
+    """Return a story as compact JSON, in ASCII."""
+    return json.dumps({MARKER: VERSION, **story}, separators=(",", ":"))
+
+
+def loads(text: str | bytes) -> Story:
+    """Parse and validate a story. Raises StoryError."""
+    try:
+        found = json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise StoryError("not a story: it is not valid JSON") from error
+    if not isinstance(found, dict) or MARKER not in found:
+        raise StoryError(f'not a story: the key "{MARKER}" is missing')
+    if (version := found.pop(MARKER)) != VERSION:
+        raise StoryError(f"unsupported story version {version!r:.20}, expected {VERSION}")
+    _check_type(found, Story, "")
+    story: Story = found  # type: ignore[assignment]
+    _check_references(story)
+    return story
+
+
+_hints = cache(get_type_hints)
+
+
+def _check_type(value: Any, expected: Any, path: str) -> None:
+    """Raise StoryError unless ``value`` has the type ``expected``; ``path`` is its place."""
+    if expected is Any:
+        return
+    origin, args = get_origin(expected) or expected, get_args(expected)
+    if origin in (Union, UnionType):  # all unions here have the form ``X | None``
+        if value is not None:
+            _check_type(value, args[0], path)
+        return
+    if type(value) is not (dict if is_typeddict(expected) else origin):
+        raise StoryError(f"damaged story: {path[1:]} has the wrong type")
+    if is_typeddict(expected):
+        for key, hint in _hints(expected).items():
+            if key in value:
+                _check_type(value[key], hint, f"{path}.{key}")
+            elif key in expected.__required_keys__:
+                raise StoryError(f"damaged story: {f'{path}.{key}'[1:]} is missing")
+    elif args:
+        for at, each in enumerate(value.values() if origin is dict else value):
+            if type(each) is not args[-1]:
+                _check_type(each, args[-1], f"{path}[{at}]")
+
+
+def _check_references(story: Story) -> None:
+    """Raise StoryError unless events are complete, and all IDs exist. Causes form no cycle."""
+    events = story["events"]
+    for at, event in enumerate(events):
+        for key in EVENT_KEYS.get(event["type"], ()):
+            if key not in event:
+                raise StoryError(f"damaged story: events[{at}].{key} is missing")
+        earlier = (event["cause"], event.get("reply_to"))
+        if event["id"] != at or any(each is not None and not 0 <= each < at for each in earlier):
+            raise StoryError(f"damaged story: events[{at}] has an invalid ID or cause")
+    for at, outage in enumerate(story["outages"]):
+        ids = (outage["cause"], *(phase["event"] for phase in outage["phases"]))
+        if any(each is not None and not 0 <= each < len(events) for each in ids):
+            raise StoryError(f"damaged story: outages[{at}] refers to an unknown event")

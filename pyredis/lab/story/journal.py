@@ -1,0 +1,59 @@
+"""The events of a story while it is recorded, and the names by which they refer to nodes."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from pyredis.lab.story.format import Event
+    from pyredis.lab.world.network import SimNetwork
+
+_ID_OR_ADDRESS: Final = re.compile(r"\b[0-9a-f]{40}\b|(\[[0-9a-f:.]+\]|[\w.]+):2?6379\b")
+
+
+class Journal:
+    """The list of events, with what is needed to give the next event its cause."""
+
+    def __init__(self, network: SimNetwork) -> None:
+        self.events: list[Event] = []
+        self.ids: dict[str, str] = {}  # the names of Sentinels and cluster nodes, by ID
+        self.inputs: dict[str, int] = {}  # by node: the message or command that it handles next
+        self.contexts: dict[str, int | None] = {}  # by node: the cause of what it sends now
+        self._network = network
+
+    @property
+    def now_us(self) -> int:
+        """The virtual time."""
+        return self._network.world.now_us
+
+    def add(
+        self, type_: str, node: str, text: str, cause: int | None, major: bool, **more: Any
+    ) -> Event:
+        """Add an event at the current time, and return it. ``more`` has the keys of its type."""
+        event: Event = {
+            "id": len(self.events),
+            "time": self.now_us,
+            "type": type_,
+            "node": node,
+            "text": text,
+            "cause": cause,
+            "major": major,
+        }
+        event.update(more)  # type: ignore[typeddict-item]
+        self.events.append(event)
+        return event
+
+    def host(self, address: str) -> str:
+        """Return the name of the host with this IP address or host name; else the argument."""
+        found = self._network.find(address)
+        return address if found is None else found.name
+
+    def named(self, text: str) -> str:
+        """Replace the IDs and the ``host:port`` addresses in a text by the names of the nodes."""
+        return _ID_OR_ADDRESS.sub(self._name, text)
+
+    def _name(self, match: re.Match[str]) -> str:
+        if match[1] is None:
+            return self.ids.get(match[0], match[0][:8])
+        return self.host(match[1].strip("[]"))

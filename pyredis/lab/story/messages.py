@@ -1,0 +1,267 @@
+"""The messages of a story, decoded from the bytes that hosts send to each other.
+
+Nearly all traffic is routine: PING, INFO, the clients' commands, the replication stream, and any
+message that says the same as the last one of its type between the same two hosts. These are
+*heartbeats*, of which only the times are kept. Every other message becomes an event.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from pyredis.client.replies import Failure, Reply, ReplyReader, show, text
+from pyredis.cluster.model import messages as bus
+from pyredis.cluster.model import packets, slots
+from pyredis.lab.story.wording import listed
+
+if TYPE_CHECKING:
+    from pyredis.lab.story.format import Event, Heartbeats
+    from pyredis.lab.story.journal import Journal
+    from pyredis.lab.world.network import Endpoint
+
+_PACKET_NAMES: Final = (
+    "PING PONG MEET FAIL PUBLISH AUTH_REQUEST AUTH_ACK UPDATE MFSTART MODULE PUBLISHSHARD".split()
+)
+_ASK_PEER: Final = "SENTINEL is-master-down-by-addr"
+_ASK_ADDRESS: Final = "SENTINEL get-master-addr-by-name"
+_ORDERS: Final = ("SLAVEOF", "REPLICAOF", "FAILOVER")
+_HELLO_CHANNEL: Final = b"__sentinel__:hello"
+_HELLO_FIELDS: Final = 8
+_REFUSALS: Final = (
+    *("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "READONLY", "MASTERDOWN", "LOADING"),
+    *("NOREPLICAS", "MISCONF", "BUSY", "NOAUTH", "NOMASTERLINK"),
+)
+"""Errors that describe the server. Others, such as WRONGTYPE, are a normal part of the workload."""
+
+
+class _Content(NamedTuple):
+    """A decoded message. Without a predicate it is a heartbeat."""
+
+    name: str
+    predicate: str = ""  # the sentence after the sender's name
+    fields: dict[str, Any] | None = None
+    topic: str | None = None  # if set, the message is a heartbeat unless it has news on this topic
+    is_major: bool = False
+
+
+class _Stream:
+    """One direction of a connection."""
+
+    def __init__(self, sender: str, receiver: str, is_bus: bool) -> None:
+        self.sender, self.receiver = sender, receiver
+        self.packets = packets.PacketReader() if is_bus else None
+        self.values = ReplyReader()
+        self.is_opaque = False  # it carries a snapshot or a replication stream
+        self.unanswered: deque[tuple[str, int | None]] = deque()  # the requests: name, event
+        self.sent_bytes = self.arrived_bytes = 0
+        # Each message with the offset of its end: an event, or a series and an index into it.
+        self.in_flight: deque[tuple[int, Event | tuple[Heartbeats, int]]] = deque()
+
+
+class MessageRecorder:
+    """An observer of the network that adds messages to a journal."""
+
+    def __init__(self, journal: Journal, clients: Collection[str]) -> None:
+        self.heartbeats: dict[tuple[str, str, str], Heartbeats] = {}
+        self._journal = journal
+        self._clients = clients
+        self._streams: dict[tuple[str, str], _Stream] = {}  # by connection and receiver
+        self._last: dict[tuple[str, str, str], str] = {}  # by sender, receiver and topic
+
+    def on_send(self, endpoint: Endpoint, data: bytes) -> None:
+        """Record the messages that end in ``data``, which a program sends now."""
+        sender, receiver = endpoint.host.name, endpoint.peer.host.name
+        if sender == receiver:
+            return
+        stream = self._streams.get((endpoint.name, receiver))
+        if stream is None:
+            is_bus = data.startswith(packets.SIGNATURE)
+            stream = self._streams[endpoint.name, receiver] = _Stream(sender, receiver, is_bus)
+        stream.sent_bytes += len(data)
+        if stream.is_opaque:
+            self._add(stream, _Content("stream"))
+            return
+        try:
+            if stream.packets is not None:
+                for packet in stream.packets.feed(data):
+                    self._add(stream, self._packet(packets.decode(packet), receiver))
+            elif endpoint.name.startswith(f"{sender}-"):
+                self._on_requests(stream, data)
+            else:
+                self._on_replies(stream, self._streams.get((endpoint.name, sender)), data)
+        except ValueError:  # such as the snapshot of a slot migration
+            stream.is_opaque = True
+
+    def on_arrival(self, connection: str, receiver: str, data: bytes) -> None:
+        """Record the arrival time of the messages that end in ``data``."""
+        stream = self._streams.get((connection, receiver))
+        if stream is None:
+            return
+        stream.arrived_bytes += len(data)
+        now_us = self._journal.now_us
+        while stream.in_flight and stream.in_flight[0][0] <= stream.arrived_bytes:
+            message = stream.in_flight.popleft()[1]
+            if isinstance(message, tuple):
+                series, at = message
+                series["delay"][at] = now_us - series["sent"][at]
+            else:
+                message["arrived"] = now_us
+                self._journal.inputs[receiver] = message["id"]
+
+    def _add(self, stream: _Stream, content: _Content, request: int | None = None) -> int | None:
+        """Record a message. Return the ID of its event, or None if it is a heartbeat."""
+        journal, sender, receiver = self._journal, stream.sender, stream.receiver
+        is_news = bool(content.predicate)
+        if content.topic is not None:
+            key = sender, receiver, content.topic
+            is_news = is_news and self._last.get(key) != content.predicate
+            self._last[key] = content.predicate
+        if not is_news:
+            series = self.heartbeats.setdefault(
+                (sender, receiver, content.name),
+                {"from": sender, "to": receiver, "name": content.name, "sent": [], "delay": []},
+            )
+            stream.in_flight.append((stream.sent_bytes, (series, len(series["sent"]))))
+            series["sent"].append(journal.now_us)
+            series["delay"].append(-1)
+            return None
+        cause = journal.contexts.get(sender) if request is None else request
+        event = journal.add(
+            "message",
+            sender,
+            f"{sender} {content.predicate}",
+            cause,
+            content.is_major,
+            to=receiver,
+            arrived=None,
+            name=content.name,
+            fields=content.fields or {},
+        )
+        if request is not None:
+            event["reply_to"] = request
+        stream.in_flight.append((stream.sent_bytes, event))
+        return event["id"]
+
+    # RESP
+
+    def _on_requests(self, stream: _Stream, data: bytes) -> None:
+        stream.values.receive(data)
+        for argv in stream.values.replies():
+            if isinstance(argv, list) and argv:
+                content = self._request(argv, stream)
+                stream.unanswered.append((content.name, self._add(stream, content)))
+
+    def _request(self, argv: list[Any], stream: _Stream) -> _Content:
+        name, to, journal = text(argv[0]).upper(), stream.receiver, self._journal
+        if name in ("SENTINEL", "CLUSTER") and len(argv) > 1:
+            name += " " + text(argv[1]).lower()
+        elif stream.sender in self._clients and name not in ("ROLE", "WAIT"):
+            return _Content("write")
+        if name == "PUBLISH" and argv[1] == _HELLO_CHANNEL:
+            return self._hello(argv[2], to)
+        if name == _ASK_PEER:
+            primary, epoch = journal.host(text(argv[2])), int(argv[4])
+            fields = {"primary": primary, "epoch": epoch, "candidate": journal.named(text(argv[5]))}
+            question = f"for a vote in epoch {epoch}"
+            if argv[5] == b"*":
+                question = f"whether {primary} is down"
+            return _Content(name, f"asked {to} {question}", fields, f"{name} {primary}")
+        if name == "PSYNC":
+            fields = {"replid": text(argv[1]), "offset": text(argv[2])}
+            wish = "a full sync" if argv[1] == b"?" else f"the stream from offset {text(argv[2])}"
+            return _Content(name, f"asked {to} for {wish}", fields)
+        if name in _ORDERS:
+            words = list(map(text, argv))
+            return _Content(name, f"sent {' '.join(words)} to {to}", {"arguments": words[1:]})
+        return _Content(name)
+
+    def _hello(self, payload: bytes, to: str) -> _Content:
+        parts = text(payload).split(",")
+        if len(parts) != _HELLO_FIELDS or parts[7] == "0":
+            return _Content("hello")
+        author, group = self._journal.named(parts[2]), parts[4]
+        primary, epoch = self._journal.host(parts[5]), int(parts[7])
+        fields = {"sentinel": author, "group": group, "primary": primary, "config_epoch": epoch}
+        news = f"sent {to} a hello: the primary of {group} is {primary} (config epoch {epoch})"
+        return _Content("hello", news, fields, f"hello {group}")
+
+    def _on_replies(self, stream: _Stream, requests: _Stream | None, data: bytes) -> None:
+        unanswered = deque() if requests is None else requests.unanswered
+        if unanswered and unanswered[0][0] == "PSYNC":
+            data = data.lstrip(b"\n")  # keep-alives, while the snapshot is prepared
+        stream.values.receive(data)
+        for reply in stream.values.replies():
+            if isinstance(reply, list) and reply[:2] == [b"message", _HELLO_CHANNEL]:
+                self._add(stream, self._hello(reply[2], stream.receiver))
+                continue
+            name, request = unanswered.popleft() if unanswered else ("", None)
+            content = self._reply(name, reply, stream.receiver)
+            self._add(stream, content._replace(topic=None) if request else content, request)
+            if name == "PSYNC" and not isinstance(reply, Failure):
+                stream.is_opaque = True
+                return
+
+    def _reply(self, name: str, reply: Reply, to: str) -> _Content:
+        """Decode the reply to a request of the type ``name``."""
+        if isinstance(reply, Failure):
+            kind, error = reply.partition(" ")[0], self._journal.named(reply)
+            if kind in _REFUSALS or name in (*_ORDERS, "PSYNC"):
+                is_major = to in self._clients
+                return _Content(kind, f"replied to {to}: {error}", {"error": error}, kind, is_major)
+        elif name == _ASK_PEER and isinstance(reply, list):
+            down, vote, epoch = reply[0] == 1, self._journal.named(text(reply[1])), reply[2]
+            answer = f"replied to {to}: the primary is {'down' if down else 'not down'}"
+            answer += "" if vote == "*" else f"; its vote in epoch {epoch} is for {vote}"
+            return _Content("reply", answer, {"down": down, "vote": vote, "epoch": epoch}, name)
+        elif name == _ASK_ADDRESS and isinstance(reply, list):
+            primary = self._journal.host(text(reply[0]))
+            return _Content("reply", f"sent {to} to {primary}", {"primary": primary}, name)
+        elif name == "PSYNC":
+            kind = text(reply).partition(" ")[0]
+            sync = "partial" if kind == "CONTINUE" else "full"
+            return _Content(
+                kind, f"began a {sync} sync of {to}", {"reply": text(reply)}, None, True
+            )
+        elif name in _ORDERS:
+            return _Content("reply", f"accepted the {name} of {to}", {"reply": show(reply)})
+        return _Content("PONG" if name == "PING" else "reply")
+
+    # The cluster bus
+
+    def _packet(self, message: bus.Message, to: str) -> _Content:
+        named, header, body = self._journal.named, message.header, message.body
+        name, epoch = _PACKET_NAMES[message.type], message.current_epoch
+        fields = {"epoch": epoch, "config_epoch": header.config_epoch, "offset": message.offset}
+        if isinstance(body, bus.Heartbeat):
+            return self._heartbeat(name, header, body, to, fields)
+        if isinstance(body, bus.Failure):
+            node = named(body.node_id)
+            return _Content(name, f"notified {to} that {node} has failed", {**fields, "node": node})
+        if isinstance(body, bus.Update):
+            node, owned = named(body.node_id), slots.describe(body.slots)
+            news = f"notified {to} that {node} has slots {owned} (config epoch {body.config_epoch})"
+            return _Content(name, news, {**fields, "node": node, "slots": owned})
+        predicates = {
+            bus.AUTH_REQUEST: f"asked {to} for a vote in epoch {epoch}",
+            bus.AUTH_ACK: f"sent its vote to {to} in epoch {epoch}",
+            bus.MFSTART: f"asked {to} to pause writes for a manual failover",
+        }
+        return _Content(name, predicates.get(message.type, ""), fields, name)
+
+    def _heartbeat(
+        self, name: str, header: bus.Header, body: bus.Heartbeat, to: str, fields: dict[str, Any]
+    ) -> _Content:
+        """Decode PING, PONG or MEET, which is news if the sender's role or suspects changed."""
+        named = self._journal.named
+        down = (each for each in body.gossip if each.flags & (bus.PFAIL | bus.FAILED))
+        suspects = sorted(named(bus.text(each.raw_id)) for each in down)
+        primary, owned = named(header.primary_id), slots.describe(header.slots)
+        news = f"has slots {owned or 'none'} (config epoch {header.config_epoch})"
+        if primary:
+            news = f"is a replica of {primary}"
+        if suspects:
+            news += f" and suspects {listed(suspects)}"
+        fields |= {"primary": primary or None, "slots": owned, "suspects": suspects}
+        return _Content(name, f"reported to {to} that it {news}", fields, "header")

@@ -1,0 +1,180 @@
+"""The outages of a story, each split into the phases of the failover that ended it.
+
+    detect      until the first node suspects the primary (SDOWN, PFAIL)
+    tilt        until the Sentinels that were in TILT mode leave it
+    agree       until enough nodes agree (ODOWN, FAIL)
+    elect       until a leader or a replica has won an election
+    promote     until the leader sees its replica as the primary (Sentinel only)
+    wait        until a step of the scenario ends the outage, or without end
+    reconnect   until the client's next write is acknowledged
+
+An outage has only the phases that took place in it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.clients.outages import Gap, outages
+from pyredis.lab.story.wording import duration
+from pyredis.lab.world.world import US_PER_MS
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.client import Load, SimClient
+    from pyredis.lab.story.format import Event, Outage, Phase
+
+SHORTEST_US: Final = 200 * US_PER_MS
+"""A story leaves out shorter outages, such as those of a redirection or a reconnection."""
+_REPAIRS: Final = ("heal", "start", "resume", "free-disk", "repair-resolver")
+
+
+def find_outages(
+    clients: Iterable[SimClient], events: Sequence[Event], end_us: int
+) -> list[Outage]:
+    """Return the outages of these clients, in the order of their starts."""
+    relevant = [each for each in events if each["type"] != "message" or "error" in each["fields"]]
+    found = [
+        _outage(client.load, gap, [each for each in relevant if each["time"] <= gap.end_us])
+        for client in clients
+        for gap in outages(client, end_us)
+        if gap.end_us - gap.start_us >= SHORTEST_US
+    ]
+    return sorted(found, key=lambda outage: outage["from"])
+
+
+def _outage(load: Load, gap: Gap, events: list[Event]) -> Outage:
+    """Describe an outage; ``events`` are those up to its end."""
+    fault = _fault(load, gap, events)
+    since_us = gap.start_us if fault is None else min(gap.start_us, fault["time"])
+    events = [each for each in events if load.group in ("", _group(each) or load.group)]
+    recent = [each for each in events if each["time"] >= since_us]
+    ends = list(_failover(gap, recent)) if load.finds_primary else []
+    steps = [each for each in recent if each["type"] == "fault" and each is not fault]
+    is_replaced = any(event.get("rule") in ("ReplicaPromoted", "ElectionWon") for _, event in ends)
+    if gap.after and steps and not is_replaced:
+        named = (each for each in steps[::-1] if gap.after in each["nodes"] or not each["nodes"])
+        ends.append(("wait", next(named, steps[-1])))
+
+    phases: list[Phase] = []
+    start_us = gap.start_us
+    for name, event in sorted(ends, key=lambda end: end[1]["id"]):
+        if event["time"] >= start_us:
+            text = _ending(name, event, events)
+            phases.append(_phase(name, start_us, event["time"], text, event["id"]))
+            start_us = event["time"]
+    if gap.after:
+        text = f"until {gap.after} acknowledged a write of {load.name}"
+    else:
+        text = _obstacle(load, events, is_replaced)
+    refusals = [each for each in events if each.get("to") == load.name and each["time"] >= start_us]
+    if refusals:
+        text += f"; {refusals[-1]['node']} had replied: {refusals[-1]['fields']['error']}"
+    name = "reconnect" if gap.after and phases else "wait"
+    phases.append(_phase(name, start_us, gap.end_us, text, None))
+
+    length = duration(gap.end_us - gap.start_us)
+    text = f"{load.name} had no service for {length} from {seconds(gap.start_us)}"
+    text += "" if fault is None else f", after '{fault['action']}'"
+    return {
+        "client": load.name,
+        "from": gap.start_us,
+        "until": gap.end_us,
+        "ended": bool(gap.after),
+        "cause": None if fault is None else fault["id"],
+        "text": text if gap.after else f"{text}, and was never served again",
+        "phases": phases,
+    }
+
+
+def _phase(name: str, start_us: int, end_us: int, text: str, event: int | None) -> Phase:
+    return {"name": name, "from": start_us, "until": end_us, "text": text, "event": event}
+
+
+def _ending(name: str, event: Event, events: list[Event]) -> str:
+    """Return the text of the phase that ``event`` ends."""
+    if name == "wait":
+        return f"until the step '{event['action']}'"
+    if name == "tilt":
+        entered = next((each for each in events if each["id"] == event["cause"]), event)
+        fault = next((each for each in events if each["id"] == entered["cause"]), None)
+        reason = f" (after '{fault['action']}')" if fault and "action" in fault else ""
+        return f"no quorum until {event['text']}{reason}, in which it reports no server as down"
+    return f"until {event['text']}"
+
+
+def _group(event: Event) -> str:
+    """Return the Sentinel group that an event is about, or ""."""
+    return str(event.get("group") or event.get("numbers", {}).get("group", ""))
+
+
+def _fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
+    """Return the last fault before an outage, preferably one of the client or its server."""
+    faults = [
+        each
+        for each in reversed(events)
+        if each["type"] == "fault"
+        and each["time"] <= gap.start_us + load.interval_us
+        and each["action"].partition(" ")[0] not in _REPAIRS
+    ]
+    # Of simultaneous faults, the one that hit this client.
+    latest = [each for each in faults if each["time"] == faults[0]["time"]]
+    own = (each for each in latest if {gap.before, load.name}.intersection(each["nodes"]))
+    return next(own, latest[0] if latest else None)
+
+
+def _failover(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]]:
+    """Yield the names of the failover's phases, each with the decision that ends it."""
+
+    def decided(*rules: str) -> list[Event]:
+        return [each for each in events if each.get("rule") in rules]
+
+    def concerns(event: Event) -> bool:
+        numbers = event["numbers"]
+        subject = numbers.get("member") or numbers.get("node_id") or numbers.get("primary_id")
+        return subject in (None, gap.before) or not gap.before
+
+    suspected = list(filter(concerns, decided("MarkedSdown", "MarkedPfail")))[:1]
+    agreed = list(filter(concerns, decided("MarkedOdown", "MarkedFail")))[:1]
+    promoted = decided("ReplicaPromoted")[-1:]
+    elected = list(filter(concerns, decided("Elected", "ElectionWon")))
+    if promoted:
+        elected = [each for each in elected if each["id"] < promoted[0]["id"]]
+    elif elected and elected[-1]["rule"] == "Elected":
+        elected = elected[:1]  # later leaders have only repeated its attempt
+    tilted = [each for each in decided("TiltExited") if agreed and each["id"] < agreed[0]["id"]][
+        -1:
+    ]
+    for name, found in (
+        ("detect", suspected),
+        ("tilt", tilted),
+        ("agree", agreed),
+        ("elect", elected[-1:]),
+        ("promote", promoted),
+    ):
+        yield from ((name, event) for event in found)
+
+
+def _obstacle(load: Load, events: list[Event], is_replaced: bool) -> str:
+    """Explain an outage without an end, by the WHY answer of a node that could end it."""
+    if not load.finds_primary:
+        return f"{load.name} writes only to {' or '.join(load.targets)}"
+    if is_replaced:
+        return f"{load.name} did not reach the new primary"
+    status = {each["node"]: each["status"] for each in events if each["type"] == "process"}
+    answers = {each["node"]: each for each in events if each["type"] == "why"}
+    if not answers:
+        return "plain replication has no automatic failover"
+    running = [each for node, each in answers.items() if status[node] == "up"]
+    if not running:
+        return "no node runs that could start a failover"
+    # In a cluster, the state of a node says more than why it is not a candidate.
+    failing = [
+        (each["id"], each["node"], line.removeprefix("state: "))
+        for each in running
+        for line in each["lines"]
+        if line.startswith("state: fail")
+    ]
+    _, node, reason = max(failing or [(each["id"], each["node"], each["text"]) for each in running])
+    return f"no failover, according to {node}: {reason}"

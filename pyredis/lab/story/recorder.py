@@ -1,0 +1,280 @@
+"""The recorder, which observes a simulation and writes its story.
+
+    outcome, story = record(scenario, seed)
+
+The recorder schedules nothing, draws no random number and sends no command, so a run has the same
+trace with and without it.
+
+**Causes.** A decision is caused by the node's previous decision in the same batch, or else by the
+message or command that began the batch. If a timer or a heartbeat began it, the cause is inferred:
+for a suspicion the last fault of the suspected node, for TILT the last fault of the Sentinel, and
+otherwise the node's last decision or fault, which is what set the timer.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+
+from pyredis.lab.checks.losses import ranges
+from pyredis.lab.clients.outages import longest_outage_us
+from pyredis.lab.runner import Runner
+from pyredis.lab.scenario.render import render, show_action
+from pyredis.lab.story import views
+from pyredis.lab.story.decisions import MAJOR, Site, emission_sites, numbers_of, predicate
+from pyredis.lab.story.journal import Journal
+from pyredis.lab.story.messages import MessageRecorder
+from pyredis.lab.story.phases import find_outages
+from pyredis.lab.story.summary import summarize
+from pyredis.lab.story.wording import counted
+from pyredis.lab.world.world import US_PER_MS
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.outcome import Outcome
+    from pyredis.lab.nodes.node import SimNode
+    from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.scenario.model import Scenario, Step
+    from pyredis.lab.story.format import Event, Loss, Source, State, StateChange, Story, Writes
+    from pyredis.lab.world.trace import Record, Trace
+    from pyredis.ports.machine import Decision
+
+_SAMPLE_US: Final = 100 * US_PER_MS  # for a node that decides nothing and gets only heartbeats
+_DURATION: Final = re.compile(r"-?[\d.]+ m?s\b")
+_STATUS: Final = {
+    "up": ("up", "started"),
+    "down": ("down", "went down"),
+    "pause": ("paused", "was paused"),
+    "resume": ("up", "resumed"),
+}
+
+
+class Recording(NamedTuple):
+    """The result of a run, and its story."""
+
+    outcome: Outcome
+    story: Story
+
+
+def record(
+    scenario: Scenario, seed: int, runner: Runner | None = None, trace: Trace | None = None
+) -> Recording:
+    """Run a scenario in the simulator, as ``runner.run`` does, and record its story."""
+    runner = runner or Runner()
+    with runner.simulation(scenario, seed, trace) as run, emission_sites() as sites:
+        recorder = _Recorder(run, sites)
+        outcome = run.run()
+    return Recording(outcome, recorder.story(outcome, runner.disabled))
+
+
+class _Recorder:
+    """The observer of one simulation. It implements ``RunObserver``."""
+
+    def __init__(self, run: Simulation, sites: dict[int, Site]) -> None:
+        self._run = run
+        self._sites = sites
+        self._journal = Journal(run.network)
+        self._messages = MessageRecorder(self._journal, run.clients)
+        self._changes: list[StateChange] = []
+        self._states: dict[str, views.State] = {}
+        self._sources: dict[str, Source] = {}
+        self._faults: list[Event] = []
+        self._operations: dict[tuple[str, ...], int] = {}  # the last step with these words
+        # By node
+        self._decided = dict.fromkeys(run.servers, 0)  # how many of its decisions are recorded
+        self._last: dict[str, int] = {}  # its last decision, or its start
+        self._tilts: dict[str, int] = {}  # its last TiltEntered
+        self._sampled_us: dict[str, int] = {}
+        self._answers: dict[tuple[str, str], str] = {}  # by node and group: WHY without durations
+        run.observer = self
+        run.network.on_send = self._messages.on_send
+        run.trace.observers.append(self._on_record)
+        for node in run.servers.values():
+            node.on_batch = partial(self._on_batch, node.on_batch)
+
+    # The scenario and the trace
+
+    def on_step(self, step: Step) -> None:
+        """Record a step of the scenario, just before it is carried out."""
+        verb, *args = step.words
+        words = re.split("[,/]", ",".join(args[:1] if verb == "command" else args))
+        nodes = [each for each in words if each in self._run.servers or each in self._run.clients]
+        action, node = show_action(step.words), nodes[0] if len(nodes) == 1 else ""
+        event = self._journal.add(
+            "fault", node, action, None, True, action=action, line=step.line, nodes=nodes
+        )
+        self._faults.append(event)
+        self._operations[step.words] = event["id"]
+        if verb == "command":
+            self._journal.inputs[node] = event["id"]
+
+    def after_step(self) -> None:
+        """Record the state of the network, which only steps change."""
+        self._set("", views.network_state(self._run.network))
+
+    def on_operator_command(self, words: tuple[str, ...], node: str, command: str) -> None:
+        """Record a command that the procedure for the action ``words`` sends to a node."""
+        journal = self._journal
+        command = journal.named(re.sub(r"([\d.]+) 6379", r"\1:6379", command))
+        text, cause = f"the operator sent {command} to {node}", self._operations.get(words)
+        is_major = "KEYSINSLOT" not in command
+        event = journal.add("command", node, text, cause, is_major, command=command)
+        journal.inputs[node] = event["id"]
+
+    def _on_record(self, record: Record) -> None:
+        kind, journal = record[1], self._journal
+        if kind == "data":
+            self._messages.on_arrival(*record[2:])
+        elif kind == "ack":
+            client = self._run.clients[record[2]]
+            self._set(client.name, {"server": client.acknowledged[record[3]].node})
+        elif kind in _STATUS:
+            name, (status, verb) = record[2], _STATUS[kind]
+            text = f"{name} {verb}" + (f" ({record[3]})" if kind == "down" else "")
+            is_major = kind == "down" and self._run.servers[name].exited_unexpectedly
+            event = journal.add("process", name, text, self._fault(name), is_major, status=status)
+            self._last[name] = event["id"]
+            self._sampled_us.pop(name, None)
+            self._set(name, {"status": status})
+            journal.inputs.pop(name, None)
+        elif kind == "fail":
+            text = f"the check '{record[2]}' failed: {record[3].splitlines()[0]}"
+            journal.add("violation", "", text, None, True, kind=record[2])
+
+    def _fault(self, *names: str) -> int | None:
+        """Return the last fault of the first of these nodes that had one."""
+        faults = (each for name in names for each in self._faults[::-1] if name in each["nodes"])
+        return next((each["id"] for each in faults), None)
+
+    # Nodes
+
+    def _on_batch(self, previous: Callable[[Any], None] | None, node: SimNode) -> None:
+        if previous is not None:
+            previous(node)
+        journal, name = self._journal, node.name
+        journal.ids[views.node_id(node)] = name
+        journal.ids.pop("", None)
+        cause = journal.inputs.pop(name, None)
+        for _, decision in node.decisions[self._decided[name] :]:
+            cause = self._last[name] = self._add_decision(name, decision, cause)
+        self._decided[name] = len(node.decisions)
+        journal.contexts[name] = self._last[name] if cause is None else cause
+        if cause is not None or journal.now_us >= self._sampled_us.get(name, 0):
+            self._sampled_us[name] = journal.now_us + _SAMPLE_US
+            changed = self._set(name, views.node_state(node, journal))
+            # While a node suspects another, its answer also depends on what its peers report.
+            if changed.keys() - {"offset"} or self._states[name].get("suspects"):
+                self._ask_why(node)
+
+    def _add_decision(self, name: str, decision: Decision, cause: int | None) -> int:
+        journal, rule = self._journal, type(decision).__name__
+        numbers, site = numbers_of(decision, journal), self._sites.pop(id(decision))
+        is_major = rule in MAJOR and numbers.get("reason") != "ELECTED"  # ElectionWon says that
+        if rule in ("MarkedSdown", "MarkedPfail"):
+            suspect = numbers.get("member") or numbers["node_id"]
+            cause = self._fault(suspect, name)
+            # After a failover, a Sentinel marks the old primary again, now as a replica.
+            is_major = suspect not in self._states[name].get("suspects", ())
+        elif rule == "TiltEntered":
+            cause, self._tilts[name] = self._fault(name), len(journal.events)
+        elif rule == "TiltExited":
+            cause = self._tilts.get(name)
+        elif cause is None:
+            cause = self._last[name]
+        text = f"{name} {predicate(decision, numbers)}"
+        keys = {"rule": rule, "numbers": numbers, **self._place(site)}
+        return journal.add("decision", name, text, cause, is_major, **keys)["id"]
+
+    def _place(self, site: Site) -> dict[str, Any]:
+        """Return the keys that locate an event in the source code, and record that code."""
+        file, function = site.file, site.code.co_name
+        if (key := f"{file}:{function}") not in self._sources:
+            lines, first = inspect.getsourcelines(site.code)
+            self._sources[key] = {"line": first, "text": "".join(lines)}
+        return {"file": file, "line": site.line, "function": function}
+
+    def _set(self, name: str, state: views.State) -> views.State:
+        """Record the keys of a node's state that have changed, and return them."""
+        known = self._states.setdefault(name, {})
+        changed = {key: new for key, new in state.items() if key not in known or known[key] != new}
+        if changed:
+            known |= changed
+            change = cast("State", changed)
+            self._changes.append({"time": self._journal.now_us, "node": name, "set": change})
+        return changed
+
+    def _ask_why(self, node: SimNode) -> None:
+        journal, name = self._journal, node.name
+        for group, lines in views.why(node, journal):
+            decisive = (
+                each for each in lines if each.startswith(("failover", "state", "suspects"))
+            )
+            answer = _DURATION.sub("", "\n".join(decisive))
+            if answer != self._answers.get((name, group)):
+                self._answers[name, group] = answer
+                text = lines[0].removeprefix("failover: ")
+                code = views.why_code(node)
+                keys = {
+                    "group": group,
+                    "lines": lines,
+                    **self._place(Site(code, code.co_firstlineno)),
+                }
+                journal.add("why", name, text, self._last[name], False, **keys)
+
+    # The result
+
+    def story(self, outcome: Outcome, without: tuple[str, ...]) -> Story:
+        """Return the story of the finished run."""
+        run, scenario, events = self._run, outcome.scenario, self._journal.events
+        hosts = {"data": scenario.nodes, "sentinel": scenario.sentinels, "client": (*run.clients,)}
+        clients, end_us = run.clients.values(), run.world.now_us
+        story: Story = {
+            "title": scenario.title,
+            "source": scenario.source,
+            "seed": outcome.seed,
+            "kind": scenario.kind,
+            "scenario": render(scenario),
+            "without": [*without],
+            "end": end_us,
+            "trace": outcome.trace_hash,
+            "passed": outcome.succeeded,
+            "summary": [],
+            "nodes": [{"name": name, "type": kind} for kind in hosts for name in hosts[kind]],
+            "events": events,
+            "heartbeats": [*self._messages.heartbeats.values()],
+            "states": self._changes,
+            "outages": find_outages(clients, events, end_us),
+            "losses": [*_losses(outcome)],
+            "unavailable": [
+                {"client": client, "count": count, "where": where}
+                for client, found in run.checkers.findings.items()
+                for where, count in found.unavailable.items()
+            ],
+            "sources": self._sources,
+        }
+        longest_us = longest_outage_us(clients, end_us)
+        story["summary"] = summarize(story, outcome.counters["acked"], longest_us)
+        return story
+
+
+def _losses(outcome: Outcome) -> Iterator[Loss]:
+    """Yield the lost writes, grouped by cause."""
+    by_cause: dict[str, list[Writes]] = {}
+    for lost in outcome.lost:
+        by_cause.setdefault(lost.cause, []).append(
+            {
+                "client": lost.client,
+                "count": len(lost.numbers),
+                "ranges": [[*each] for each in ranges(lost.numbers)],
+                "nodes": [*lost.nodes],
+                "from": lost.first_us,
+                "until": lost.last_us,
+                "why": lost.why,
+            }
+        )
+    for cause, writes in by_cause.items():
+        count = sum(each["count"] for each in writes)
+        text = f"{counted(count, 'write')} ({cause}): {writes[0]['why']}"
+        yield {"cause": cause, "count": count, "text": text, "writes": writes}

@@ -1,0 +1,235 @@
+"""A story as text: the summary that ends ``lab run``, and the answer of ``lab explain``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.story.wording import counted, duration, listed
+
+if TYPE_CHECKING:
+    from pyredis.lab.story.format import Event, Outage, Story
+
+_MILESTONES_MAX: Final = 10
+_CLIENTS_MAX: Final = 3
+_RECENT: Final = 5
+_MINOR_SHARE: Final = 0.05  # a shorter phase of an outage gets no explanation in the summary
+_SLOT: Final = re.compile(r"(?<=SLOT )\d+")
+_NUMBER: Final = re.compile(r"(?<!\w)\d[\d.]*( m?s\b)?")
+
+
+def summarize(story: Story, acknowledged: int, longest_us: int) -> list[str]:
+    """Return about ten lines: the milestones, the outages and the losses.
+
+    ``acknowledged`` counts the writes of all clients. ``longest_us`` is their longest outage, which
+    may be too short to be in the story.
+    """
+    lines = ["What happened", *_milestones(story["events"])]
+    if not any(node["type"] == "client" for node in story["nodes"]):
+        return [*lines, "No client ran, so the run shows no outage and no loss."]
+    return [*lines, *_outages(story["outages"], longest_us), *_losses(story, acknowledged)]
+
+
+def _milestones(events: Sequence[Event]) -> Iterator[str]:
+    """Yield a line for each group of similar major events; only the most important of many."""
+    first_step = next((each["id"] for each in events if each["type"] == "fault"), 0)
+    groups: dict[object, list[Event]] = {}
+    last_step = 0  # the time of the last step that was not a repetition
+    for event in events[first_step:]:
+        if event["major"]:
+            key = _similarity(event, last_step)
+            if event["type"] == "fault" and key not in groups:
+                last_step = event["time"]
+            groups.setdefault(key, []).append(event)
+    kept = sorted(groups.values(), key=lambda group: _priority(group[0]))[:_MILESTONES_MAX]
+    for group in sorted(kept, key=lambda group: group[0]["id"]):
+        yield _line(group[0]["time"], _merged(group))
+    if len(kept) < len(groups):
+        yield f"{'...':>12}  and {len(groups) - len(kept)} more, which 'pyredis lab explain' lists"
+    elif not kept:
+        yield "  no fault, and no change of role"
+
+
+def _priority(event: Event) -> int:
+    """Return how important a milestone is in a summary that cannot have all; 0 is the most."""
+    if event["type"] == "violation":
+        return 0
+    if event["type"] == "fault" or event.get("rule") in ("ReplicaPromoted", "ElectionWon"):
+        return 1
+    return 2 if event["type"] in ("decision", "process") else 3
+
+
+def _similarity(event: Event, last_step: int) -> object:
+    """Return a key that is equal for the events that share a line of the summary."""
+    if event["type"] == "fault":
+        return event["line"] or event["id"]
+    if event["type"] == "command":
+        return _SLOT.sub("", event["command"].partition(" KEYS ")[0])
+    numbers = event.get("numbers", {})
+    if event["type"] == "decision":
+        subject = (numbers.get(key) for key in ("group", "member", "node_id", "primary_id"))
+        step = None if event["rule"].startswith("Tilt") else last_step
+        return event["rule"], *subject, numbers.get("replica"), step
+    return _NUMBER.sub("", event["text"]), last_step
+
+
+def _merged(group: list[Event]) -> str:
+    """Return the sentence of the first event, with the other nodes or the number of repetitions."""
+    first, nodes = group[0], [each["node"] for each in group]
+    text = first["text"]
+    if first["type"] == "command":
+        text = f"operator to {listed(nodes)}: {_short_command(group)}"
+    elif first["type"] == "decision" and first["rule"].startswith("Tilt"):
+        text = listed(nodes) + text.removeprefix(first["node"])
+    elif others := [each for each in nodes if each != first["node"]]:
+        text += f"; so did {listed(others)}"
+    if len(set(nodes)) < len(nodes):
+        text += f" ({len(group)} like this, until {seconds(group[-1]['time'])})"
+    return text
+
+
+def _short_command(group: list[Event]) -> str:
+    """Return the first command of a group; of MIGRATE, the number of keys instead of the names."""
+    words = group[0]["command"].split()
+    if words[0] != "MIGRATE":
+        return group[0]["command"]
+    keys = sum(len(each["command"].partition(" KEYS ")[2].split()) for each in group)
+    return f"MIGRATE {counted(keys, 'key')} to {words[1]}"
+
+
+def _line(time_us: int, text: str) -> str:
+    return f"{seconds(time_us):>12}  {text}"
+
+
+def _length_us(span: Any) -> int:
+    return int(span["until"] - span["from"])
+
+
+def _outages(outages: Sequence[Outage], longest_us: int) -> Iterator[str]:
+    """Yield the longest outage of each client, with its phases."""
+    if not outages:
+        delay = f"; the longest delay of a write was {duration(longest_us)}" if longest_us else ""
+        yield f"Outage: none{delay}"
+    by_client: dict[str, list[Outage]] = {}
+    for outage in sorted(outages, key=_length_us, reverse=True):
+        by_client.setdefault(outage["client"], []).append(outage)
+    for longest, *others in list(by_client.values())[:_CLIENTS_MAX]:
+        total = duration(sum(map(_length_us, others)))
+        more = f"; also {counted(len(others), 'shorter outage')}, {total} in all" if others else ""
+        yield f"Outage: {longest['text']}{more}"
+        minor = []
+        for phase in filter(_length_us, longest["phases"]):
+            length = duration(_length_us(phase))
+            if _length_us(phase) < _MINOR_SHARE * _length_us(longest):
+                minor.append(f"{phase['name']} {length}")
+            else:
+                yield f"{length:>12}  {phase['name']}: {phase['text']}"
+        if minor:
+            yield f"{'the rest':>12}  {', '.join(minor)}"
+    if rest := list(by_client)[_CLIENTS_MAX:]:
+        yield f"Outage: shorter ones also for {listed(rest)}"
+
+
+def _losses(story: Story, acknowledged: int) -> Iterator[str]:
+    lost = sum(loss["count"] for loss in story["losses"])
+    line = f"Lost: {lost or 'none'} of {counted(acknowledged, 'acknowledged write')}"
+    if unavailable := story["unavailable"]:
+        count, places = sum(each["count"] for each in unavailable), unavailable[0]["where"]
+        line += f"; no primary serves {count}, which are on {places}"
+        line += " or elsewhere" if any(each["where"] != places for each in unavailable) else ""
+    yield line
+    for loss in story["losses"]:
+        first, *others = loss["writes"]
+        example = f" (for {first['count']} of them)" if others else ""
+        yield f"{loss['count']:>12}  {loss['cause']}{example}: {first['why']}"
+
+
+# lab explain
+
+
+def list_milestones(story: Story) -> Iterator[str]:
+    """Yield all major events, and all outages with their phases."""
+    yield "What happened"
+    yield from (_line(each["time"], each["text"]) for each in story["events"] if each["major"])
+    for outage in story["outages"]:
+        yield f"Outage: {outage['text']}"
+        for phase in outage["phases"]:
+            yield f"{duration(_length_us(phase)):>12}  {phase['name']}: {phase['text']}"
+    yield from (f"Lost: {loss['text']}" for loss in story["losses"])
+
+
+def states_at(story: Story, time_us: int) -> dict[str, dict[str, Any]]:
+    """Return the state of each node at a time, by name."""
+    states: dict[str, dict[str, Any]] = {node["name"]: {} for node in story["nodes"]}
+    for change in story["states"]:
+        if change["time"] <= time_us:
+            states.setdefault(change["node"], {}).update(change["set"])
+    return states
+
+
+def causes(story: Story, event: Event) -> list[Event]:
+    """Return the chain of events that led to ``event``: the first cause first, ``event`` last."""
+    chain = [event]
+    while (cause := chain[-1]["cause"]) is not None:
+        chain.append(story["events"][cause])
+    return chain[::-1]
+
+
+def explain(story: Story, time_us: int) -> Iterator[str]:
+    """Yield what each node is, believes and waits for at a time, and how that came about."""
+    past = [each for each in story["events"] if each["time"] <= time_us]
+    answers = {(each["node"], each["group"]): each for each in past if each["type"] == "why"}
+    states = states_at(story, time_us)
+    yield f"At {seconds(time_us)}"
+    for node in story["nodes"]:
+        name, state = node["name"], states[node["name"]]
+        if node["type"] == "client":
+            yield f"  {name}: client; {_service(story, name, state, time_us)}"
+            continue
+        yield f"  {name}: {'; '.join(_described(state))}"
+        for (owner, group), answer in answers.items():
+            if owner == name and state.get("status") == "up":
+                topic = f"failover of {group}" if group else "failover"
+                yield f"      {topic}, as of {seconds(answer['time'])}: {answer['text']}"
+    if blocked := states.get("", {}).get("blocked"):
+        yield "  blocked: " + ", ".join(" -> ".join(map(str, route)) for route in blocked)
+    major = [each for each in past if each["major"]]
+    if major:
+        yield "Last milestones"
+        yield from (_line(each["time"], each["text"]) for each in major[-_RECENT:])
+    if decision := next((each for each in major[::-1] if each["type"] == "decision"), None):
+        yield f"Why the last decision was made ({decision['file']}, line {decision['line']})"
+        yield from (_line(each["time"], each["text"]) for each in causes(story, decision))
+
+
+def _service(story: Story, name: str, state: dict[str, Any], time_us: int) -> str:
+    for outage in story["outages"]:
+        for phase in outage["phases"] if outage["client"] == name else ():
+            if phase["from"] <= time_us < phase["until"]:
+                waited = duration(time_us - outage["from"])
+                return f"no service for {waited}; {phase['name']}: {phase['text']}"
+    return f"last served by {state['server']}" if state.get("server") else "not served yet"
+
+
+def _described(state: dict[str, Any]) -> Iterator[str]:
+    """Yield the parts of a server's state that are worth mentioning."""
+    if state.get("status") != "up":
+        yield state.get("status", "down")
+        return
+    role, primary = state.get("role"), state.get("primary")
+    if role == "replica":
+        yield f"replica of {primary}, link {'up' if state.get('link') else 'down'}"
+    else:
+        yield f"Sentinel, names {primary} as the primary" if role == "sentinel" else "primary"
+    for key in ("offset", "epoch", "phase"):
+        if state.get(key):
+            yield f"{key} {state[key]}"
+    if state.get("slots"):
+        yield "slots " + " ".join("-".join(map(str, each)) for each in state["slots"])
+    for key, verb in (("suspects", "suspects"), ("failed", "has agreed on the failure of")):
+        if state.get(key):
+            yield f"{verb} {listed(state[key])}"
+    if deadline := state.get("deadline"):
+        yield f"{deadline['name']} ends at {seconds(deadline['at'])}"

@@ -1,0 +1,246 @@
+"""The story of a run: its content, its summary, its file format, and ``lab explain``."""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections.abc import Callable
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyredis.cluster.model import events as cluster_events
+from pyredis.lab.cli import SHIPPED, main
+from pyredis.lab.runner import KINDS, Runner
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.story.decisions import MAJOR, PREDICATES
+from pyredis.lab.story.format import Event, Story, StoryError, dumps, loads
+from pyredis.lab.story.recorder import record
+from pyredis.lab.story.summary import causes, explain, states_at
+from pyredis.ports.machine import Decision
+from pyredis.sentinel.model import events as sentinel_events
+
+GROUP = """nodes a b
+config b: replicaof {a}
+config *: repl-diskless-sync-delay 0
+"""
+SENTINELS = f"""{GROUP}sentinels s t u
+monitor m a quorum 2 down-after 1s
+load x to m
+"""
+FAILOVER = f"{SENTINELS}at 3s kill a\nend 5s"
+TILT = f"{SENTINELS}at 2500ms clock s +1h\nat 2500ms clock t +1h\nat 3s power-off a\nend 34s"
+NO_MAJORITY = f"""{GROUP}sentinels s t
+monitor m a quorum 1 down-after 1s
+load x to m
+at 3s power-off a
+at 3s power-off s
+end 6s"""
+CLUSTER = "cluster 3 x 2\nconfig *: cluster-node-timeout 500\nload w to slot 0 from 2s\n"
+PROMOTION = f"""{GROUP}load w to primary
+at 2s partition a from b
+at 3s kill a
+at 4s b: REPLICAOF NO ONE
+end 5s"""
+
+
+@cache
+def story_of(text: str) -> Story:
+    outcome, story = record(parse_scenario(text), 1)
+    assert outcome.succeeded, outcome.violations
+    return story
+
+
+def find(story: Story, **keys: Any) -> list[Event]:
+    return [each for each in story["events"] if keys.items() <= each.items()]
+
+
+def phases(story: Story) -> dict[str, int]:
+    """Return the lengths of the phases of the only outage, which they must cover."""
+    (outage,) = story["outages"]
+    found = outage["phases"]
+    assert [outage["from"], *(each["until"] for each in found)] == [
+        *(each["from"] for each in found),
+        outage["until"],
+    ]
+    return {each["name"]: each["until"] - each["from"] for each in found}
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("path", sorted(SHIPPED.glob("*.txt")), ids=lambda path: path.stem)
+def test_recording_changes_no_trace(path: Path) -> None:
+    scenario = parse_scenario(path.read_text())
+    outcome, story = record(scenario, 1)
+    assert outcome == Runner().run(scenario, 1)
+    assert loads(dumps(story)) == story
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("seed", [1, 2])
+def test_recording_changes_no_random_run(kind: str, seed: int) -> None:
+    runner = Runner(KINDS[kind])
+    scenario = runner.draw(seed)
+    outcome, story = record(scenario, seed)
+    assert outcome == runner.run(scenario, seed)
+    assert loads(dumps(story)) == story
+
+
+def test_every_typed_event_has_a_sentence() -> None:
+    kinds = {
+        each
+        for module in (sentinel_events, cluster_events)
+        for each in vars(module).values()
+        if isinstance(each, type) and issubclass(each, Decision)
+    }
+    bases = {base for each in kinds for base in each.__bases__}
+    assert kinds - bases == set(PREDICATES)
+    assert {each.__name__ for each in PREDICATES} >= MAJOR
+
+
+def test_a_failover_is_split_into_phases() -> None:
+    story = story_of(FAILOVER)
+    lengths = phases(story)
+    assert list(lengths) == ["detect", "agree", "elect", "promote", "reconnect"]
+    assert 900_000 <= lengths["detect"] <= 1_100_000
+    assert story["outages"][0]["cause"] == find(story, action="kill a")[0]["id"]
+
+
+def test_a_decision_has_numbers_a_source_and_causes_back_to_the_fault() -> None:
+    story = story_of(FAILOVER)
+    suspicion = find(story, rule="MarkedSdown")[0]
+    assert (suspicion["numbers"]["member"], suspicion["numbers"]["down_after_ms"]) == ("a", 1000)
+    assert suspicion["file"] == "pyredis/sentinel/rules/detection.py"
+    source = story["sources"][f"{suspicion['file']}:{suspicion['function']}"]
+    assert "MarkedSdown" in source["text"].splitlines()[suspicion["line"] - source["line"]]
+    chain = causes(story, find(story, rule="ReplicaPromoted")[0])
+    assert chain[0]["action"] == "kill a"
+    steps = [each.get("rule") or each.get("name") for each in chain]
+    assert {"MarkedSdown", "SENTINEL is-master-down-by-addr", "reply", "Elected"} <= set(steps)
+
+
+def test_messages_are_decoded_timed_and_paired() -> None:
+    story = story_of(FAILOVER)
+    vote = next(each for each in find(story, name="reply") if each["fields"].get("epoch") == 1)
+    request = story["events"][vote["reply_to"]]
+    assert request["text"] == f"{vote['to']} asked {vote['node']} for a vote in epoch 1"
+    assert request["arrived"] is not None
+    assert 200 <= request["arrived"] - request["time"] <= 2000
+    assert request["arrived"] <= vote["time"]
+    assert not find(story, name="PING")
+    assert ("s", "a", "PING") in {(it["from"], it["to"], it["name"]) for it in story["heartbeats"]}
+
+
+def test_a_message_behind_a_partition_never_arrives() -> None:
+    (stream,) = (each for each in story_of(PROMOTION)["heartbeats"] if each["name"] == "stream")
+    lost = [sent for sent, delay in zip(stream["sent"], stream["delay"], strict=True) if delay < 0]
+    assert lost == [sent for sent in stream["sent"] if sent >= 2_000_000] != []
+
+
+def test_states_show_beliefs_and_deadlines() -> None:
+    story = story_of(FAILOVER)
+    waiting, after = states_at(story, 3_500_000), states_at(story, 5_000_000)
+    assert (waiting["a"]["status"], waiting["b"]["primary"]) == ("down", "a")
+    assert waiting["s"]["deadline"]["name"] == "down-after of a"
+    assert waiting["s"]["deadline"]["at"] == find(story, rule="MarkedSdown", node="s")[0]["time"]
+    assert (after["b"]["role"], after["x"]["server"]) == ("primary", "b")
+    assert [after["s"][key] for key in ("primary", "epoch", "suspects")] == ["b", 1, ["a"]]
+
+
+def test_the_summary_blames_tilt_for_a_slow_failover() -> None:
+    story = story_of(TILT)
+    assert phases(story)["tilt"] > 28_000_000
+    (line,) = (each for each in story["summary"] if " tilt: " in each)
+    assert "after 'clock " in line
+    assert len(story["summary"]) <= 15
+
+
+def test_the_summary_says_why_there_is_no_failover() -> None:
+    summary = "\n".join(story_of(NO_MAJORITY)["summary"])
+    assert "after 'power-off a', and was never served again" in summary
+    assert "according to t: 1 of 2 Sentinels can vote; 2 votes are needed" in summary
+    assert "Lost: none of 19 acknowledged writes; no primary serves 19, which are on b" in summary
+
+
+def test_the_summary_lists_the_commands_of_a_reshard() -> None:
+    summary = "\n".join(story_of(f"{CLUSTER}at 3s reshard 0-0 to b1\nend 4s")["summary"])
+    steps = (
+        "IMPORTING a1",
+        "MIGRATING b1",
+        "a1: MIGRATE",
+        "0 NODE b1",
+        "MOVED 0 b1",
+        "Outage: none",
+    )
+    places = [summary.index(each) for each in steps]
+    assert places == sorted(places)
+
+
+def test_a_cluster_election_is_decoded() -> None:
+    story = story_of(f"{CLUSTER}at 3s kill a1\nend 4s")
+    assert list(phases(story)) == ["detect", "agree", "elect", "reconnect"]
+    chain = causes(story, find(story, rule="ElectionWon")[0])
+    assert chain[0]["action"] == "kill a1"
+    assert {"AUTH_REQUEST", "AUTH_ACK"} <= {each.get("name") for each in chain}
+    assert states_at(story, story["end"])["a2"]["slots"] == [[0, 5460]]
+
+
+def test_losses_are_grouped_by_cause() -> None:
+    story = story_of(PROMOTION)
+    assert list(phases(story)) == ["wait", "reconnect"]
+    assert [(each["cause"], each["count"]) for each in story["losses"]] == [("not-replicated", 10)]
+    assert story["summary"][-2].startswith("Lost: 10 of ")
+
+
+@pytest.mark.parametrize("options", ["", "rate 1", "rate 7 mix none", "busy 300ms of 1s"])
+def test_a_healthy_client_has_no_outage(options: str) -> None:
+    assert "Outage: none" in story_of(f"nodes a\nload w to a {options}\nend 6s")["summary"]
+
+
+def test_explain_shows_one_moment() -> None:
+    lines = "\n".join(explain(story_of(NO_MAJORITY), 5_000_000))
+    assert "  a: down\n  b: replica of a, link up" in lines
+    assert "1 of 2 Sentinels can vote" in lines
+    assert "  x: client; no service for 2.0 s; wait: " in lines
+
+
+@pytest.mark.parametrize(
+    ("damage", "message"),
+    [
+        (lambda it: it.pop("pyredis-story"), 'not a story: the key "pyredis-story" is missing'),
+        (lambda it: it.update({"pyredis-story": 2}), "unsupported story version 2, expected 1"),
+        (lambda it: it.pop("events"), "damaged story: events is missing"),
+        (lambda it: it["events"][1].update(time="1"), "events[1].time has the wrong type"),
+        (lambda it: it["events"][0].pop("status"), "events[0].status is missing"),
+        (lambda it: it["events"][2].update(cause=2), "events[2] has an invalid ID or cause"),
+        (lambda it: it["states"][0]["set"].update(deadline={}), "set.deadline.name is missing"),
+        (lambda it: it["outages"][0].update(cause=10**6), "refers to an unknown event"),
+    ],
+)
+def test_a_damaged_story_is_rejected(damage: Callable[[Any], object], message: str) -> None:
+    found = copy.deepcopy({"pyredis-story": 1, **story_of(PROMOTION)})
+    damage(found)
+    with pytest.raises(StoryError) as error:
+        loads(json.dumps(found))
+    assert str(error.value).endswith(message)
+
+
+def test_a_story_is_saved_and_explained(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    scenario, story = tmp_path / "s.txt", tmp_path / "s.json"
+    scenario.write_text(PROMOTION)
+    assert main(["run", str(scenario), "--story", str(story)]) == 0
+    assert capsys.readouterr().out.endswith("\n".join(story_of(PROMOTION)["summary"]) + "\n")
+    for path in (scenario, story):
+        assert main(["explain", str(path), "--at", "2.5s"]) == 0
+        assert "blocked: a -> b, b -> a" in capsys.readouterr().out
+    assert main(["explain", str(story)]) == 0
+    assert "wait: until the step 'b: REPLICAOF NO ONE'" in capsys.readouterr().out
+    assert main(["explain", str(story), "--at", "9s"]) == 2
+    story.write_text(story.read_text()[:-9])
+    assert main(["explain", str(story)]) == 2
+    assert capsys.readouterr().err.splitlines() == [
+        "pyredis lab: --at 9s: the run ends at 5s",
+        f"pyredis lab: {story}: not a story: it is not valid JSON",
+    ]
