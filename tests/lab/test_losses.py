@@ -72,7 +72,7 @@ def test_losses_are_grouped_in_text_trace_and_json(
     assert main(["run", str(path), "--trace", str(trace)]) == 0
     lines = capsys.readouterr().out.splitlines()
     total = int(lines[1].partition("lost-writes ")[2].partition(",")[0])
-    assert lines[-1].startswith(f"  lost: {total} writes of w (0-{total - 1}), acknowledged by a")
+    assert lines[4].startswith(f"  lost: {total} writes of w (0-{total - 1}), acknowledged by a")
     records = [record for record in read_trace(trace.read_bytes())[1] if record[1] == "lost-write"]
     assert len(records) == 1
     assert main(["run", str(path), "--seeds", "1..2", "--json"]) == 0

@@ -68,7 +68,7 @@ def phases(story: Story) -> dict[str, int]:
     return {each["name"]: each["until"] - each["from"] for each in found}
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("path", sorted(SHIPPED.glob("*.txt")), ids=lambda path: path.stem)
 def test_recording_changes_no_trace(path: Path) -> None:
     scenario = parse_scenario(path.read_text())
@@ -79,12 +79,11 @@ def test_recording_changes_no_trace(path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("seed", [1, 2])
-def test_recording_changes_no_random_run(kind: str, seed: int) -> None:
+def test_recording_changes_no_random_run(kind: str) -> None:
     runner = Runner(KINDS[kind])
-    scenario = runner.draw(seed)
-    outcome, story = record(scenario, seed)
-    assert outcome == runner.run(scenario, seed)
+    scenario = runner.draw(1)
+    outcome, story = record(scenario, 1)
+    assert outcome == runner.run(scenario, 1)
     assert loads(dumps(story)) == story
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.cluster.model import events as cluster
 from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.server.migration.tasks import Task
 from pyredis.lab.story.wording import duration, listed
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.sentinel.model import events as sentinel
@@ -157,6 +158,13 @@ class Site(NamedTuple):
         start = max((at for at, part in enumerate(parts) if part in _PACKAGES), default=-1)
         is_in_lab = parts[start - 1] == "lab"  # a replacement for a safeguard
         return "/".join(("pyredis", *parts[start - is_in_lab :]))
+
+
+def take_site(sites: dict[int, Site], decision: Decision) -> Site:
+    """Remove and return the site of a decision from the result of ``emission_sites``."""
+    if isinstance(decision, cluster.SlotMigrationDecision):  # no rule emits these
+        return Site(Task.report.__code__, Task.report.__code__.co_firstlineno)
+    return sites.pop(id(decision))
 
 
 @contextmanager

@@ -24,7 +24,14 @@ from pyredis.lab.clients.outages import longest_outage_us
 from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.render import render, show_action
 from pyredis.lab.story import views
-from pyredis.lab.story.decisions import MAJOR, Site, emission_sites, numbers_of, predicate
+from pyredis.lab.story.decisions import (
+    MAJOR,
+    Site,
+    emission_sites,
+    numbers_of,
+    predicate,
+    take_site,
+)
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
@@ -137,6 +144,8 @@ class _Recorder:
             event = journal.add("process", name, text, self._fault(name), is_major, status=status)
             self._last[name] = event["id"]
             self._sampled_us.pop(name, None)
+            if kind == "down" and name in self._run.nodes:  # its final offset
+                self._set(name, views.node_state(self._run.nodes[name], journal))
             self._set(name, {"status": status})
             journal.inputs.pop(name, None)
         elif kind == "fail":
@@ -164,13 +173,14 @@ class _Recorder:
         if cause is not None or journal.now_us >= self._sampled_us.get(name, 0):
             self._sampled_us[name] = journal.now_us + _SAMPLE_US
             changed = self._set(name, views.node_state(node, journal))
-            # While a node suspects another, its answer also depends on what its peers report.
-            if changed.keys() - {"offset"} or self._states[name].get("suspects"):
+            # CLUSTER WHY is expensive, so it is not asked while the node's view is stable.
+            is_active = changed.keys() - {"offset"} or self._states[name].get("suspects")
+            if is_active or name not in self._run.nodes:
                 self._ask_why(node)
 
     def _add_decision(self, name: str, decision: Decision, cause: int | None) -> int:
         journal, rule = self._journal, type(decision).__name__
-        numbers, site = numbers_of(decision, journal), self._sites.pop(id(decision))
+        numbers, site = numbers_of(decision, journal), take_site(self._sites, decision)
         is_major = rule in MAJOR and numbers.get("reason") != "ELECTED"  # ElectionWon says that
         if rule in ("MarkedSdown", "MarkedPfail"):
             suspect = numbers.get("member") or numbers["node_id"]
@@ -208,6 +218,8 @@ class _Recorder:
     def _ask_why(self, node: SimNode) -> None:
         journal, name = self._journal, node.name
         for group, lines in views.why(node, journal):
+            if "not needed yet" in lines[0] and not self._states[name]["deadline"]:
+                continue  # a PING is outstanding, and its reply is not late
             decisive = (
                 each for each in lines if each.startswith(("failover", "state", "suspects"))
             )

@@ -42,7 +42,7 @@ def node_id(node: SimNode) -> str:
 
 def network_state(network: SimNetwork) -> State:
     """Return the faults of the network."""
-    routes = network.routes.items()
+    routes = sorted(network.routes.items())
     return {
         "blocked": [[*hosts] for hosts, route in routes if route.blocked],
         "slow": [[*hosts, route.lag_us] for hosts, route in routes if route.lag_us],
