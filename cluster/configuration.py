@@ -57,7 +57,7 @@ def write(cluster: Cluster) -> str:
         f"vars currentEpoch {cluster.current_epoch} lastVoteEpoch {cluster.last_vote_epoch}"
     )
     if cluster.handoff is not None:
-        # Differs from Redis, which logs and skips variables that it does not know.
+        # Differs from Redis: these two variables are ours. Redis logs and skips them when it reads.
         node_id, promised = cluster.handoff
         ranges = slots.describe(promised).replace(" ", ",")
         lines[-1] += f" handoffTarget {node_id} handoffSlots {ranges}"
@@ -224,7 +224,8 @@ def _read_node(cluster: Cluster, words: list[str]) -> int:
         node.primary = _node_by_id(cluster, primary_id)
         node.primary.had_replicas = True
     owned = slots.parse(" ".join(word for word in rest if word[0] != "["))
-    if not node.is_replica:  # slots in the line of a replica are ignored: its primary claims them
+    # Differs from Redis: slots in the line of a replica are ignored. Its primary claims them.
+    if not node.is_replica:
         cluster.table.assign(owned & ~cluster.table.owned, node)
     for word in rest:
         if word[0] == "[":

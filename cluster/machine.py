@@ -121,7 +121,10 @@ class Machine:
         return Persist(configuration.write(cluster), votes, is_synced)
 
     def not_saved(self, action: Persist[str]) -> None:
-        """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then."""
+        """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then.
+
+        Differs from Redis: Redis exits, so a full disk stops the node.
+        """
         cluster = self.cluster
         cluster.after_save = {send.link: send for send in action.then} | cluster.after_save
         cluster.save_at_ms = min(cluster.save_at_ms, cluster.now_ms + SAVE_RETRY_MS)

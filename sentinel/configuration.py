@@ -60,7 +60,7 @@ def _number(context: _Context, text: str) -> int:
     The leading digits count (``5000ms``, ``60000.0``), and no digits mean 0.
     """
     if _FLOAT.fullmatch(text):
-        # Differs from Redis: it reads 1.8e+06, which is how Helm prints 1800000, as 1.
+        # Differs from Redis: Redis reads 1.8e+06, which is how Helm prints 1800000, as 1.
         return int(Decimal(text))
     digits = _INTEGER.match(text)
     number = int(digits[0]) if digits else 0

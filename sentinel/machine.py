@@ -1,6 +1,6 @@
 """The Sentinel state machine: events in, actions out, no I/O.
 
-A driver (``service.py`` in a real process, or the simulator) runs it like this:
+A driver (``server/service.py``, in a real process and in the simulator) runs it like this:
 
     sentinel = Sentinel(Settings(port=26379), clock, rng, environment)
     sentinel.load(now_ms, config.sentinel_lines)
@@ -158,7 +158,8 @@ class Sentinel:
         shared = self.shared
         groups, shared.unsaved_votes = shared.unsaved_votes, []
         shared.save_error = error
-        if error:  # Differs from Redis: it tries again only at the next change.
+        # Differs from Redis: a failed write is retried; Redis waits for the next change.
+        if error:
             self._save_ms = self._last_run_ms + SAVE_RETRY_MS
             shared.save_soon()
         for group in groups if error else ():
@@ -218,7 +219,7 @@ class Sentinel:
                 )
 
     def run_rules(self, now_ms: int) -> None:
-        """Run the rules of every group that was woken or is due, then scripts and delayed saves."""
+        """Run the rules of every group that is scheduled or due, then scripts and delayed saves."""
         timers, due_groups = self._timers, self.shared.due_groups
         self._last_run_ms = now_ms
         while timers and timers[0][0] <= now_ms:
@@ -276,6 +277,8 @@ class Sentinel:
             if group.primary.is_at(host, port):
                 break
         else:
+            # Not our primary, so no vote. But the host may be a name for it that we have not
+            # resolved yet.
             self.shared.names.request(now_ms, host, age_ms=RETRY_MS)  # the peer will ask again
             return False, *Vote()
         # In TILT our timers are unreliable, so we confirm no failure. As in Redis, we still vote.

@@ -18,7 +18,7 @@ _WORD: Final = re.compile(r"[!-+\--~]*")  # printable ASCII without space and co
 # Types. The names are those of the specification.
 PING: Final = 0
 PONG: Final = 1
-MEET: Final = 2
+MEET: Final = 2  # PING, PONG and MEET are the heartbeats, so ``type <= MEET`` tests for one
 FAIL: Final = 3
 PUBLISH: Final = 4
 AUTH_REQUEST: Final = 5  # a replica asks for votes
@@ -37,7 +37,7 @@ TYPE_NAMES: Final = (
 PRIMARY: Final = 1
 REPLICA: Final = 2
 PFAIL: Final = 4
-FAILED: Final = 8
+FAILED: Final = 8  # the FAIL flag; the name ``FAIL`` is taken by the message type
 MYSELF: Final = 16
 HANDSHAKE: Final = 32
 NOADDR: Final = 64
@@ -166,7 +166,10 @@ def text_extension(kind: int, text: str) -> Extension:
 
 
 def is_word(found: str) -> bool:
-    """Return whether a string is safe in ``nodes.conf``: printable ASCII, no space or comma."""
+    """Return whether a string is safe in ``nodes.conf``: printable ASCII, no space or comma.
+
+    Differs from Redis: an announced address or name that fails this test is ignored.
+    """
     return _WORD.fullmatch(found) is not None
 
 

@@ -16,7 +16,7 @@ class SlotTable:
     def __init__(self) -> None:
         self.owners: list[KnownNode | None] = [None] * SLOTS
         self.owned = 0  # the bitmap of all assigned slots
-        self.holders: list[KnownNode] = []  # all nodes with slots; a new list after each change
+        self.holders: list[KnownNode] = []  # the nodes with slots (the voters); replaced on change
 
     def assign(self, slots: int, node: KnownNode | None) -> None:
         """Take ``slots`` from their current owners and give them to ``node``; None unassigns."""

@@ -42,13 +42,18 @@ if TYPE_CHECKING:
     from pyredis.ports.machine import Send
 
 NODE_TIMEOUT_MIN_MS = 200
-"""Redis sends a PING in one 100 ms cron run and checks it in the next, so smaller timeouts are
-harmless there. Our timers are exact: without this floor, links would be closed before they open.
+"""The smallest effective ``cluster-node-timeout``.
+
+Differs from Redis: Redis sends a PING in one 100 ms cron run and checks it in the next, so it needs
+no floor. Our timers are exact: without one, links would be closed before they open.
 """
 
 VOTE_HISTORY_MAX = 50
 SAVE_DELAY_MS = 500
-"""The longest delay before saving a change that other nodes would resend. It batches writes."""
+"""The longest delay before saving a change that other nodes would resend.
+
+Differs from Redis: Redis saves at once. With batched writes, resharding waits less for the disk.
+"""
 
 SYNC_DELAY_MS = 500
 """The delay between an unsynced write of ``nodes.conf`` and its fsync."""
@@ -67,7 +72,7 @@ class ServerQueries(Protocol):
         """Return the replication offset; 0 on a replica that has no usable data."""
 
     def silence_ms(self) -> int:
-        """Return how long this replica has received nothing from its primary."""
+        """Return how long this replica's primary has been silent; very long if never reached."""
 
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""
@@ -236,6 +241,8 @@ class Cluster:
             return
         myself, shard = self.myself, self.myself.shard
         before = shard.slots
+        # A node that takes over from a primary with replicas should have replicas too
+        # (``replica_migration.py``).
         if node is not None and any(n.had_replicas and n.slots & slots for n in self.voters()):
             node.had_replicas = True
         self.table.assign(slots, node)

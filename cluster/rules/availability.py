@@ -36,7 +36,7 @@ from pyredis.timers import NEVER
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
-START_MS: Final = 2000
+START_MS: Final = 2000  # a primary serves no client for this long after its start, as in Redis
 REJOIN_MIN_MS: Final = 500
 REJOIN_MAX_MS: Final = 5000
 
@@ -55,7 +55,7 @@ def why_down(cluster: Cluster) -> DownReason | None:
 
 
 def ready_ms(cluster: Cluster) -> int:
-    """Return the time at which the start delay and the rejoin delay are over."""
+    """Return when the start delay and the rejoin delay are over; ``NEVER`` if not known yet."""
     if cluster.myself.is_replica:  # it accepts no writes, so it has none to lose
         return cluster.now_ms
     if cluster.rejoined_ms is None:
@@ -82,7 +82,10 @@ def _has_answers(cluster: Cluster, since_ms: int) -> bool:
 
 
 def end_stall(cluster: Cluster) -> int:
-    """Release the writes held after a stall, or refuse them if a failover may be under way."""
+    """Release the writes held after a stall, or refuse them if a failover may be under way.
+
+    Return ``NEVER``: this rule waits for messages, not for a deadline.
+    """
     myself, stall = cluster.myself, cluster.stall
     if stall is None:
         return NEVER

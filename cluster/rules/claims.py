@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 
 def winning_slots(cluster: Cluster, claimant: KnownNode, config_epoch: int, wanted: int) -> int:
-    """Return those of the ``wanted`` slots that a claim with ``config_epoch`` wins."""
+    """Return the bitmap of the ``wanted`` slots that a claim with ``config_epoch`` wins."""
 
     def report(
         event: type[ClaimWon | ClaimLost], part: int, reason: ClaimReason, owner: KnownNode | None
@@ -87,7 +87,7 @@ def on_header(cluster: Cluster, sender: KnownNode, header: messages.Header) -> b
             # it would make both nodes raise their epochs in turn.
             sender.imported_slots &= header.slots
         accept(cluster, sender, header.config_epoch, header.slots)
-        if old is not None and sender.slots:
+        if old is not None and sender.slots:  # it was a replica of ``old``, and has replaced it
             roles.notify_switch(cluster, old, sender)
         epochs.resolve_collision(cluster, sender)
     return not send_updates(cluster, sender, header.config_epoch, header.slots)
@@ -151,10 +151,11 @@ def _defend_imported(cluster: Cluster, source: KnownNode, config_epoch: int, wan
 def _keep_unmoved_keys(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
     """Mark as importing the slots that their migration target claims before it has all keys.
 
-    Differs from Redis, which deletes these keys although they exist nowhere else. An open slot is
+    Differs from Redis: Redis deletes these keys although they exist nowhere else. An open slot is
     reported by ``redis-cli --cluster check``, and ``fix`` moves its keys.
     """
     for slot, target in cluster.migrating.items():
+        # The claimant may also be the target's successor. An empty shard ID is an unknown one.
         is_target = target is claimant or target.shard_id == claimant.shard_id != ""
         if is_target and lost >> slot & 1 and cluster.server.count_keys(slot):
             cluster.log(
@@ -206,6 +207,8 @@ def _primary_to_follow(cluster: Cluster, claimant: KnownNode, lost: int) -> Know
     # Differs from Redis: do not become a replica if the full sync could delete unique keys.
     if may_hold_unique_keys(cluster):
         return None
+    # A claimant whose slots all come from our shard has replaced our primary, even if no shard ID
+    # says so. Following any other node is replica migration, which the operator can forbid.
     is_allowed = cluster.settings.cluster_allow_replica_migration or claimant.slots == lost
     return claimant if is_allowed else None
 
@@ -248,6 +251,7 @@ def send_updates(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed
     Redis: ``clusterSendUpdate``. Specification: "UPDATE messages, a closer look".
     """
     shard = sender.shard
+    # Usually its shard owns all that it claims, and the other owners need not be checked.
     owners = [shard] if claimed & ~shard.slots == 0 else cluster.voters()
     newer = [
         owner
@@ -287,7 +291,7 @@ def on_update(cluster: Cluster, update: messages.Update) -> None:
 def _resume_claim(cluster: Cluster, replica: messages.Header) -> None:
     """Resume a claim of ours that a replica knows and we do not: we started from an old file.
 
-    Differs from Redis, which exits when it cannot write ``nodes.conf`` and so has no such file.
+    Differs from Redis: Redis exits when it cannot write ``nodes.conf``, and so has no such file.
     """
     if replica.config_epoch <= cluster.myself.config_epoch or not replica.slots:
         return

@@ -13,8 +13,9 @@ should not split the vote. So each replica first waits, as in Valkey 9, for
     + base for each other failed primary with a smaller ID
     + 500 ms if it has no data at all
 
-The delay is recomputed whenever something changes, so a shard that has completed its failover lets
-the next one move up.
+A replica that ranks first, among the siblings and among the shards, skips the delay as soon as all
+siblings have sent their offsets. The delay is recomputed whenever something changes, so a shard
+that has completed its failover lets the next one move up.
 
 **Stale data.** A replica that lost contact with its primary long before the failure does not stand
 for election (``cluster-replica-validity-factor``).
@@ -120,7 +121,7 @@ def cancel(cluster: Cluster, reason: Ineligibility) -> int:
     if cluster.election is not None:
         cluster.election = None
         cluster.emit(ElectionCanceled(reason))
-    return cluster.stale_deadline()  # every other reason ends with a call of ``schedule_rules``
+    return cluster.stale_deadline()  # the rules run again when any other reason ends
 
 
 # 2. The election delay
@@ -153,7 +154,8 @@ def siblings(cluster: Cluster) -> list[KnownNode]:
 def rank(cluster: Cluster) -> int:
     """Return how many siblings have a larger replication offset; the smaller ID wins a tie.
 
-    Redis: ``clusterGetSlaveRank``, which in 7.4 does not break ties.
+    Redis: ``clusterGetSlaveRank``. Differs from Redis: 7.4 does not break ties, so two replicas
+    with equal offsets can split the vote.
     """
     mine = (-cluster.server.offset(), cluster.myself.id)
     return sum((-node.offset, node.id) < mine for node in siblings(cluster))
@@ -211,7 +213,7 @@ def _report_delay(cluster: Cluster, election: Election) -> None:
 def campaign(cluster: Cluster, election: Election, message_flags: int = 0) -> int:
     """Request votes, count them, and retry. Return the next deadline.
 
-    ``message_flags`` are sent with every request.
+    ``message_flags`` are sent with every request; a manual failover passes ``FORCEACK``.
     """
     if election.epoch is None:
         _request_votes(cluster, election, message_flags)
@@ -256,6 +258,7 @@ def _request_votes(cluster: Cluster, election: Election, message_flags: int) -> 
 def _timeout_ms(cluster: Cluster, election: Election) -> int:
     """Return the election timeout, which doubles with each attempt and includes jitter."""
     unit_ms = max(TIMEOUT_MIN_MS, 2 * base_ms(cluster))
+    # Twice the time after which Redis retries, which is four node timeouts and at least 4 s.
     longest_ms = 4 * max(2000, 2 * cluster.node_timeout_ms)
     return min(longest_ms, int(unit_ms * (1 + election.jitter)) << election.attempts - 1)
 

@@ -9,7 +9,7 @@ winner (``votes.py``). Some operator commands skip the vote, and the primary tak
 by itself (``bump``). Two primaries can do so at the same time, and all new nodes start with 0, so
 config epochs can collide. ``resolve_collision`` makes them distinct again.
 
-A node that is handing slots over (``migration/exporting.py``) has promised the target the newest
+A node that is handing slots over (an atomic migration) has promised the target the newest
 claim to them. Its config epoch is *frozen* until the handoff ends: a larger one would renew its own
 claim, and the writes that the target has acknowledged would be lost.
 
@@ -113,6 +113,7 @@ def bump(cluster: Cluster) -> bool:
     Redis: ``clusterBumpConfigEpochWithoutConsensus``.
     """
     myself, top = cluster.myself, largest(cluster)
+    # Ours already beats every other claim, unless it is the 0 with which all nodes start.
     if myself.config_epoch == top != 0 or is_frozen(cluster):
         return False
     set_own_config_epoch(cluster, top + 1)

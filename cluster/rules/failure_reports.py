@@ -7,7 +7,7 @@ cluster a few nodes soon have all reports. The pings are repeated with backoff u
 majority. The replicas of the flagged node ask too, since they have to act. After 100 ms so do all
 other nodes, because the voters may all be Redis nodes, which do not ask.
 
-Differs from Redis, whose nodes send failure reports only with their regular pings. They answer ours
+Differs from Redis: Redis nodes send failure reports only with their regular pings. They answer ours
 all the same. But their node timeout starts at their next ping, not when the link breaks, so they
 set PFAIL up to half a node timeout later. The backoff stays short for that long.
 """

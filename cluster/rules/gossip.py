@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 WANTED_MIN: Final = 3
 WANTED_MAX: Final = 30
-FUTURE_MAX_MS: Final = 500
+FUTURE_MAX_MS: Final = 500  # how far ahead of our clock a reported PONG time may be
 _BAD: Final = messages.PFAIL | messages.FAILED
 _OK: Final = Health.OK  # module constants are faster to look up than Enum members
 _PFAIL: Final = Health.PFAIL
@@ -47,8 +47,10 @@ def flags(node: KnownNode) -> int:
 
 
 def collect(cluster: Cluster, receiver: str | None) -> tuple[Gossip, ...]:
-    """Return the gossip entries for a heartbeat to the ID ``receiver``; None if unknown."""
+    """Return the gossip entries for a heartbeat. ``receiver`` is its recipient's ID, if known."""
     size = len(cluster.nodes)
+    # Neither we nor the receiver need an entry, hence ``size - 2``.
+    # Differs from Redis: the upper limit keeps the packets of a large cluster small.
     wanted = min(max(WANTED_MIN, size // 10), WANTED_MAX, size - 2)
     if wanted <= 0:
         return ()
@@ -63,8 +65,9 @@ def collect(cluster: Cluster, receiver: str | None) -> tuple[Gossip, ...]:
         and node.health is not _PFAIL
         and (node.slots or node.is_connected)
     ]
-    # Differs from Redis, which never mentions a node without an address. So a primary at whose
-    # address another node answers is never declared failed there, and never replaced.
+    # All PFAIL nodes are added, so that failure reports spread fast.
+    # Differs from Redis: so are those without an address. Redis never mentions them, and so never
+    # replaces a primary at whose address another node answers.
     chosen[wanted:] = cluster.pfail_nodes
     shift_ms = cluster.wall_clock_offset_ms()
     return tuple([_entry(node, shift_ms) for node in chosen])

@@ -118,8 +118,9 @@ def count_reports(cluster: Cluster, node: KnownNode) -> int:
     """
     oldest_ms = cluster.now_ms - 2 * cluster.node_timeout_ms
     for voter_id, since_ms in list(node.failure_reports.items()):
-        # Reports expire, so that unrelated outages do not add up to a majority. The report of a
-        # replaced primary is dropped too, or its shard would count twice.
+        # Reports expire, so that unrelated outages do not add up to a majority.
+        # Differs from Redis: the report of a replaced primary is dropped too, or its shard would
+        # count twice.
         if since_ms < oldest_ms or not cluster.nodes[voter_id].is_voter:
             del node.failure_reports[voter_id]
     return len(node.failure_reports)

@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 
 RANDOM_PING_MS: Final = 1000
 NEW_MEMBER_PING_MS: Final = 100  # replaces RANDOM_PING_MS while there is a new member to announce
-ROUND_MAX_MS: Final = 100
-RANDOM_CHOICE: Final = 5
+ROUND_MAX_MS: Final = 100  # the longest round: how early a PING may be sent
+RANDOM_CHOICE: Final = 5  # the size of the sample from which the random PING picks a node
 STABLE_MS: Final = 1000  # a link that was open for less does not reset the reconnect backoff
 HANDSHAKE_RETRY_MS: Final = 250  # the interval at which an unanswered handshake is repeated
 
@@ -371,6 +371,7 @@ def apply_header(cluster: Cluster, sender: KnownNode, message: Message) -> None:
     sender.no_failover = bool(header.flags & messages.NOFAILOVER)
     has_agreed = claims.on_header(cluster, sender, header)
     sender.checked_version = cluster.version if has_agreed else None
+    # It owns slots but says that it is a replica. Ask for a fresh header (``roles.apply_role``).
     if sender.demotion_seen_ms is not None and sender.ping_pending_since_ms is None:
         ping(cluster, sender)
 
@@ -390,7 +391,7 @@ def _apply_extensions(cluster: Cluster, sender: KnownNode, before: tuple[Extensi
     if sender is cluster.myself.primary:  # it may not have been known when we began to follow
         cluster.myself.shard_id = sender.shard_id or cluster.myself.shard_id
     for each in extensions:
-        if each.type == messages.FORGOTTEN and len(each.data) == 48:
+        if each.type == messages.FORGOTTEN and len(each.data) == 48:  # an ID, then the seconds left
             ban_ms = 1000 * int.from_bytes(each.data[40:], "big")
             members.on_ban(cluster, each.data[:40].decode("latin-1"), min(ban_ms, members.BAN_MS))
     cluster.changed()

@@ -67,7 +67,7 @@ def is_secret(cluster: Cluster, password: bytes) -> bool:
 
 def permitted(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """Return None if an internal connection may run this command, otherwise a NOPERM error."""
-    # Differs from Redis, where the secret grants all commands, also CONFIG SET and ACL SETUSER.
+    # Differs from Redis: there the secret grants all commands, also CONFIG SET and ACL SETUSER.
     if entry.spec.name == "CLUSTER SYNCSLOTS" or "no_auth" in entry.spec.flags:
         return None
     return Error(f"NOPERM An internal connection cannot run the '{entry.name}' command")

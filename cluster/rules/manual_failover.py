@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
-LIMIT_MS: Final = 5000
+LIMIT_MS: Final = 5000  # a manual failover that takes longer is aborted, as in Redis
 PAUSE_MS: Final = 2 * LIMIT_MS  # the replica may win just before the limit, and must announce it
 
 

@@ -7,7 +7,7 @@ heartbeat and at once after a change, and a promoted replica inherits them. The 
 end switches to the node that takes over all slots of its peer. A source also tells each target
 which slots it is migrating there (``resume_imports``).
 
-Differs from Redis, where a failover forgets the migration, and ``redis-cli --cluster fix`` has to
+Differs from Redis: there a failover forgets the migration, and ``redis-cli --cluster fix`` has to
 guess. Redis nodes skip this ping extension.
 """
 

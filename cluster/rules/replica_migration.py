@@ -73,6 +73,7 @@ def rank(cluster: Cluster, replicas: dict[str, list[KnownNode]]) -> int | None:
     if not cluster.is_ok or not settings.cluster_allow_replica_migration:
         return None
     count = len(replicas.get(myself.shard.id, ()))
+    # The last replica of a primary stays, even with a barrier of 0.
     if count <= max(1, settings.cluster_migration_barrier):
         return None
     mine = (-count, myself.id)

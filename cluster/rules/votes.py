@@ -6,7 +6,8 @@ A node grants a FAILOVER_AUTH_REQUEST only if
 2. the request's epoch is not older than its current epoch, and it has not voted for another
    candidate in that epoch,
 3. the candidate is a replica whose primary is flagged FAIL, or this is a manual failover,
-4. it has not voted for another replica of that primary in the last two node timeouts,
+4. it has not voted for another replica of that primary in the last two node timeouts, unless that
+   was a repeated vote (``_grant``),
 5. none of the requested slots has an owner with a larger config epoch than the request carries.
 
 Rule 2 gives an epoch at most one winner, because any two majorities share a voter. A voter that
@@ -51,6 +52,7 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     # Rule 2. A larger epoch was adopted on receipt, so past this check the two are equal.
     if epoch < cluster.current_epoch:
         return refuse(Refusal.OLD_EPOCH)
+    # Differs from Redis: the same candidate gets its vote again, in case the reply was lost.
     if cluster.last_vote_epoch == epoch and cluster.voted_for != candidate.id:
         return refuse(Refusal.ALREADY_VOTED)
     # Rule 3. A replica that is merely cut off from its primary must not replace it. A manual
@@ -91,8 +93,8 @@ def _grant(cluster: Cluster, candidate: KnownNode) -> None:
     """Vote for ``candidate`` in the current epoch."""
     primary = candidate.primary
     assert primary is not None
-    # A second vote for the same candidate lifts rule 4 for its siblings. Otherwise two rivals could
-    # each hold half of the voters forever.
+    # Differs from Redis: a second vote for the same candidate lifts rule 4 for its siblings. That
+    # rule exempts the candidate, so two rivals could otherwise each keep half of the voters.
     is_second_vote = primary.voted_replica_id == candidate.id
     primary.voted_ms = None if is_second_vote else cluster.now_ms
     primary.voted_replica_id = candidate.id

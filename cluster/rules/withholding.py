@@ -7,7 +7,7 @@ is withheld while another primary still claims the slot, for two seconds at most
 A slot with keys waits briefly even if no other node claims it. The tool gives up, and leaves keys
 behind, if a node that has released the slot learns of the new owner between two commands.
 
-Differs from Redis, which needs no such rule: it sends the claim only with its next regular ping,
+Differs from Redis: Redis needs no such rule. It sends the claim only with its next regular ping,
 and so usually wins this race. We announce all other changes at once (``heartbeats.py``).
 """
 
@@ -20,8 +20,8 @@ from pyredis.timers import NEVER
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
-WITHHOLD_MIN_MS: Final = 250
-WITHHOLD_MS: Final = 2000
+WITHHOLD_MIN_MS: Final = 250  # for a slot with keys, or one that its old owner releases at once
+WITHHOLD_MS: Final = 2000  # while another primary claims the slot
 
 
 def withhold(cluster: Cluster, taken: int) -> None:

@@ -191,7 +191,8 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
     # If the move is given up, the target stays importing: ASK must still reach the keys it has.
     if owner is myself and (source := cluster.importing.pop(slot, None)) is not None:
         claims.claim_imported(cluster, slot, source)
-    # Differs from Redis, which also follows while it is importing keys, and so deletes them.
+    # A primary that has given away its last slot becomes a replica of the new owner.
+    # Differs from Redis: not while it is importing keys, which the full sync would delete.
     is_empty = was_mine and not myself.slots and not claims.may_hold_unique_keys(cluster)
     if is_empty and cluster.settings.cluster_allow_replica_migration:
         cluster.log("warning", f"Configuration change detected: following {owner.id} now")
@@ -202,7 +203,8 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
 
 
 def _require_unfrozen_epoch(cluster: Cluster) -> None:
-    # Differs from Redis: there the target picks its epoch, so the source has promised none.
+    # Differs from Redis: we have promised the target of our handoff the largest config epoch
+    # (``epochs.py``). In Redis the target picks its own, so the source may change its epoch.
     if epochs.is_frozen(cluster):
         raise Error("TRYAGAIN The config epoch cannot change during a slot migration handoff")
 

@@ -171,7 +171,11 @@ class Admission:
         return error
 
     def _use_asking(self, session: Session, name: str) -> bool:
-        """Return whether ASKING applies to this command, and consume it unless MULTI is open."""
+        """Return whether ASKING applies to this command, and consume it unless MULTI is open.
+
+        ``session.asking`` is True after ASKING, False during the command that has consumed it
+        (whose script may still need it), and None otherwise.
+        """
         applies = session.asking
         if applies is None:
             return False

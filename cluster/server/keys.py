@@ -5,7 +5,7 @@ key that is added or removed. In a cluster that index also groups the keys by sl
 O(n) when the keys of a slot are first requested, and maintained from then on, so a node whose slots
 never move pays nothing for it. ``slots_of`` and ``within`` work without it.
 
-Differs from Redis, which always stores keys by slot.
+Differs from Redis: Redis always stores keys by slot, which costs every write a little.
 """
 
 from __future__ import annotations

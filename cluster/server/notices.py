@@ -14,6 +14,8 @@ Subscribers of ``+switch-master`` on any node get a message for each failover, i
 with the shard ID in place of the primary's name:
 
     <shard id> <old host> <old port> <new host> <new port>
+
+Differs from Redis: a Redis 7.4 node sends none of these.
 """
 
 from __future__ import annotations

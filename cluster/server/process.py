@@ -85,6 +85,8 @@ class NodesFile:
         try:
             self._replace(data)
         except OSError as error:
+            # Differs from Redis: a file that cannot be renamed over, such as a bind mount, is
+            # overwritten.
             overwrite_instead(error, self.path, data)
 
     def _replace(self, data: bytes) -> None:

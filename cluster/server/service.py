@@ -249,7 +249,8 @@ class Service(StateMachineComponent):
     def _wanted_slots(self) -> int:
         """Return the owned and the importing slots, whose keys may be the only copy.
 
-        A trim mark does not apply to them: a client can write a key that looks like one.
+        Their keys stay even if a marker key (``migration/trimming.py``) lists these slots, because
+        a client could have written that key.
         """
         return self.cluster.myself.slots | of(self.cluster.importing)
 
@@ -440,7 +441,7 @@ class ClusterNode(DataNode):
         """Return None if a replica may start a full synchronization, otherwise the error text."""
         cluster = self.service.cluster
         if len(cluster.nodes) == 1 and not cluster.myself.slots:
-            # Differs from Redis, where a primary that returns with an erased disk empties the
+            # Differs from Redis: there a primary that returns with an erased disk empties the
             # replicas of its former ID before they can take over.
             return "NOMASTERLINK this node has no slots and is not part of a cluster yet"
         return self.replication.guard.may_full_sync(has_history)
@@ -455,7 +456,7 @@ class ClusterNode(DataNode):
         self.service.persist()
 
     def drop_bus_packets(self, packet_type: int) -> None:
-        """Ignore incoming packets of one type; -1 for none, -2 for all."""
+        """Ignore incoming packets of one type. ``DROP_ALL`` ignores all, ``DROP_NONE`` none."""
         self.service.cluster.bus.dropped_type = packet_type
 
     def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:

@@ -3,7 +3,10 @@ replica.
 
 The primary sends MFSTART to that replica, which then acts as if it had got CLUSTER FAILOVER. The
 rest is an ordinary manual failover (``manual_failover.py``), so no write is lost, and no password
-or ACL rule is involved. Redis ignores MFSTART from a primary: a Redis replica is passed over.
+or ACL rule is involved.
+
+Differs from Redis: Redis has no such option, and ignores MFSTART from a primary. A Redis replica is
+therefore passed over.
 """
 
 from __future__ import annotations

@@ -72,11 +72,11 @@ class Group:
 
         # switch.py
         self.old_primary: Node | None = None  # the previous primary, if we saw the switch
-        self.switched_ms = 0  # when we learned of the current primary
+        self.switched_ms = 0  # when we learned of the current primary; 0 before the first switch
         self.hello_delay_end_ms = 0  # until then, Redis' Sentinels get no hello message
 
         # monitoring.py and replication_history.py
-        self.next_ping_ms = 0
+        self.next_ping_ms = DUE_NOW
         self.replids: list[str] = []  # replication IDs of its primaries, the latest last
 
         # identity.py and hello.py: work that waits for a DNS lookup or for a reply
@@ -133,7 +133,7 @@ class Group:
             self.shared.owner.on_channel_message(now_ms, self, node, payload)
 
         link = self.new_link(now_ms, host, port, on_message)
-        node = Node(now_ms, node_name(link.host, port), link)
+        node = Node(now_ms, node_name(link.host, port), link)  # ``on_message`` refers to it
         return node
 
     def new_link(
@@ -193,7 +193,7 @@ class Group:
 
     def ping_now(self) -> None:
         """Schedule an immediate round of PINGs, as after a change of their period."""
-        self.next_ping_ms = 0
+        self.next_ping_ms = DUE_NOW
         self.schedule_rules()
 
     def reset(self, now_ms: int) -> None:
@@ -225,7 +225,7 @@ class Group:
         return instance.host if self.shared.settings.announce_hostnames else instance.ip
 
     def as_member(self, instance: Instance) -> Member:
-        """Return an instance as typed events name it."""
+        """Return the plain value by which typed events name an instance."""
         role = Role.SENTINEL if isinstance(instance, Peer) else Role.REPLICA
         if instance is self.primary:
             role = Role.PRIMARY

@@ -31,17 +31,14 @@ class Report(NamedTuple):
     run_id: str = ""
     is_primary: bool = False
     replicas: tuple[tuple[str, int], ...] = ()  # host and port of those attached to a primary
-    primary: tuple[str, int] = ("", 0)  # the address that a replica follows
+    primary: tuple[str, int] = ("", 0)  # the address that a replica follows; no host in a primary
     is_synced: bool = False  # the link to that primary is up
     link_down_ms: int = 0  # how long that link has been down
     priority: int = 100
     offset: int = 0  # the replication offset
     is_announced: bool = True
     failover: str = ""  # master_failover_state; empty if the server has no FAILOVER command
-    replica_position: tuple[str, int] = (
-        "",
-        0,
-    )  # replication ID and offset that it reached as a replica
+    replica_position: tuple[str, int] = ("", 0)  # replication ID and offset reached as a replica
     replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
     has_never_synced: bool = False  # a replica that has not been connected since it became one
     is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
@@ -100,6 +97,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         offset=_number(fields, "slave_repl_offset"),
         replica_position=(fields.get("master_replid", ""), _number(fields, "slave_repl_offset")),
         is_announced=fields.get("replica_announced", "1") != "0",
+        # Redis reports -1 until the link has been up once.
         has_never_synced=fields.get("master_link_down_since_seconds") == "-1",
         is_receiving=_number(fields, "master_sync_last_io_seconds_ago", _IDLE_S) < _IDLE_S,
     )

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.links import Link
 
 DUE_NOW: Final = 0
-"""As the time of a last request: earlier than any period, so that the next one is due now."""
+"""A time long past. As a deadline, or as the time of the last request, it makes a request due."""
 
 
 class Reconf(Enum):
@@ -104,18 +104,16 @@ class Node(Instance):
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
         self.promoted_while_down = False  # it has become a primary while ours was down
-        self.has_shared_history = False  # this process has had one of the group's replication IDs
-        self.is_failover_target = False  # selected to be the next primary
+        self.has_shared_history = False  # this process has had a replication ID of the group
+        self.is_failover_target = False  # selected for promotion; Redis' flag ``promoted``
         self.reconf = Reconf.NONE
         self.reconf_ms = 0  # when SLAVEOF was sent
         self.writes_paused = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
         self.was_primary = False  # it is a former primary of the group
-        self.awaits_demotion = (
-            False  # a former primary that has not reported the replica role since
-        )
-        self.reconfigured_ms = 0  # when SLAVEOF was last sent outside a failover
-        self.is_killing_script = False
-        self.command_error = ""  # its error reply to our last order; empty if it accepted the order
+        self.awaits_demotion = False  # a former primary that has not reported the replica role
+        self.reconfigured_ms = 0  # when SLAVEOF was last sent outside a failover; 0 if never
+        self.is_killing_script = False  # SCRIPT KILL was sent during the present SDOWN
+        self.command_error = ""  # its error reply to our last SLAVEOF or FAILOVER; empty if none
 
     def address_of(self, replica: Node) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""

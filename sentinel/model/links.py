@@ -21,7 +21,8 @@ because it may be half-open.
 (``names.py``). The lookup is not part of a connection attempt, and silence counts from the end of
 the first lookup. A connection is closed when its name has moved to another address.
 
-A link to a Sentinel first sends SENTINEL MYID, and is closed if a different Sentinel answers.
+Differs from Redis: a link to a Sentinel first sends SENTINEL MYID, and is closed if a different
+Sentinel answers. Otherwise that one's vote could be counted twice.
 
 Differs from Redis: ``sentinelReconnectInstance`` tries once per ping period, and so notices later
 that a server is back, or that a new one is reachable.
@@ -50,7 +51,7 @@ HELLO_CHANNEL: Final = b"__sentinel__:hello"
 PENDING_MAX: Final = 100  # limit of unanswered requests, per group that uses the link
 REPLY_MAX_BYTES: Final = 16 << 20
 ERROR_MAX: Final = 200  # error replies are truncated to this many characters
-CONNECT_TIMEOUT_MS: Final = 3000  # connect timeout
+CONNECT_TIMEOUT_MS: Final = 3000  # an attempt that takes longer is given up and repeated
 _VALID_ERRORS: Final = ("LOADING", "MASTERDOWN")
 
 OnReply = Callable[[int, Reply], None]
@@ -146,13 +147,11 @@ class Link:
         """
         self.host, self.port = canonical_ip(host) or host, port
         self.names = names
-        self.ip = next(
-            iter(names.addresses(host)), ""
-        )  # the address in use; empty if none is known
+        self.ip = next(iter(names.addresses(host)), "")  # the address in use; empty if unknown
         self.reported_id = ""  # the last reply to SENTINEL MYID
         self.on_open: Callable[[], None] | None = None  # called when commands can be sent
         self.local_ip = ""  # the local address of the command connection
-        self.users: list[Waiter] = []
+        self.users: list[Waiter] = []  # the groups that use this link
         self.commands = Connection(outbox, self)
         self.messages = (
             None if on_message is None else Connection(outbox, self, self._on_pubsub_message)
@@ -272,6 +271,8 @@ class Link:
         if commands.is_open:
             if self.ping_pending_since_ms is None:
                 return NEVER
+            # The connection may be half-open. Replace it halfway to SDOWN, so that a healthy server
+            # can still answer in time. As in Redis, a young connection is kept.
             silent_from_ms = max(self.ping_pending_since_ms, self.ping_reply_ms)
             at_ms = max(
                 commands.since_ms + self._periods.link_age_ms, silent_from_ms + down_after_ms // 2
@@ -302,6 +303,7 @@ class Link:
         messages = self.messages
         assert messages is not None
         if messages.is_open:
+            # Our own hello messages return on this channel, so silence means that it is broken.
             at_ms = max(
                 messages.since_ms + self._periods.link_age_ms,
                 messages.received_ms + 3 * self._periods.hello_ms,

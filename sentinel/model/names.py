@@ -1,6 +1,6 @@
 """Host names and IP addresses: canonical forms, and a non-blocking DNS cache.
 
-    request(name) --> action Resolve(name) ... event Resolved(name, addresses) --> waiters wake up
+    request(name) --> action Resolve(name) ... event Resolved(name, addresses) --> the rules run
 
 The rules read the cache only. Three properties follow:
 
@@ -9,7 +9,7 @@ The rules read the cache only. Three properties follow:
   Container platforms remove the name of a dead server just when the Sentinels discuss that server.
 - A name that no longer resolves loses an address as soon as another name is given that address.
 
-Differs from Redis: it calls the resolver in its event loop, so a slow lookup causes TILT.
+Differs from Redis: Redis calls the resolver in its event loop, so a slow lookup causes TILT.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Waiter(Protocol):
     """A group that depends on a lookup."""
 
     def schedule_rules(self) -> None:
-        """Apply the group's rules before the current step ends."""
+        """Schedule the group's rules to run before the current step ends."""
 
 
 @lru_cache(maxsize=4096)
@@ -102,7 +102,7 @@ class Names:
         """Start a lookup unless one is in progress or the last answer is younger than ``age_ms``.
 
         Return False until the first lookup of the name has ended, successfully or not. The
-        ``waiters`` are woken when the lookup in progress ends.
+        rules of the ``waiters`` run when the lookup in progress ends.
         """
         if not host or is_ip(host):
             return True
@@ -124,7 +124,7 @@ class Names:
         return lookup.answered_ms is not None
 
     def resolved(self, now_ms: int, name: str, answer: Iterable[str]) -> None:
-        """Store the result of a lookup (empty if it failed), and wake its waiters."""
+        """Store the result of a lookup (empty if it failed), and schedule its waiters' rules."""
         lookup = self._lookups[name]
         addresses = tuple(dict.fromkeys(filter(None, map(canonical_ip, answer))))
         before = (lookup.answered_ms is None, lookup.has_failed, set(lookup.addresses))

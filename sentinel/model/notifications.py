@@ -115,5 +115,5 @@ def notification(event: GroupEvent, primary: Member, old_primary: Member) -> Not
 
 
 def _as_replica(target: Member) -> Member:
-    """Return the target in a replica's format, even if it is a stranded primary."""
+    """Return the target in a replica's format, even if it is our primary, which was demoted."""
     return target._replace(role=Role.REPLICA)

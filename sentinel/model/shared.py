@@ -55,9 +55,7 @@ class Shared:
         self.outbox = Outbox(settings.tls)
         self.names = Names(self.outbox)
         self.announced: set[tuple[str, int]] = set()  # our own addresses, as sent in hello messages
-        self.duplicate_id_address = (
-            ""  # the address of another Sentinel that uses our ID, if one was seen
-        )
+        self.duplicate_id_address = ""  # of another Sentinel that uses our ID; empty if none
         self.save_at: int | None = None  # index in ``outbox.actions`` before which to save the file
         self.has_unsaved = False  # a change waits for the next save
         self.scripts = Scripts(self.outbox, self.periods, self.publish)
@@ -98,7 +96,11 @@ class Shared:
             self.save_at = len(self.outbox.actions)
 
     def save_soon(self) -> None:
-        """Write the configuration within ``SAVE_DELAY_MS``: for facts that can be learned again."""
+        """Write the configuration within 200 ms: for facts that can be learned again.
+
+        Differs from Redis: Redis writes the whole file for each discovered member, which takes
+        quadratic time with many groups.
+        """
         self.has_unsaved = True
 
     def peer_link(self, now_ms: int, run_id: str, host: str, port: int) -> Link:

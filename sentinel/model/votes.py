@@ -2,7 +2,8 @@
 
 An epoch numbers an election, like a term in Raft. Each Sentinel has one vote per group and epoch,
 and gives it to the first candidate that asks (Redis: ``sentinelVoteLeader``). ``Refusal`` lists
-when a vote is refused, and ``why_refused`` is the rule.
+when a vote is refused. ``why_refused`` checks its first three reasons, and ``election.py`` the
+other two.
 
 There is no explicit "no". The reply carries the voter's previous vote, if any, which the candidate
 counts for the Sentinel named in it, or ignores if it belongs to another epoch.
@@ -85,12 +86,12 @@ class ElectionSchedule:
     voted_ms: int = 0  # when that wait began
     probed_ms: int = 0  # when we last asked the leader whether its failover is in progress
     wait_end_ms: int = 0  # when the wait for the leader ends, or ended
-    start_ms: int = 0  # when our election delay ends
+    start_ms: int = 0  # when our election delay ends; 0 if none is set
     logged_ms: int = 0  # the end of the last delay that was logged
     # The rest describes our own attempts during the current outage.
     splits: int = 0  # consecutive elections without a winner
     failures: int = 0  # attempts in which no promotion succeeded
-    retry_ms: int = 0  # the end of the backoff after such a failure
+    retry_ms: int = 0  # the end of the backoff after such a failure; 0 if there is none
     waits_for_replica: bool = False  # the last attempt found no replica to promote
 
     def stop_waiting(self, end_ms: int = 0) -> None:
@@ -110,9 +111,9 @@ class ElectionSchedule:
 def epoch_limit(known_epoch: int) -> int:
     """Return the largest epoch that one message from the network may advance us to.
 
-    Differs from Redis: it adopts any epoch, so one message with 2**63 - 1 leaves no epoch for later
-    elections. Here any epoch up to the ceiling is accepted, so that a new Sentinel can always catch
-    up. Beyond the ceiling, using up the range takes a billion messages.
+    Differs from Redis: Redis adopts any epoch, so one message with 2**63 - 1 leaves no epoch for
+    later elections. Here any epoch up to the ceiling is accepted, so that a new Sentinel can always
+    catch up. Beyond the ceiling, using up the range takes a billion messages.
     """
     return max(known_epoch, EPOCH_CEILING) + EPOCH_JUMP_MAX
 
@@ -127,7 +128,7 @@ def why_refused(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> R
     if epoch <= last.epoch:
         return Refusal.ALREADY_VOTED
     # The candidate has missed a failover, and may be about to replace the wrong primary.
-    # Differs from Redis: it compares with the current epoch, which all groups share.
+    # Differs from Redis: Redis compares with the current epoch, which all groups share.
     if epoch < known_epoch:
         return Refusal.STALE_EPOCH
     # Differs from Redis: an active leader grants no vote; a second leader could undo its work.

@@ -19,7 +19,7 @@ A primary is **objectively down** (ODOWN) when at least ``quorum`` Sentinels, in
 see it as SDOWN. ODOWN only allows an election to start; winning it takes a majority
 (``election.votes_needed``). Replicas and Sentinels are never ODOWN.
 
-Differs from Redis: it has neither conditions 2 and 5 nor the shorter limits in condition 3.
+Differs from Redis: Redis has neither conditions 2 and 5 nor the shorter limits in condition 3.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def _other_deadlines(group: Group, node: Node) -> Iterator[tuple[int, SdownReaso
         yield node.rebooted_ms + settings.reboot_down_after_ms, SdownReason.SLOW_RESTART
     # Differs from Redis: fail over before the replicas copy the empty dataset.
     if has_lost_data(group):
-        yield node.info_ms or 0, SdownReason.RESTARTED_EMPTY
+        yield node.info_ms or 0, SdownReason.RESTARTED_EMPTY  # a time in the past: down at once
 
 
 def _demoted_at_ms(group: Group) -> int:
@@ -84,11 +84,14 @@ def _demoted_at_ms(group: Group) -> int:
     periods, since_ms = group.shared.periods, group.primary.role_since_ms
     down_after_ms = group.settings.down_after_ms
     if is_demoted_without_successor(group):
+        # A dead successor cannot complete the switch, so there is no wait. A cycle gets more time:
+        # it may be a switch in progress, seen through INFO replies of different ages.
         followed = group.find(*group.primary.report.primary)
         return since_ms if followed and followed.is_down else since_ms + down_after_ms
     # Redis' limit. It leaves time to learn of a failover that another Sentinel has led.
     at_ms = since_ms + down_after_ms + 2 * periods.info_ms
     if group.followed_primary is not None:
+        # The switch is over, so a hello message should have announced it by then.
         at_ms = min(at_ms, since_ms + 4 * periods.hello_ms)
         # The leader of this switch has stopped without announcing it.
         if since_ms <= group.schedule.wait_end_ms + periods.ping_ms:
@@ -97,7 +100,11 @@ def _demoted_at_ms(group: Group) -> int:
 
 
 def is_demoted_without_successor(group: Group) -> bool:
-    """Return whether the primary follows a member that is down, or that follows it in turn."""
+    """Return whether the primary has become a replica, and no server has taken its place.
+
+    It follows a member that is down, or one that follows it in turn. A failed handover leaves the
+    group in this state, in which no server accepts writes.
+    """
     report = group.primary.report
     followed = None if report.is_primary or report.is_synced else group.find(*report.primary)
     if followed is None:
@@ -171,10 +178,9 @@ def _mark_up(group: Group, now_ms: int, instance: Instance) -> None:
     if isinstance(instance, Node):
         instance.expect_change(now_ms)
     if instance is group.primary:
+        # Clients write to the primary again, so a replica's promotion during the outage is void.
         for replica in group.replicas.values():
-            replica.promoted_while_down = (
-                False  # clients write to the primary again, not to this server
-            )
+            replica.promoted_while_down = False
     group.schedule_rules()
 
 
@@ -187,6 +193,7 @@ def _kill_script(node: Node) -> None:
         node.is_killing_script = False
     elif node.link.ping_error.startswith("BUSY") and not node.is_killing_script:
         node.is_killing_script = True
+        # Differs from Redis: Redis sends only SCRIPT KILL, which does not end a function.
         kind = "FUNCTION" if "FUNCTION KILL" in node.link.ping_error else "SCRIPT"
         node.link.request(kind, "KILL")
 

@@ -43,7 +43,7 @@ from pyredis.sentinel.model.events import (
     VoteRefused,
 )
 from pyredis.sentinel.model.failover import Mode, Transition
-from pyredis.sentinel.model.instances import DUE_NOW, Peer
+from pyredis.sentinel.model.instances import DUE_NOW, Node, Peer
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, VoteRecord, why_refused
 from pyredis.sentinel.rules import epochs, node_commands, transitions
 from pyredis.sentinel.rules.detection import is_responsive
@@ -59,6 +59,7 @@ FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions
 PROBE_DELAY_MS: Final = 50  # most failovers end before their leader is asked about them
 SETTLE_MS: Final = 200  # lets a primary answer again after a failed switch has paused it
 DUPLICATE_ID_STEPS: Final = 1 << 20  # range of the random epoch increment; see ``epoch_step``
+NO_VOTE_REQUEST: Final = 0  # in place of the epoch of a request that asked for no vote
 DESYNC_MS: Final = 1000  # jitter on the wait for a leader (Redis: SENTINEL_MAX_DESYNC)
 
 
@@ -88,8 +89,9 @@ def timeout_ms(group: Group) -> int:
 def election_epoch(group: Group) -> int:
     """Return the epoch of this group's latest known election; while we are a candidate, our own.
 
-    Differs from Redis: it uses the current epoch, which the elections of all other groups advance,
-    to request, grant and count votes. Simultaneous elections then invalidate each other's votes.
+    Differs from Redis: Redis uses the current epoch, which the elections of all other groups
+    advance, to request, grant and count votes. Simultaneous elections then invalidate each other's
+    votes.
     """
     return max(group.vote.epoch, group.config_epoch)
 
@@ -120,11 +122,11 @@ def start_failover(group: Group, now_ms: int) -> int:
         return NEVER
     # Differs from Redis: an election that cannot be won would only use up epochs, so none starts.
     if 1 + len(responsive_peers(group, now_ms)) < votes_needed(group):
-        return NEVER  # a peer that returns wakes the group
+        return NEVER  # the rules run again when a peer returns
     # The last attempt found no replica to promote; another would end the same way.
     if schedule.waits_for_replica and not candidates(group, now_ms):
         schedule.clear_election_delay()
-        return NEVER  # an INFO that changes this wakes the group
+        return NEVER  # the rules run again after each INFO
     # Another leader may be running its failover, or our own last promotion may have failed.
     wait_end_ms = max(group.odown_since_ms, schedule.wait_end_ms, schedule.retry_ms)
     if wait_end_ms > now_ms:
@@ -185,7 +187,10 @@ def set_election_delay(group: Group, now_ms: int) -> None:
 
 
 def back_off(group: Group, now_ms: int) -> None:
-    """Delay our next attempt after a failed promotion: one ping period, doubled each time."""
+    """Delay our next attempt after a failed promotion: one ping period, doubled each time.
+
+    Differs from Redis: Redis always waits for twice ``failover-timeout``, which is the limit here.
+    """
     schedule = group.schedule
     delay_ms = group.shared.periods.ping_ms << min(schedule.failures, FAILURES_MAX)
     schedule.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
@@ -224,7 +229,7 @@ def ask_peers(group: Group, now_ms: int) -> int:
     The command asks whether the peer sees the primary as SDOWN. During our own failover it also
     requests the peer's vote. Redis: ``sentinelAskMasterStateToOtherSentinels``.
 
-    Differs from Redis: it repeats the request once a second. Here the interval starts short and
+    Differs from Redis: Redis repeats the request once a second. Here the interval starts short and
     backs off to that period.
     """
     since_ms = group.primary.down_since_ms
@@ -252,6 +257,7 @@ def _ask(group: Group, now_ms: int, peer: Peer) -> None:
         return
     shared, primary = group.shared, group.primary
     is_request, epoch = group.failover.is_active, election_epoch(group)
+    requested_epoch = epoch if is_request else NO_VOTE_REQUEST
     peer.link.request(
         "SENTINEL",
         "is-master-down-by-addr",
@@ -260,16 +266,16 @@ def _ask(group: Group, now_ms: int, peer: Peer) -> None:
         str(epoch if is_request else shared.current_epoch),
         # An ID requests a vote; "*" asks only whether the primary is down.
         shared.settings.my_id if is_request else NO_CANDIDATE,
-        on_reply=partial(_on_down_reply, group, peer, primary, epoch if is_request else 0),
+        on_reply=partial(_on_down_reply, group, peer, primary, requested_epoch),
     )
 
 
 def _on_down_reply(
-    group: Group, peer: Peer, primary: object, epoch: int, now_ms: int, reply: Any
+    group: Group, peer: Peer, primary: Node, epoch: int, now_ms: int, reply: Any
 ) -> None:
     """Record a peer's reply: ``[is_down, ID that it last voted for or "*", epoch of that vote]``.
 
-    ``epoch`` is the epoch in which we requested a vote, or 0 if we requested none. Redis:
+    ``epoch`` is the epoch in which we requested a vote, or ``NO_VOTE_REQUEST``. Redis:
     ``sentinelReceiveIsMasterDownReply``.
     """
     if primary is not group.primary or not _is_down_reply(reply):
@@ -304,6 +310,7 @@ def ask_again(group: Group, now_ms: int) -> None:
     if since_ms is None or group.odown_since_ms is not None:
         return
     for peer in group.peers.values():
+        # The minimum interval is a twentieth of the time from SDOWN to our last request.
         if now_ms - peer.asked_ms > (peer.asked_ms - since_ms) // 20:
             peer.ask_now()
     group.schedule_rules()
@@ -350,7 +357,7 @@ def _refuse(group: Group, candidate: str, epoch: int, reason: Refusal) -> None:
 def withdraw_vote(group: Group) -> None:
     """Take back a vote that could not be saved. Its epoch stays used, as after a restart.
 
-    Differs from Redis: it sends such a vote, and may vote again in that epoch after a restart.
+    Differs from Redis: Redis sends such a vote, and may vote again in that epoch after a restart.
     """
     candidate, epoch = group.vote
     epochs.use_up_vote(group, epoch)
@@ -391,7 +398,7 @@ def wait_for(group: Group, now_ms: int, leader: str) -> None:
 def watch_leader(group: Group, now_ms: int) -> int:
     """Poll the leader that we wait for, and stop waiting if it is down. Return the next deadline.
 
-    Differs from Redis: its voters wait for the full time, whatever happens to the leader.
+    Differs from Redis: Redis' voters wait for the full time, whatever happens to the leader.
     """
     schedule, periods = group.schedule, group.shared.periods
     if not schedule.leader:
@@ -433,7 +440,7 @@ def is_idle(group: Group, reply: Any) -> bool:
     if not isinstance(reply, list) or not all(isinstance(each, bytes) for each in reply):
         return False
     fields = dict(zip(reply[::2], reply[1::2], strict=False))
-    epoch = fields.get(b"config-epoch", b"")[:19]
+    epoch = fields.get(b"config-epoch", b"")[:19]  # the digits of a 64-bit integer
     is_known = epoch.isdigit() and int(epoch) <= group.config_epoch
     return is_known and b"failover_in_progress" not in fields.get(b"flags", b"")
 

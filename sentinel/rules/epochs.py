@@ -40,7 +40,10 @@ def advance(group: Group, epoch: int) -> None:
 
 
 def admit(shared: Shared, epoch: int) -> bool:
-    """Return whether a message with this epoch may be used (``votes.epoch_limit``)."""
+    """Return whether a message with this epoch may be used (``votes.epoch_limit``).
+
+    If not, the current epoch is raised to that limit.
+    """
     limit = epoch_limit(shared.current_epoch)
     if epoch > limit:
         # Advance as far as one message may. A Sentinel that only ignored such messages would never

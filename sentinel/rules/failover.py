@@ -73,7 +73,7 @@ def end_election(group: Group, now_ms: int, tally: Tally) -> None:
         election.wait_for(group, now_ms, tally.winner)
     else:
         # A split vote or a timeout: no leader is known, so try again soon.
-        # Differs from Redis: it waits for twice failover-timeout.
+        # Differs from Redis: Redis waits for twice failover-timeout.
         group.schedule.splits += 1
         election.set_election_delay(group, now_ms)
 
@@ -99,7 +99,7 @@ def select_slave(group: Group, now_ms: int) -> int:
     if awaits_info(group, now_ms):
         return attempt.state_ms + INFO_WAIT_MS
     eligible = untried_candidates(group, now_ms)
-    # Differs from Redis: it promotes a replica with its old data although the primary is still
+    # Differs from Redis: Redis promotes a replica with its old data although the primary is still
     # sending it the current data, for example while that primary waits to shut down.
     end_ms = attempt.state_ms + election.timeout_ms(group)
     if eligible and eligible[0].report.is_receiving and now_ms < end_ms:
@@ -188,7 +188,7 @@ def wait_promotion(group: Group, now_ms: int) -> int:
     """
     attempt, target = group.failover, target_of(group)
     timeout_ms = group.settings.failover_timeout_ms
-    # Differs from Redis: it waits for failover-timeout whatever happens to the target, and then
+    # Differs from Redis: Redis waits for failover-timeout whatever happens to the target, and then
     # aborts. The three TARGET_LOST branches select again at once.
     if is_target_promoted(group):
         commit(group, now_ms)
@@ -233,7 +233,7 @@ def commit(group: Group, now_ms: int) -> None:
     group.emit(ReplicaPromoted(group.name, attempt.epoch, group.as_member(target)))
     attempt.promotion = Promotion()
     attempt.set_outcome(f"promoted {target.name}")
-    if target is old:
+    if target is old:  # see ``detection.is_demoted_without_successor``
         _confirm_primary(group, now_ms)
         return
     transitions.take(group, now_ms, Transition.PROMOTED)
@@ -244,16 +244,13 @@ def commit(group: Group, now_ms: int) -> None:
     switch_primary(group, now_ms, target.host, target.port, attempt.epoch, reason)
     if group.shared.crash_after_promotion:
         group.shared.outbox.actions.append(Exit(CRASH_STATUS))
-    if old.writes_paused:  # by a manual failover, which releases it once the peers know the result
-        attempt.is_release_pending = True
-    else:
-        # Differs from Redis: the old primary is sent SLAVEOF even if it does not answer. A frozen
-        # one then reads the command when it resumes, before it accepts writes.
-        node_commands.point_at_primary(group, now_ms, old, ReconfigurationReason.WRONG_ROLE)
+    # Differs from Redis: the old primary is sent SLAVEOF even if it does not answer. A frozen one
+    # then reads the command when it resumes, before it accepts writes.
+    transitions.demote_old_primary(group, now_ms, old)
 
 
 def _confirm_primary(group: Group, now_ms: int) -> None:
-    """End a failover that has promoted the old primary, which was stranded as a replica."""
+    """End a failover that has promoted the old primary, which had no successor."""
     transitions.take(group, now_ms, Transition.PRIMARY_RESTORED)
     # The address stays, but the new epoch overrules any switch that we have missed.
     epochs.set_config_epoch(group, group.failover.epoch)

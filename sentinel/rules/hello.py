@@ -63,7 +63,10 @@ def build_payload(group: Group, link: Link) -> bytes:
 
 
 def check_duplicate_id(shared: Shared, hello: Hello) -> None:
-    """Warn if a message with our ID comes from an address that we have never announced."""
+    """Warn if a message with our ID comes from an address that we have never announced.
+
+    Differs from Redis: Redis takes it for its own, so a copied file goes unnoticed.
+    """
     if not shared.duplicate_id_address and (hello.host, hello.port) not in shared.announced:
         shared.duplicate_id_address = node_name(hello.host, hello.port)
         shared.log(
@@ -121,8 +124,8 @@ def is_newer(group: Group, hello: Hello) -> bool:
 def _has_moved(group: Group, now_ms: int, peer: Peer) -> bool:
     """Return whether a peer that announces another address has given up the one that we use.
 
-    Differs from Redis: it switches at once. A Sentinel with two addresses announces, on each link,
-    the one of that link; switching at every hello message would drop the requests in flight.
+    Differs from Redis: Redis switches at once. A Sentinel with two addresses announces, on each
+    link, the one of that link; switching at every hello message would drop the requests in flight.
     """
     is_announced = now_ms - peer.announced_ms < 2 * group.shared.periods.hello_ms
     return not (is_announced and is_responsive(group, now_ms, peer))

@@ -17,7 +17,7 @@ Duplicates are prevented where possible and merged otherwise:
   leads to this Sentinel itself is removed. One that leads to a different Sentinel stays
   disconnected and counts as a voter, until a hello message corrects it.
 
-Differs from Redis: it identifies data nodes by address only.
+Differs from Redis: Redis identifies data nodes by address only.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ PROBE_MS: Final = 10_000  # lifetime of a probe, and so the time between two pro
 def is_usable(group: Group, now_ms: int, host: str) -> bool:
     """Return whether a host that another server has announced can be used now.
 
-    Starts the lookup of a name; the group is woken when it ends. Without ``resolve-hostnames`` the
+    Starts the lookup of a name; the rules run again when it ends. Without ``resolve-hostnames`` the
     configuration file can hold addresses only, so a name without an address is not admitted.
     """
     shared = group.shared
     if not shared.names.request(now_ms, host, (group,)):
         return False
-    # Differs from Redis: it ignores every announced name unless resolve-hostnames is on.
+    # Differs from Redis: Redis ignores every announced name unless resolve-hostnames is on.
     return shared.settings.resolve_hostnames or bool(shared.names.addresses(host))
 
 
@@ -149,7 +149,7 @@ def _on_probe_reply(group: Group, link: Link, epoch: int | None, now_ms: int, re
             node.aliases.add((link.ip, link.port))
     is_unknown = group.find(link.host, link.port) is None
     if epoch == group.config_epoch and is_unknown and _has_moved(group, report):
-        # Differs from Redis: it keeps the old address until the next failover, which may never
+        # Differs from Redis: Redis keeps the old address until the next failover, which may never
         # come, because the peers that know the primary by name see it up.
         old.aliases.clear()
         switch_primary(group, now_ms, link.host, link.port, epoch, SwitchReason.PRIMARY_MOVED)

@@ -2,15 +2,17 @@
 
 Both go through the states of an automatic failover, and replace some of them (``OVERRIDES``).
 
-**Forced** (SENTINEL FAILOVER name) proceeds even without a majority, as in Redis. Differs from
-Redis: votes are still requested, because two operators may ask two Sentinels at once, and an epoch
-must have only one leader. And a healthy old primary pauses writes until the target has caught up.
+**Forced** (SENTINEL FAILOVER name) proceeds even without a majority, as in Redis.
+Differs from Redis: votes are still requested, because two operators may ask two Sentinels at once,
+and an epoch must have only one leader. And a healthy old primary pauses writes until the target has
+caught up.
 
 **Coordinated** (SENTINEL FAILOVER name COORDINATED, from Valkey): the old primary is healthy and
 hands over with its own FAILOVER command. It pauses writes until the target has caught up, so none
 is lost. If it refuses or times out, it stays the primary; if it dies meanwhile, the failover
 continues as an automatic one. Once it follows the target, the switch is complete, even if the
 target has died since: an automatic failover then replaces the target.
+Differs from Redis: Redis has no such option.
 """
 
 from __future__ import annotations

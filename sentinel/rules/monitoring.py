@@ -66,6 +66,7 @@ def _round_ms(group: Group) -> int:
 def send_info_and_hello(group: Group, now_ms: int) -> int:
     """Send the INFO requests and hello messages that are due. Return the next deadline."""
     periods, round_ms = group.shared.periods, _round_ms(group)
+    # If a round of PINGs has just been sent, add the requests that are due within half a round.
     has_pinged = group.next_ping_ms == now_ms + round_ms
     soon_ms = now_ms + round_ms // 2 if has_pinged else now_ms
     at_ms = NEVER
@@ -86,6 +87,7 @@ def send_info_and_hello(group: Group, now_ms: int) -> int:
             _would_block(group, member) or not replication_history.carries_hellos(group, member)
         ):
             continue
+        # The delay (``hello.py``) covers the data nodes too: Redis' Sentinels read their channels.
         if group.hello_delay_end_ms > now_ms and not member.link.is_pyredis:
             at_ms = min(at_ms, group.hello_delay_end_ms)
         elif member.link.is_open:
@@ -102,11 +104,12 @@ def send_info_and_hello(group: Group, now_ms: int) -> int:
 
 
 def _would_block(group: Group, node: Node) -> bool:
-    """Return whether a PUBLISH may wait for paused writes, and hold up the orders behind it."""
+    """Return whether a PUBLISH may wait for paused writes, and hold up the commands behind it."""
     if node.writes_paused:
         return True
     if node is group.primary:
-        # A leader may have paused it. Otherwise a blocked hello is how an endless pause shows.
+        # A leader may have paused it. Without a leader, the hello is sent even so: during an
+        # endless pause the PINGs then wait behind it, and the primary becomes SDOWN.
         return bool(group.schedule.leader)
     return node.report.is_failing_over
 
@@ -126,7 +129,7 @@ def _send_hello(group: Group, member: Instance) -> None:
 
 def _info_due_ms(node: Node, period_ms: int, longest_ms: int) -> int:
     if node.info_requested_ms < node.link.commands.since_ms:
-        return 0  # a new connection: earlier requests are lost, and the server may have restarted
+        return DUE_NOW  # a new connection: requests were lost, and the server may have restarted
     if node.change_since_ms is None:
         return node.info_requested_ms + period_ms
     return next_retry_ms(node.change_since_ms, node.info_requested_ms, longest_ms)
@@ -191,6 +194,7 @@ def _on_info(group: Group, node: Node, is_full: bool, now_ms: int, reply: Reply)
     )
     if new.is_primary != old.is_primary:
         node.role_since_ms = node.follows_since_ms = now_ms
+        # "+" if the new role is the one that our configuration expects, as in Redis.
         sign = "+" if new.is_primary is (node is group.primary) else "-"
         role = "master" if new.is_primary else "slave"
         group.notify("verbose", f"{sign}role-change", node, f"new reported role is {role}")

@@ -1,4 +1,4 @@
-"""The commands with which Sentinel reconfigures data nodes, called *orders* in this package.
+"""The commands with which Sentinel reconfigures data nodes: SLAVEOF, FAILOVER, CLIENT PAUSE.
 
 A role change is one MULTI/EXEC transaction, as in Redis' ``sentinelSendSlaveOf``: SLAVEOF, then
 CONFIG REWRITE so that the role survives a restart, then CLIENT KILL so that clients ask Sentinel
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.links import OnReply
 
 OnDone = Callable[[], None]
-"""Called when a server has replied to an order. Not called if the connection is lost first."""
+"""Called when a server has replied to a command. Not called if the connection is lost first."""
 
 
 def point_at_primary(group: Group, now_ms: int, node: Node, reason: ReconfigurationReason) -> None:
@@ -98,7 +98,7 @@ def abort_handover(primary: Node, on_reply: OnReply | None = None) -> None:
     primary.link.request("FAILOVER", "ABORT", on_reply=on_reply)
 
 
-_MARGIN_MS: Final = 1000
+_MARGIN_MS: Final = 1000  # how long the pause of writes outlasts the timeout of a handover
 _ERROR_MAX: Final = 400  # characters
 _DISCONNECT: Final = (
     ("CLIENT", "KILL", "TYPE", "normal"),
@@ -115,7 +115,7 @@ def _change_role(node: Node, command: tuple[str, ...], on_done: OnDone | None = 
 
 
 def _transaction(node: Node, *commands: tuple[str, ...], on_done: OnDone | None = None) -> None:
-    """Send the commands in MULTI and EXEC, and record the first error that defeats the order."""
+    """Send the commands in MULTI and EXEC, and record the errors that prevent the role change."""
     errors: list[str] = []
 
     def queued(now_ms: int, reply: Any) -> None:

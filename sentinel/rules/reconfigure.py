@@ -48,9 +48,8 @@ def fix_servers(group: Group, now_ms: int) -> int:
             continue
         is_blocked = node.report.is_failing_over and node.link.ping_pending_since_ms is not None
         if is_blocked and node.link.commands.since_ms < group.switched_ms:
-            node.link.reconnect(
-                now_ms
-            )  # an order would wait behind a hello that its FAILOVER blocks
+            # Its FAILOVER command blocks a PUBLISH of ours, and SLAVEOF would wait behind that.
+            node.link.reconnect(now_ms)
             group.schedule_rules()
             continue
         if not is_own_replica(group, node) or _awaits_lookup(group, node):
@@ -107,7 +106,7 @@ def is_in_majority(group: Group, now_ms: int) -> bool:
     If so, we would know of a later election. A Sentinel that was cut off may have missed the
     promotion of the very server that it considers outdated.
     """
-    since_ms = now_ms - group.shared.periods.hello_ms * 5 // 4
+    since_ms = now_ms - group.shared.periods.hello_ms * 5 // 4  # one period, and some slack
     in_contact = 1 + sum(peer.last_hello_ms >= since_ms for peer in group.peers.values())
     return in_contact >= majority(len(group.peers) + 1)
 

@@ -6,7 +6,7 @@ remembers the replication IDs that its primaries have reported, and each server 
 them (``DataEvidence``). The IDs are not saved: after a restart of Sentinel, the server's role, link
 status and keyspace decide alone.
 
-Differs from Redis: its Sentinel reads neither replication IDs nor the keyspace, and promotes an
+Differs from Redis: Redis' Sentinel reads neither replication IDs nor the keyspace, and promotes an
 empty replica, or one with another group's data, if that replica has the best priority or offset.
 """
 
@@ -46,6 +46,7 @@ def data_evidence(group: Group, node: Node) -> DataEvidence:
     is_unconnected = report.is_primary or report.has_never_synced
     if is_unrelated(group, node):
         return DataEvidence.FOREIGN
+    # It had the data when it was promoted, or our primary has synchronized with it since.
     if node.promoted_while_down or (
         group.primary.report.is_synced and node is group.followed_primary
     ):
@@ -55,7 +56,7 @@ def data_evidence(group: Group, node: Node) -> DataEvidence:
         return DataEvidence.EMPTY
     if shares_history(group, node):
         return DataEvidence.PROVEN
-    if is_unconnected:
+    if is_unconnected:  # it replicates from no server, so only its keys are evidence
         return DataEvidence.EMPTY if report.is_empty else DataEvidence.UNKNOWN
     is_foreign = follows_external(group, node) and not _has_sibling(group, node)
     return DataEvidence.FOREIGN if is_foreign else DataEvidence.LIKELY
@@ -91,7 +92,7 @@ def is_unrelated(group: Group, node: Node) -> bool:
     Nothing links such a server to this group, and either the host name that led to its address
     no longer resolves, or its replication ID belongs to another group.
 
-    Differs from Redis: it makes any server at a known address a replica, which erases its data.
+    Differs from Redis: Redis makes any server at a known address a replica, which erases its data.
     """
     report = node.report
     if node is group.primary or node.has_shared_history or not (report.replids and group.replids):

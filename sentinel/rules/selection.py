@@ -9,15 +9,16 @@ The basis is "Replica selection and priority" in the Sentinel documentation (Red
    is down, or three INFO periods otherwise;
 4. its priority is not 0, which means *never*, and no other server has taken over its address;
 5. it is not empty or foreign (``replication_history.py``) while a server with the data may be
-alive; 6. it has been connected to the primary, or the primary has been silent for the whole of
+   alive;
+6. it has been connected to the primary, or the primary has been silent for the whole of
    ``down-after-milliseconds``. With ``fast-fail``, a replica that starts before its primary would
    otherwise win with older data;
 7. it lost its link to the primary at most ten times ``down-after-milliseconds`` before the primary
    failed.
 
 If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary that is down, and
-rule 5 if no server with the data answers. A stranded primary
-(``detection.is_demoted_without_successor``) is a candidate too.
+rule 5 if no server with the data answers. The primary itself is a candidate too if it has become a
+replica of a dead server (``detection.is_demoted_without_successor``).
 
 Rule 7 cannot assess a server that has restarted or was detached. If such a server is the best one,
 the rule is waived for the replicas that are known to have later data (``_is_ahead``).
@@ -38,7 +39,7 @@ The eligible servers are sorted by these criteria, the most important first:
 INFO is requested as soon as the primary is SDOWN, and the selection waits briefly for the replies
 (``has_fresh_info``), because offsets that are ten seconds old do not show which replica is ahead.
 
-Differs from Redis: it has no eligibility rules 5 and 6, and sorts by criteria 6 to 8 only
+Differs from Redis: Redis has no eligibility rules 5 and 6, and sorts by criteria 6 to 8 only
 (``compareSlavesForPromotion``). It can therefore promote a replica without the group's data.
 """
 
@@ -101,7 +102,7 @@ def why_ineligible(
 
 
 def is_lost(group: Group, now_ms: int, node: Node) -> bool:
-    """Return whether a candidate is down. A stranded primary is SDOWN although it answers."""
+    """Return whether a candidate is down. A demoted primary is SDOWN although it answers."""
     return not is_responsive(group, now_ms, node) if node is group.primary else node.is_down
 
 
@@ -130,6 +131,7 @@ def _data_holder(group: Group, now_ms: int, replica: Node, is_forced: bool) -> N
 def _outdated(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
     """Return why a replica's data may be much older than the primary's, or None."""
     primary, report, down_after_ms = group.primary, replica.report, group.settings.down_after_ms
+    # Rule 6: ``fast-fail`` has declared the primary down early, and it may only be slow to start.
     is_early = primary.link.refused_connects > 0 and primary.link.silence_ms(now_ms) < down_after_ms
     is_detached = report.is_primary and not has_taken_over(group, replica)
     if is_early and (report.has_never_synced or is_detached):
@@ -192,7 +194,7 @@ def _is_stale(group: Group, replica: Node) -> bool:
     report = replica.report
     if follows_external(group, replica):
         return True  # a full sync may replace its data at any moment
-    # It has restarted from an old file, or has dropped its offset for a full sync.
+    # It has restarted from an old file, or has dropped its offset (to 0 or 1) for a full sync.
     is_cut_off = report.has_never_synced or (not report.is_synced and report.offset <= 1)
     offset = useful_offset(group, replica)
     return is_cut_off and any(useful_offset(group, each) > offset for each in _competitors(group))
@@ -232,7 +234,7 @@ def sort_key(group: Group, replica: Node) -> tuple[int | str, ...]:
 
 
 def candidates(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> list[Node]:
-    """Return the eligible servers, the best first."""
+    """Return the eligible servers, the best first. ``mode`` matters to manual failovers only."""
     nodes = group.nodes() if is_demoted_without_successor(group) else list(group.replicas.values())
     if mode is Mode.COORDINATED:  # a primary hands over only to a replica that receives its stream
         nodes = [node for node in nodes if node.report.is_synced]
@@ -258,6 +260,8 @@ def _is_ahead(replica: Node, unconnected: Node) -> bool:
     if not report.link_down_ms or not (other.is_primary or other.has_never_synced):
         return False
     replid, offset = other.replica_position
+    # Within one history the offsets decide. Otherwise the replica has later data if it was still
+    # connected after the other server had started.
     if replid in report.replids:
         return report.offset > offset
     return report.link_down_ms < other.uptime_ms

@@ -1,11 +1,11 @@
-"""The rules that drive a group, in the order in which they run.
+"""The main loop: the rules, in the order in which they run (Redis: ``sentinelTimer``).
 
 A *rule* is a function of the group and the current time. It does the work that is due and returns
 its next deadline, or ``NEVER``. A rule that changes state on which other rules depend calls
 ``Group.schedule_rules``, and all rules run again.
 
-Differs from Redis: it runs the corresponding steps (``sentinelHandleRedisInstance``) from a timer,
-about ten times a second. Here they run after an event and at their deadlines.
+Differs from Redis: Redis runs the corresponding steps (``sentinelHandleRedisInstance``) from a
+timer, about ten times a second. Here they run after an event and at their deadlines.
 """
 
 from __future__ import annotations

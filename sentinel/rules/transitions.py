@@ -20,6 +20,7 @@ from pyredis.sentinel.rules import node_commands
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
+    from pyredis.sentinel.model.instances import Node
 
 _ABORTS: Final = {
     AbortReason.NOT_ELECTED: Transition.NOT_ELECTED,
@@ -75,9 +76,17 @@ def abandon(group: Group, now_ms: int) -> None:
 
 def interrupt(group: Group, now_ms: int) -> None:
     """End an attempt that has not promoted a replica yet, because TILT begins."""
-    # Differs from Redis: it resumes after TILT, and its voters wait for it all that time.
+    # Differs from Redis: Redis resumes after TILT, and its voters wait for it all that time.
     if group.failover.is_undecided:
         abort(group, now_ms, AbortReason.TILT, "this Sentinel entered TILT")
+
+
+def demote_old_primary(group: Group, now_ms: int, old: Node) -> None:
+    """Make the replaced primary a replica: now, or in ``release_old_primary`` if we paused it."""
+    if old.writes_paused:  # by a manual failover, which first waits until the peers know the result
+        group.failover.is_release_pending = True
+    else:
+        node_commands.point_at_primary(group, now_ms, old, ReconfigurationReason.WRONG_ROLE)
 
 
 # Cleanup after a manual failover (``manual_failover.py``). An automatic one leaves nothing to undo.

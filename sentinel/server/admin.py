@@ -63,12 +63,12 @@ def _integer(text: str, low: int, high: int = 1 << 62) -> int | None:
 def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, quorum: str) -> bool:
     """Handle SENTINEL MONITOR. Return False, with no change, while ``host`` is being resolved."""
     reject_control_characters("MONITOR", (name, host, port, quorum))
-    votes, number = _integer(quorum, -(1 << 31)), _integer(port, -(1 << 31))
-    if votes is None:
+    quorum_size, number = _integer(quorum, -(1 << 31)), _integer(port, -(1 << 31))
+    if quorum_size is None:
         raise Error("ERR Invalid quorum")
     if number is None:
         raise Error("ERR Invalid port")
-    if votes <= 0:
+    if quorum_size <= 0:
         raise Error("ERR Quorum must be 1 or greater.")
     if not is_ip(host):
         names, may_resolve = sentinel.shared.names, sentinel.settings.resolve_hostnames
@@ -82,11 +82,11 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
         raise Error("ERR Invalid port number.")
     if name in sentinel.groups:
         raise Error("ERR Duplicate master name.")
-    group = sentinel.add_group(now_ms, name, host, number, votes)
+    group = sentinel.add_group(now_ms, name, host, number, quorum_size)
     # Differs from Redis: a group that was removed a moment ago may have had our vote in this epoch.
     epochs.use_up_vote(group, sentinel.shared.current_epoch)
     sentinel.shared.save()
-    group.emit(MonitoringStarted(name, group.as_member(group.primary), votes))
+    group.emit(MonitoringStarted(name, group.as_member(group.primary), quorum_size))
     return True
 
 
@@ -313,7 +313,7 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
             raise Error(f"ERR Duplicate argument '{name}' to SENTINEL CONFIG SET")
         new[attribute] = value
     if new.get("resolve_hostnames") is False:
-        # Differs from Redis: it accepts this, and writes a file that it cannot read again.
+        # Differs from Redis: Redis accepts this, and writes a file that it cannot read again.
         for member in (each for group in sentinel.groups.values() for each in group.members()):
             if not member.link.ip:
                 raise Error(f"ERR Can't disable resolve-hostnames: '{member.host}' has no address")

@@ -298,6 +298,7 @@ def is_master_down_by_addr(
     service, machine, now_ms = _unpack(ctx)
     number, asked_epoch = integer(port), integer(epoch)
     candidate = decode(run_id)
+    # Only the ID needs this check. The empty words give it its index in the error message.
     admin.reject_control_characters("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
     if candidate != NO_CANDIDATE:
         service.candidates.append(ctx.session)

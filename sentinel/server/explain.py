@@ -198,6 +198,5 @@ def _describe_vote(record: VoteRecord) -> str:
         return f"{request}, but had voted for {vote.leader or 'an unknown candidate'}"
     if vote.epoch > epoch:
         return f"{request}, but had already voted in epoch {vote.epoch}"
-    return (
-        f"{request}, but is leading a failover or knows a later epoch"  # a peer does not say which
-    )
+    # The reply of a peer does not say which of the two applies.
+    return f"{request}, but is leading a failover or knows a later epoch"

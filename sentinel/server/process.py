@@ -88,7 +88,7 @@ class SentinelProcess(Program):
         self._resolver.look_up(name, lambda found, _: self._deliver(Resolved(name, found)))
 
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
-        """Start a script. If it cannot be started, report that it has exited with status 2."""
+        """Start a script. If it cannot be started, report exit status 2, which is not retried."""
         try:
             process_id = self._programs.start(job, (_script_path(self.config, argv[0]), *argv[1:]))
         except OSError:

@@ -71,7 +71,7 @@ def _common(group: Group, now_ms: int, instance: Instance) -> Pairs:
     yield "name", group.name if instance is group.primary else instance.name
     yield "ip", group.host_of(instance)
     yield "port", instance.port
-    yield "runid", instance.run_id if isinstance(instance, (Node, Peer)) else ""
+    yield "runid", instance.run_id
     yield "flags", ",".join(flags(group, now_ms, instance))
     yield "link-pending-commands", len(link.commands.pending)
     yield "link-refcount", len(link.users)

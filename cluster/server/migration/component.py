@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 RETRY_MS: Final = 1000
 """The longest wait after a failed attempt. The actual wait is random, from half of it."""
+POLL_MS: Final = 100
+"""How often a waiting import checks whether it may begin."""
 FAILURES_MAX: Final = 10
 """An import is canceled after so many attempts that failed although the source was reachable."""
 FOREIGN: Final = "the source node is not a pyredis node; use SETSLOT and MIGRATE"
@@ -91,7 +93,10 @@ class Migration(StateMachineComponent):
         return task
 
     def is_busy(self, operation: str) -> bool:
-        """Return whether an import or export attempt is running, which rules out another."""
+        """Return whether a running attempt rules out one of ``operation`` (IMPORT or MIGRATE).
+
+        Any attempt does, in either direction; the module docstring gives the reason.
+        """
         return self.import_driver.task is not None or self.export_driver.task is not None
 
     def cancel(self, task_id: str | None) -> int:
@@ -146,7 +151,7 @@ class Migration(StateMachineComponent):
         times = [self.import_driver.deadline(), self.export_driver.deadline()]
         if self.import_driver.task is None and self.tasks.active(IMPORT):
             now_ms = self.engine.monotonic_ms
-            times.append(max(now_ms + 100, self._retry_ms or 0))
+            times.append(max(now_ms + POLL_MS, self._retry_ms or 0))
         return min((each for each in times if each is not None), default=None)
 
     def catch_up(self) -> None:
@@ -197,7 +202,7 @@ class Migration(StateMachineComponent):
             self._retry_ms = engine.monotonic_ms + engine.rng.randrange(RETRY_MS // 2, RETRY_MS)
             is_reachable = source.health is Health.OK and source.is_connected
             self._failures += is_reachable and not self.import_driver.is_postponed
-        # Differs from Redis, which repeats an import that cannot succeed until it is canceled.
+        # Differs from Redis: Redis repeats an import that cannot succeed until it is canceled.
         if source.is_pyredis is False:
             self._cancel(task, f"Canceled because {FOREIGN}")
         elif self._failures >= FAILURES_MAX:

@@ -88,7 +88,7 @@ class Exporter:
     ) -> None:
         """Create an idle state machine.
 
-        ``may_take_back(target_id, since_ms)`` returns whether the target has failed, or has
+        ``may_reclaim(target_id, since_ms)`` returns whether the target has failed, or has
         answered since that time without claiming the slots.
         """
         self._settings = settings
@@ -101,7 +101,7 @@ class Exporter:
         self._paused_ms = 0  # when writes were paused
         self._claim_epoch = 0  # the config epoch promised to the target
         self._is_promised = False  # EOF has been sent
-        self._acked_bytes = self._epoch = self._stamp_ms = 0  # of the last ACK
+        self._acked_bytes = self._target_epoch = self._stamp_ms = 0  # of the last ACK
         self._out: list[Action] = []
 
     def begin(self, now_ms: int, wall_ms: int, task: Task) -> list[Action]:
@@ -110,7 +110,7 @@ class Exporter:
         self.task = task
         self._wall_offset_ms = wall_ms - now_ms
         self._began_ms = self._last_received_ms = self._last_sent_ms = now_ms
-        self._acked_bytes = self._epoch = self._stamp_ms = 0
+        self._acked_bytes = self._target_epoch = self._stamp_ms = 0
         self._transition(now_ms, State.SEND_BULK_AND_STREAM)
         self._out += [SendToTarget(b"+OK\r\n"), task.report()]
         return self._take_actions()
@@ -136,7 +136,7 @@ class Exporter:
     def acknowledge(self, now_ms: int, run_bytes: int, epoch: int, stamp_ms: int) -> None:
         """Record an ACK: the bytes that the target has applied, its epoch, and its clock."""
         self._last_received_ms = now_ms
-        self._acked_bytes, self._epoch, self._stamp_ms = run_bytes, epoch, stamp_ms
+        self._acked_bytes, self._target_epoch, self._stamp_ms = run_bytes, epoch, stamp_ms
 
     def advance(self, now_ms: int, progress: Progress) -> list[Action]:
         """Check the timeouts, and move to the next state if ``progress`` allows it."""
@@ -223,12 +223,13 @@ class Exporter:
         is_late = now_ms - self._snapshot_sent_ms >= NEAR_MS
         limit_bytes = settings.cluster_slot_migration_handoff_max_lag_bytes
         is_close = lag_bytes <= (limit_bytes if is_late else min(limit_bytes, NEAR_BYTES))
+        # A time of 0 in the last ACK asks us not to pause writes yet (``wire.py``).
         is_ready = progress.may_hand_off and progress.is_snapshot_sent and self._stamp_ms > 0
         if is_close and is_ready:
             self._paused_ms = now_ms
             # The target's claim must beat every epoch that either node knows. The cluster is then
             # moved one epoch further, so that any later election beats that claim in turn.
-            self._claim_epoch = max(self._largest_epoch(), self._epoch) + 1
+            self._claim_epoch = max(self._largest_epoch(), self._target_epoch) + 1
             self._out.append(PauseSlots(self._claim_epoch + 1))
             self._transition(now_ms, State.HANDOFF)
             return

@@ -121,7 +121,10 @@ class ExportDriver:
         if self.task is None:
             return
         self._send_keys()
-        copy, progress = self._copy, exporting.Progress(True, True, 0, 0)
+        copy = self._copy  # None once EOF has been sent: then nothing is left to send
+        progress = exporting.Progress(
+            is_snapshot_sent=True, is_complete=True, sent_bytes=0, majority_epoch=0
+        )
         if copy is not None:
             if copy.is_flushed:
                 self.cancel("Canceled due to flush")
@@ -136,7 +139,7 @@ class ExportDriver:
         was_paused = self._cluster.paused_slots
         self._perform(self._machine.advance(self._engine.monotonic_ms, progress))
         if self._cluster.paused_slots and not was_paused:
-            self.advance()  # the only voter has no answer to wait for
+            self.advance()  # if we are the only voter, no PONG will trigger the next call
 
     def _send(self, data: bytes) -> None:
         session = self._target
