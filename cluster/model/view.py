@@ -71,8 +71,8 @@ class ServerQueries(Protocol):
     def offset(self) -> int:
         """Return the replication offset; 0 on a replica that has no usable data."""
 
-    def silence_ms(self) -> int:
-        """Return how long this replica's primary has been silent; very long if never reached."""
+    def silence_ms(self) -> int | None:
+        """Return how long this replica's primary has been silent; None if it was never reached."""
 
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""

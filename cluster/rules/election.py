@@ -88,7 +88,8 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         return Ineligibility.NO_FAILOVER
     # Every write since the last contact would be lost. The operator prefers an outage to that.
     max_age_ms = max_data_age_ms(cluster)
-    if max_age_ms is not None and cluster.server.silence_ms() > max_age_ms:
+    age_ms = cluster.server.silence_ms()
+    if max_age_ms is not None and (age_ms is None or age_ms > max_age_ms):
         return Ineligibility.DATA_TOO_OLD
     return None
 

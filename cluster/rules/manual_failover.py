@@ -121,7 +121,8 @@ def _has_caught_up(cluster: Cluster) -> bool:
     """Return whether this replica has applied everything that its paused primary has written."""
     # Differs from Redis: the replication link must be working. If the primary has restarted and we
     # have not resynchronized, our offset, whether equal or larger, refers to other data.
-    is_following = cluster.server.silence_ms() <= 1000 * cluster.settings.repl_timeout
+    silence_ms = cluster.server.silence_ms()
+    is_following = silence_ms is not None and silence_ms <= 1000 * cluster.settings.repl_timeout
     return is_following and cluster.server.offset() == cluster.manual_failover.offset
 
 

@@ -98,8 +98,10 @@ def _ineligible(cluster: Cluster, reason: Ineligibility) -> str:
     if reason is Ineligibility.NO_MAJORITY:
         return _no_majority(cluster)
     if reason is Ineligibility.DATA_TOO_OLD:
+        if (age_ms := cluster.server.silence_ms()) is None:
+            return "it has not synchronized with its primary"
         return (
-            f"its data is {cluster.server.silence_ms()} ms old, and "
+            f"its data is {age_ms} ms old, and "
             f"cluster-replica-validity-factor allows {election.max_data_age_ms(cluster)} ms"
         )
     return _INELIGIBLE[reason]

@@ -60,7 +60,6 @@ if TYPE_CHECKING:
 PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"
 UNTIL_LIFTED_MS: Final = 1 << 48  # the length of a pause that has no timeout
-NO_CONTACT_MS: Final = 1 << 48  # the silence of a primary that we never reached: above any limit
 PONG_WAIT_MS: Final = 1000  # a primary whose PONG takes longer may have lost its address
 SETTINGS: Final = tuple(
     row.name
@@ -368,13 +367,13 @@ class Service(StateMachineComponent):
         self._is_complete = self._is_complete or replication.link_up or was_up
         return self._is_complete or replication.address is None
 
-    def silence_ms(self) -> int:
-        """Return the time since the last contact with our primary; ``NO_CONTACT_MS`` if none."""
+    def silence_ms(self) -> int | None:
+        """Return the time since the last contact with our primary; None if there was none."""
         replica = self.node.replication.replica
         if not self._has_copy():
-            return NO_CONTACT_MS
+            return None
         since_ms = replica.last_io_ms if replica.link_up else replica.down_since_ms
-        return NO_CONTACT_MS if since_ms is None else self.engine.monotonic_ms - since_ms
+        return None if since_ms is None else self.engine.monotonic_ms - since_ms
 
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""

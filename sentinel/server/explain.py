@@ -44,7 +44,7 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         "expected-time": _expected(group),
         "replicas": ranking(group, now_ms, candidates(group, now_ms)),
         "last-attempt": group.failover.outcome,
-        "refused-orders": [
+        "rejected-commands": [
             f"{each.name}: {each.command_error}" for each in group.nodes() if each.command_error
         ],
         "last-choice": group.failover.ranking,

@@ -41,6 +41,15 @@ def test_the_missing_majority_is_named() -> None:
     assert "1 of 3 voters flag it PFAIL, 2 are needed" in why(world.members[2])["suspects"]
 
 
+def test_why_names_a_replica_that_has_never_synchronized() -> None:
+    world = formed()
+    replica = world.members[3]
+    replica.server.silence_ms = lambda: None
+    world.kill(world.members[0])
+    world.run(4000)
+    assert why(replica)["failover"].endswith(": it has not synchronized with its primary")
+
+
 def test_why_ranks_the_replicas_by_offset() -> None:
     world = formed(replicas=2)
     first, second = world.members[3], world.members[6]

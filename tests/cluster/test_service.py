@@ -14,7 +14,7 @@ from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS
 from pyredis.cluster.rules import members, roles
 from pyredis.cluster.server import admin, status
 from pyredis.cluster.server.commands import command_table
-from pyredis.cluster.server.service import NO_CONTACT_MS, ClusterNode
+from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.ports.machine import Send
@@ -78,7 +78,7 @@ def test_data_of_another_shard_gives_no_replication_offset() -> None:
     first, second = add_known_node(node, "a"), add_known_node(node, "b")
     roles.become_replica(service.cluster, first)
     service.finish()
-    assert (service.offset(), service.silence_ms()) == (0, NO_CONTACT_MS)
+    assert (service.offset(), service.silence_ms()) == (0, None)
     clock.advance(5)
     node.engine.begin_batch()
     replication.history.offset = 7
@@ -86,7 +86,7 @@ def test_data_of_another_shard_gives_no_replication_offset() -> None:
     assert (service.offset(), service.silence_ms()) == (7, 0)
     roles.become_replica(service.cluster, second)
     service.finish()
-    assert (service.offset(), service.silence_ms()) == (0, NO_CONTACT_MS)
+    assert (service.offset(), service.silence_ms()) == (0, None)
 
 
 def test_a_copy_stays_valid_when_the_shard_id_of_its_primary_is_learned_late() -> None:
