@@ -48,7 +48,7 @@ $(VENV)/.dev: $(VENV)/.run
 	@touch $@
 
 $(VENV)/.frameworks: $(VENV)/.dev
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev,frameworks]'
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev,frameworks,browser]'
 	@touch $@
 
 run: $(VENV)/.run  ## start a node; with other settings: make run PORT=7000 ARGS="--appendonly yes"

@@ -7,6 +7,7 @@
     pyredis lab run FILE --real --server b=redis-server   use real processes, with Redis as b
     pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
     pyredis lab run FILE --story s.json           run once, and save the story
+    pyredis lab run FILE --html run.html          run once, and write an interactive page
     pyredis lab explain FILE --at 6s              print what each node believes and waits for
     pyredis lab show t.lab --node b --kind log    print a trace as text
     pyredis lab replay t.lab                      repeat a run, and compare all events
@@ -46,6 +47,7 @@ from pyredis.lab.scenario.tokenizer import Words
 from pyredis.lab.story.format import Story, StoryError, dumps, loads
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import explain, list_milestones
+from pyredis.lab.web.page import render_page
 from pyredis.lab.world.trace import Record, Trace, read_trace, show_record
 from pyredis.lab.world.world import US_PER_S
 
@@ -65,7 +67,7 @@ def main(arguments: Sequence[str] | None = None, program: str = "pyredis lab") -
     try:
         with reduced_gc():
             status: int = options.run(options)
-    except (LabError, ScenarioError) as error:
+    except (LabError, ScenarioError, StoryError) as error:
         print(f"{program}: {error}", file=sys.stderr)
         return 2
     return status
@@ -158,6 +160,10 @@ def _add_run(run: argparse.ArgumentParser) -> None:
     )
     run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to this file")
     run.add_argument("--story", type=Path, metavar="OUT", help="write the story to this JSON file")
+    run.add_argument("--html", type=Path, metavar="OUT", help="write an interactive page")
+    run.add_argument(
+        "--beside", type=Path, metavar="STORY", help="with --html: also show this saved story"
+    )
     run.add_argument("--real", action="store_true", help="use real processes, in real time")
     run.add_argument(
         "--server",
@@ -284,8 +290,13 @@ def _run(options: argparse.Namespace) -> int:
         raise LabError("--without cannot be combined with --real")
     if options.seeds is not None and (options.real or options.trace or options.verbose):
         raise LabError("--seeds cannot be combined with --real, --trace or --verbose")
-    if options.story and (options.real or options.seeds is not None):
-        raise LabError("--story cannot be combined with --real or --seeds")
+    saves_story = options.story or options.html
+    if saves_story and (options.real or options.seeds is not None):
+        option = "--story" if options.story else "--html"
+        raise LabError(f"{option} cannot be combined with --real or --seeds")
+    if options.beside and not options.html:
+        raise LabError("--beside requires --html")
+    beside = [_load_story(options.beside)] if options.beside else []
     text, scenario = _read(options.file)
     runner = _runner(scenario.kind, options.without)
     programs = _parse_programs(options.server, scenario)
@@ -299,12 +310,14 @@ def _run(options: argparse.Namespace) -> int:
     story: Story | None = None
     if options.real:
         outcome = _run_real(options, scenario, runner.kind, trace, programs)
-    elif options.story is None and (options.json or options.quiet):
+    elif not saves_story and (options.json or options.quiet):
         outcome = runner.run(scenario, options.seed, trace)
     else:
         outcome, story = record(scenario, options.seed, runner, trace)
     if story is not None and options.story is not None:
         _write(options.story, dumps(story).encode())
+    if story is not None and options.html is not None:
+        _write(options.html, render_page([story, *beside]).encode())
     if options.trace is not None:
         data = trace.encode(
             source=options.file,
@@ -320,6 +333,8 @@ def _run(options: argparse.Namespace) -> int:
         print("\n".join(outcome.lines(options.file)))
         if story is not None:
             print("", *story["summary"], sep="\n")
+        if options.html is not None:
+            print(f"Open in a browser: {options.html.resolve().as_uri()}")
     return 0 if outcome.succeeded else 1
 
 

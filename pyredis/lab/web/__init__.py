@@ -1,0 +1,1 @@
+"""The viewer: an interactive page that shows the stories of runs."""

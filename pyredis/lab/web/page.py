@@ -1,0 +1,63 @@
+"""Build one self-contained HTML page from stories and the viewer in ``static/``.
+
+The viewer consists of ordinary ES modules that a web server could deliver unchanged. Here each
+module becomes a ``data:`` URL in an import map, so the page also works from ``file://``. Its
+content security policy forbids all network requests.
+"""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import html
+import json
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from string import Template
+
+from pyredis.lab.story.format import Story, StoryError
+
+PAGE_LIMIT = 1_000_000  # bytes
+_STATIC = Path(__file__).parent / "static"
+
+
+def render_page(stories: Sequence[Story]) -> str:
+    """Return a page that shows one story, or two side by side.
+
+    Heartbeats are left out if the page would otherwise reach ``PAGE_LIMIT``.
+
+    Raises:
+        StoryError: The page is too large even without heartbeats.
+    """
+    for omitted in ({}, {"heartbeats": None}):
+        page = Template(_read("page.html")).substitute(
+            title=html.escape(stories[0]["title"] or stories[0]["source"]),
+            style=_read("viewer.css"),
+            imports=json.dumps({"imports": _modules()}, indent=1),
+            stories=_pack([{**story, **omitted} for story in stories]),
+        )
+        if len(page.encode()) < PAGE_LIMIT:
+            return page
+    raise StoryError("this run has too many events for a page of 1 MB; shorten it with 'end'")
+
+
+def _read(name: str) -> str:
+    return (_STATIC / name).read_text(encoding="utf-8")
+
+
+def _modules() -> dict[str, str]:
+    """Return the ``data:`` URL of each module, by the name under which others import it."""
+    modules = {}
+    for path in sorted(_STATIC.glob("*.js")):
+        # A data: URL has no directory, so relative imports become names in the import map.
+        source = re.sub(r'(?<= from ")\./', "viewer/", _read(path.name))
+        encoded = base64.b64encode(source.encode()).decode()
+        modules[f"viewer/{path.name}"] = f"data:text/javascript;base64,{encoded}"
+    return modules
+
+
+def _pack(value: object) -> str:
+    """Encode as JSON, gzip and Base64. The result cannot contain markup, whatever the input."""
+    data = json.dumps(value, separators=(",", ":")).encode()
+    return base64.b64encode(gzip.compress(data, compresslevel=6, mtime=0)).decode()

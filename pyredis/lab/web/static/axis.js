@@ -1,0 +1,57 @@
+// The elastic time axis: quiet periods shrink and bursts of events expand.
+
+import { clamp } from "./dom.js";
+import { lastAtMost } from "./run.js";
+
+// The gap between two milestones is as wide as its duration to this power, so a gap that is
+// 1,000 times as long is about 3 times as wide.
+const ELASTICITY = 0.16;
+
+function interpolate(from, to, value) {
+  const index = clamp(lastAtMost(from, value), 0, from.length - 2);
+  const share = clamp((value - from[index]) / (from[index + 1] - from[index]), 0, 1);
+  return to[index] + share * (to[index + 1] - to[index]);
+}
+
+/** A monotonic mapping between times and positions from 0 to 1, shared by all runs shown. */
+export class Axis {
+  constructor(runs, elastic) {
+    this.end = Math.max(1, ...runs.map((run) => run.story.end));
+    const knots = runs.flatMap((run) => [
+      // The startup before the first step is not expanded.
+      ...run.milestones.map((event) => event.time).filter((t) => t >= (run.firstStep?.time ?? 0)),
+      ...run.story.outages.flatMap((outage) => outage.phases.map((phase) => phase.until)),
+    ]);
+    this.times = [...new Set([0, this.end, ...knots])].sort((a, b) => a - b);
+    let total = 0;
+    const sums = this.times.map((time, index) => {
+      if (index) total += (time - this.times[index - 1]) ** (elastic ? ELASTICITY : 1);
+      return total;
+    });
+    this.positions = sums.map((sum) => sum / total);
+  }
+
+  position(time) {
+    return interpolate(this.times, this.positions, time);
+  }
+
+  time(position) {
+    return Math.round(interpolate(this.positions, this.times, position));
+  }
+
+  /** Return round times that are at least `spacing` apart on the axis; rounder ones win. */
+  ticks(spacing) {
+    const ticks = [];
+    for (let power = 9; power >= 2; power--) {
+      for (const step of [5 * 10 ** power, 10 ** power]) {
+        for (let near = 0; near <= 1; near += spacing / 8) {
+          const time = Math.round(this.time(near) / step) * step;
+          const position = this.position(time);
+          const isFree = ticks.every((tick) => Math.abs(tick.position - position) >= spacing);
+          if (isFree && time <= this.end) ticks.push({ time, position });
+        }
+      }
+    }
+    return ticks;
+  }
+}

@@ -1,0 +1,63 @@
+// Element construction and text formatting. Strings always become text nodes, never markup.
+
+function build(create, selector, attributes, children) {
+  const [tag, ...classes] = selector.split(".");
+  const element = create(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
+    else if (value !== undefined && value !== null) element.setAttribute(name, value);
+  }
+  element.classList.add(...classes);
+  return fill(element, children);
+}
+
+/** Replace the children of an element. Arrays are flattened and falsy children are skipped. */
+export function fill(element, ...children) {
+  element.replaceChildren(...children.flat(Infinity).filter(Boolean));
+  return element;
+}
+
+/** Create an HTML element, such as `html("button.tab", { onclick }, "Why?")`. */
+export function html(selector, attributes = {}, ...children) {
+  return build((tag) => document.createElement(tag), selector, attributes, children);
+}
+
+/** Create an SVG element; the arguments are those of `html`. */
+export function svg(selector, attributes = {}, ...children) {
+  const create = (tag) => document.createElementNS("http://www.w3.org/2000/svg", tag);
+  return build(create, selector, attributes, children);
+}
+
+/** Return the pixels per drawing unit. Drawings grow with the root font size. */
+export function zoom() {
+  return parseFloat(getComputedStyle(document.documentElement).fontSize) / 14;
+}
+
+const ruler = document.createElement("canvas").getContext("2d");
+const { fontFamily } = getComputedStyle(document.documentElement);
+
+export function textWidth(text, size, weight = 400) {
+  ruler.font = `${weight} ${size}px ${fontFamily}`;
+  return ruler.measureText(text).width;
+}
+
+/** Shorten a text with an ellipsis until it fits the width. */
+export function fit(text, width, size, weight) {
+  if (textWidth(text, size, weight) <= width) return text;
+  let kept = text.slice(0, width / 2);
+  while (kept && textWidth(`${kept}…`, size, weight) > width) kept = kept.slice(0, -1);
+  return `${kept}…`;
+}
+
+export const clamp = (value, low, high) => Math.max(low, Math.min(high, value));
+
+export const count = (number) => number.toLocaleString("en-US");
+
+/** Format a point in time, given in microseconds. */
+export const clock = (us, digits = 3) => `${(us / 1e6).toFixed(digits)} s`;
+
+/** Format a duration in microseconds with a number of significant digits. */
+export function duration(us, digits = 3) {
+  const [value, unit] = us >= 1e6 ? [us / 1e6, "s"] : [us / 1e3, "ms"];
+  return `${Number(value.toPrecision(digits))} ${unit}`;
+}

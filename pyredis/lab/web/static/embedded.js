@@ -1,0 +1,18 @@
+// Entry point of a self-contained page: unpack the embedded stories and show them.
+
+import { html } from "./dom.js";
+import { Viewer } from "./viewer.js";
+
+async function unpack(base64) {
+  const bytes = Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
+  const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"));
+  return new Response(stream).json();
+}
+
+try {
+  const stories = await unpack(document.getElementById("stories").textContent);
+  new Viewer(document.body).show(stories);
+} catch {
+  const message = "The story in this page is damaged. Create the page again with pyredis lab run.";
+  document.body.replaceChildren(html("p.problem", { role: "alert" }, message));
+}

@@ -1,0 +1,232 @@
+// The inspector: the story in words, the causes of an event, and the reasons for waiting.
+
+import { clock, duration, fill, html } from "./dom.js";
+
+const TABS = { story: "Story", why: "Why?", whyNot: "Why not?", scenario: "Scenario" };
+const EXCERPT_LINES = 3; // before the deciding line; one more follows it
+
+const longestFirst = (a, b) => b.until - b.from - (a.until - a.from);
+
+export class Inspector {
+  /** `actions` has the callbacks `onTab(tab)`, `onEvent(event)` and `onObserver(name)`. */
+  constructor(actions) {
+    this.actions = actions;
+    this.tabs = Object.entries(TABS).map(([tab, label]) =>
+      html("button", { role: "tab", "data-tab": tab, onclick: () => actions.onTab(tab) }, label),
+    );
+    this.panel = html("div.panel", { role: "tabpanel", tabindex: 0 });
+    const tabList = html("div.tabs", { role: "tablist" }, this.tabs);
+    this.element = html("aside.inspector", {}, tabList, this.panel);
+  }
+
+  draw(run, view) {
+    for (const tab of this.tabs) tab.setAttribute("aria-selected", tab.dataset.tab === view.tab);
+    const event = view.event ?? run.milestone(view.time);
+    const [subject, content] = {
+      story: [null, () => this.#story(run)],
+      why: [event, () => this.#why(run, event)],
+      whyNot: [view, () => this.#whyNot(run, view)],
+      scenario: [null, () => listing(run.story.scenario, 1)],
+    }[view.tab];
+    // Rebuilding a panel loses its focus and scroll position, so do it only for new content.
+    const shown = [run, view.tab, subject];
+    if (shown.some((part, index) => part !== this.shown?.[index])) {
+      const hadFocus = this.panel.contains(document.activeElement);
+      fill(this.panel, content()).scrollTop = 0;
+      if (hadFocus) this.panel.focus();
+      this.shown = shown;
+    }
+    for (const item of this.panel.querySelectorAll("button.event")) {
+      const isCurrent = Number(item.dataset.id) === event?.id;
+      if (isCurrent && item.ariaCurrent === "false") item.scrollIntoView({ block: "nearest" });
+      item.setAttribute("aria-current", isCurrent);
+    }
+  }
+
+  #story(run) {
+    const { summary, outages, losses, unavailable, heartbeats } = run.story;
+    const longest = outages.toSorted(longestFirst);
+    return [
+      longest.slice(0, 2).map((outage) => this.#outage(run, outage)),
+      longest.length > 2 && html("p.note", {}, `The timeline shows all ${longest.length} outages.`),
+      losses.map(({ count, cause, writes }) => [
+        html(
+          "p.figure",
+          {},
+          html("strong", {}, `${count}`),
+          ` write${count > 1 ? "s" : ""} lost: ${cause}`,
+        ),
+        html("p.note", {}, writes[0].why),
+      ]),
+      unavailable.map(({ client, count, where }) =>
+        html("p", {}, `Unavailable but not lost: ${count} of ${client}'s writes (${where}).`),
+      ),
+      html("h2", {}, "What happened"),
+      this.#events(run.milestones),
+      html(
+        "details",
+        {},
+        html("summary", {}, "Summary as text"),
+        summary.map((line) => html("p", {}, line)),
+      ),
+      !heartbeats && html("p.note", {}, "Heartbeats were left out to keep this page small."),
+    ];
+  }
+
+  #outage(run, { client, from, until, ended, phases }) {
+    const total = Math.max(1, until - from);
+    const rows = phases.map((phase) => {
+      const length = phase.until - phase.from;
+      const bar = html("span.bar");
+      bar.style.marginLeft = `${(98 * (phase.from - from)) / total}%`;
+      bar.style.width = `${(98 * length) / total}%`;
+      const event = run.story.events[phase.event];
+      const attributes = event ? { onclick: () => this.actions.onEvent(event) } : { disabled: "" };
+      return html(
+        "button.phase",
+        { title: phase.text, ...attributes },
+        html("span", {}, phase.name),
+        html("span", {}, bar),
+        html("span.time", {}, duration(length)),
+      );
+    });
+    const figure = html("strong", {}, `${ended ? "" : "over "}${duration(total)}`);
+    const [longest] = phases.toSorted(longestFirst);
+    return html(
+      "section.outage",
+      {},
+      html("p.figure", {}, figure, ` without service for ${client}`),
+      rows,
+      longest && html("p.note", {}, `${longest.name}: ${longest.text}`),
+    );
+  }
+
+  #why(run, event) {
+    if (!event) return html("p.note", {}, "Nothing has happened yet. Press → for the first event.");
+    const causes = run.causes(event).slice(1);
+    const effects = run.story.events.filter(
+      (each) => each.cause === event.id && each.type !== "why",
+    );
+    return [
+      html(
+        "p.note",
+        {},
+        [event.type, event.name ?? event.rule, clock(event.time, 6)].filter(Boolean).join(" · "),
+      ),
+      html("p.lead", {}, event.text),
+      event.arrived === null && html("p.alert", {}, "This message was never delivered."),
+      table(event.numbers ?? event.fields ?? {}),
+      causes.length > 0 && [html("h2", {}, "Because"), this.#events(causes, "causes")],
+      event.function && html("h2", {}, "The rule"),
+      source(run, event),
+      effects.length > 0 && [html("h2", {}, "This led to"), this.#events(effects, "effects")],
+    ];
+  }
+
+  #whyNot(run, { time, node, observer }) {
+    const names = [...run.nodes.keys()].filter((name) => name !== node);
+    const others = names.flatMap((name) => answers(run, name, time, false));
+    if (!node) {
+      const note = others.length
+        ? "Why no failover now? Each node names the first unmet condition. Select one for details."
+        : "No node decides about failovers at this moment.";
+      return [html("p.note", {}, note), others];
+    }
+    const own = answers(run, node, time, true);
+    const next = run.nextDecision(node, time);
+    const toggle = {
+      "aria-pressed": observer === node,
+      onclick: () => this.actions.onObserver(observer === node ? null : node),
+    };
+    return [
+      html("button.wide", toggle, `Show the world as ${node} believes it`),
+      own.length ? own : html("p.note", {}, `${node} does not decide about failovers.`),
+      next && [
+        html("h2", {}, `Its next decision, in ${duration(next.time - time)}`),
+        this.#events([next]),
+        source(run, next),
+      ],
+      others.length > 0 && [html("h2", {}, "The other nodes"), others],
+    ];
+  }
+
+  #events(events, kind = "") {
+    const item = (event) =>
+      html(
+        "button.event",
+        { class: event.type, "data-id": event.id, onclick: () => this.actions.onEvent(event) },
+        html("span.time", {}, clock(event.time)),
+        html("span", {}, event.text),
+      );
+    return html(
+      "ol.events",
+      { class: kind },
+      events.map((event) => html("li", {}, item(event))),
+    );
+  }
+}
+
+/** Show a node's answers to WHY: the first unmet condition, and with `inFull` everything else. */
+function answers(run, name, time, inFull) {
+  const given = run.answers(name, time);
+  const row = (...parts) => html("p.answer", {}, html("strong", {}, name), html("span", {}, parts));
+  const { status } = run.state(name, time);
+  if (given.length && status !== "up") return [row(`It is ${status}.`)];
+  return given.map((answer) => [
+    row(
+      given.length > 1 && `${answer.group}: `,
+      answer.text,
+      html("span.time", {}, ` (as of ${clock(answer.time)})`),
+    ),
+    inFull && [
+      html(
+        "ul.facts",
+        {},
+        answer.lines.slice(1).map((line) => html("li", {}, line)),
+      ),
+      source(run, answer),
+    ],
+  ]);
+}
+
+function table(values) {
+  const show = (value) => {
+    if (Array.isArray(value)) return value.map(show).join(", ") || "none";
+    return typeof value === "string" ? value : JSON.stringify(value);
+  };
+  const rows = Object.entries(values).map(([name, value]) =>
+    html("div", {}, html("dt", {}, name), html("dd", {}, show(value))),
+  );
+  return rows.length > 0 && html("dl.values", {}, rows);
+}
+
+/** Show the lines of a function that led to an event, and a button that opens all of it. */
+function source(run, event) {
+  const found = run.story.sources[`${event.file}:${event.function}`];
+  if (!found) return null;
+  const first = Math.max(found.line, event.line - EXCERPT_LINES);
+  const lines = found.text.split("\n").slice(first - found.line, event.line - found.line + 2);
+  const indent = Math.min(...lines.filter(Boolean).map((line) => line.search(/\S|$/)));
+  const whole = html(
+    "div.source",
+    { popover: "" },
+    html("p.note", {}, `${event.file}, line ${event.line}`),
+    listing(found.text, found.line, event.line),
+  );
+  const name = html("code", {}, `${event.function}()`);
+  const button = html("button.rule", {}, name, ` in ${event.file.split("/").at(-1)}`);
+  button.popoverTargetElement = whole;
+  const excerpt = lines.map((line) => line.slice(indent)).join("\n");
+  return [button, whole, event.type === "decision" && listing(excerpt, first, event.line)];
+}
+
+function listing(text, firstLine, markedLine) {
+  const lines = text
+    .trimEnd()
+    .split("\n")
+    .map((line, index) => {
+      const number = firstLine + index;
+      return html(number === markedLine ? "mark" : "span", { "data-line": number }, line);
+    });
+  return html("pre.listing", {}, lines);
+}

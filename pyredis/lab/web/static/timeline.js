@@ -1,0 +1,216 @@
+// The timeline: a lane for each node on the elastic axis, below a ruler in uniform time.
+
+import { clamp, clock, duration, fill, fit, html, svg, textWidth, zoom } from "./dom.js";
+import { appearance } from "./run.js";
+
+const RIGHT = 16;
+const RULER_Y = 9;
+const AXIS_Y = 28;
+const FAULTS_Y = 46;
+const LANES_Y = 64;
+
+const SENTINEL_LOOKS = {
+  monitoring: "sentinel idle",
+  SDOWN: "sentinel suspicious",
+  ODOWN: "sentinel convinced",
+  failover: "sentinel leading",
+  TILT: "paused",
+};
+
+/** Return a key of `SENTINEL_LOOKS`, "down" or "paused". Only suspected primaries count. */
+function sentinelStatus(node, state) {
+  const look = appearance(node, state);
+  if (look !== "sentinel") return look;
+  if (state.phase) return state.phase === "tilt" ? "TILT" : "failover";
+  if (state.failed.length) return "ODOWN";
+  const primaries = Object.values(state.groups);
+  return state.suspects.some((name) => primaries.includes(name)) ? "SDOWN" : "monitoring";
+}
+
+export class Timeline {
+  /** `onTime(time)` is called while the user drags, `onEvent(event)` for a click on a mark. */
+  constructor(run, onTime, onEvent) {
+    this.run = run;
+    this.onEvent = onEvent;
+    this.cursor = svg("path.cursor");
+    const seek = ({ clientX }) => {
+      const x = (clientX - this.drawing.getBoundingClientRect().left) / this.scale();
+      onTime(this.axis.time((x - this.left) / this.span));
+    };
+    this.drawing = svg("svg", {
+      role: "slider",
+      tabindex: 0,
+      "aria-label": "Time",
+      onpointerdown: (pointer) => {
+        if (pointer.target.closest(".mark")) return;
+        this.drawing.setPointerCapture(pointer.pointerId);
+        seek(pointer);
+      },
+      onpointermove: (pointer) =>
+        this.drawing.hasPointerCapture(pointer.pointerId) && seek(pointer),
+    });
+    this.element = html("div.timeline", {}, this.drawing);
+  }
+
+  scale() {
+    return this.drawing.getBoundingClientRect().width / this.width;
+  }
+
+  x(time) {
+    return this.left + this.span * this.axis.position(time);
+  }
+
+  uniformX(time) {
+    return this.left + (this.span * time) / this.axis.end;
+  }
+
+  /** Draw everything but the cursor. `difference` is the time at which two runs diverge. */
+  resize(axis, difference) {
+    const { run } = this;
+    const { outages, losses } = run.story;
+    const affected = [...outages, ...losses.flatMap((loss) => loss.writes)].map((e) => e.client);
+    const clients = run.names("client").filter((name) => affected.includes(name));
+    const names = [...run.groups.flat(), ...run.names("sentinel"), ...clients];
+    const widest = Math.max(...names.map((name) => textWidth(name, 11, 600)));
+    this.axis = axis;
+    this.width = this.element.clientWidth / zoom();
+    this.left = clamp(widest + 22, 56, 110);
+    this.span = this.width - this.left - RIGHT;
+    this.pitch = clamp(Math.floor(150 / names.length), 14, 21);
+    this.bottom = LANES_Y + names.length * this.pitch;
+    this.drawing.setAttribute("viewBox", `0 0 ${this.width} ${this.bottom + 6}`);
+    this.drawing.setAttribute("aria-valuemax", axis.end / 1e6);
+    fill(
+      this.drawing,
+      this.#ruler(),
+      this.#faults(),
+      names.map((name, index) => this.#lane(name, LANES_Y + index * this.pitch)),
+      difference !== undefined &&
+        svg("path.difference", { d: `M${this.x(difference)} ${LANES_Y - 3}V${this.bottom + 6}` }),
+      this.cursor,
+    );
+  }
+
+  draw({ time }) {
+    const [top, x] = [this.uniformX(time), this.x(time)];
+    const head = `M${top - 3} ${RULER_Y - 6}h6l-3 5Z`;
+    const shaft = `M${top} ${RULER_Y}${fan(top, x)}M${x} ${FAULTS_Y + 15}V${this.bottom + 4}`;
+    this.cursor.setAttribute("d", head + shaft);
+    this.drawing.setAttribute("aria-valuenow", time / 1e6);
+    this.drawing.setAttribute("aria-valuetext", clock(time));
+  }
+
+  /** Draw the tick labels, and bands that show where each interval lies in uniform time. */
+  #ruler() {
+    const ticks = this.axis.ticks(62 / this.span).sort((a, b) => a.time - b.time);
+    return [
+      svg("text.label", { x: this.left - 8, y: RULER_Y + 5 }, "time"),
+      svg("path.ruler", { d: `M${this.left} ${RULER_Y}h${this.span}` }),
+      ticks.map(({ time }, index) => {
+        const next = ticks[index + 1]?.time ?? this.axis.end;
+        const [top, x, nextTop, nextX] = [time, next].flatMap((t) => [this.uniformX(t), this.x(t)]);
+        const back = fan(nextX, nextTop, AXIS_Y, RULER_Y);
+        const text = `${time / 1e6} s`;
+        const center = Math.min(x, this.width - 4 - textWidth(text, 11) / 2);
+        return [
+          svg(index % 2 ? "path.fan" : "path.fan.even", {
+            d: `M${top} ${RULER_Y}${fan(top, x)}H${nextX}${back}Z`,
+          }),
+          svg("path.grid", { d: `M${x} ${LANES_Y - 2}V${this.bottom}` }),
+          svg("text.tick", { x: center, y: AXIS_Y + 13 }, text),
+        ];
+      }),
+    ];
+  }
+
+  #faults() {
+    const faults = this.run.story.events.filter(
+      (e) => e.type === "fault" || e.type === "violation",
+    );
+    return [
+      faults.length > 0 && svg("text.label", { x: this.left - 8, y: FAULTS_Y + 12 }, "steps"),
+      faults.map((event, index) => {
+        const x = this.x(event.time);
+        const next = faults[index + 1];
+        const room = (next ? this.x(next.time) : this.width) - x - 16;
+        const text = room > 24 && fit(event.action ?? "violation", room, 11, 600);
+        return this.#mark(
+          "fault",
+          event,
+          svg("path", { d: `M${x - 5} ${FAULTS_Y + 3}h10l-5 10Z` }),
+          text && svg("text", { x: x + 8, y: FAULTS_Y + 12 }, text),
+        );
+      }),
+    ];
+  }
+
+  #lane(name, y) {
+    const { run } = this;
+    const node = run.nodes.get(name);
+    const decisions = run.milestones.filter((e) => e.node === name && e.type !== "fault");
+    const marks = decisions.map((event) => this.x(event.time));
+    const band = (look, { from, until }, ...texts) =>
+      this.#band(look, from, until, y, texts, marks);
+    const middle = y + this.pitch / 2 - 1;
+    let bands;
+    if (node.type === "client") {
+      const phases = run.story.outages.filter((o) => o.client === name).flatMap((o) => o.phases);
+      const writes = run.story.losses.flatMap((l) => l.writes).filter((w) => w.client === name);
+      bands = [
+        band("client", { from: 0, until: run.story.end }),
+        phases.map((p) => band("outage", p, `${p.name} ${duration(p.until - p.from)}`, p.name)),
+        writes.map((w) => band("lost", w, `${w.count} writes lost`, `${w.count} lost`, "lost")),
+      ];
+    } else if (node.type === "sentinel") {
+      const spans = run.spans(name, (state) => sentinelStatus(node, state));
+      const look = (value) => SENTINEL_LOOKS[value] ?? value;
+      bands = spans.map((span) => band(look(span.value), span, span.value));
+    } else {
+      const spans = run.spans(name, (state) => appearance(node, state));
+      bands = spans.map((span) => band(span.value, span, span.value));
+    }
+    return [
+      svg(
+        "text.label.node",
+        { x: this.left - 8, y: middle + 4 },
+        fit(name, this.left - 12, 11, 600),
+      ),
+      bands,
+      decisions.map((event, index) =>
+        this.#mark(
+          "decision",
+          event,
+          svg("path", { d: `M${marks[index]} ${middle - 5}l5 5-5 5-5-5Z` }),
+        ),
+      ),
+    ];
+  }
+
+  /** Draw an interval, with the first of `texts` that fits into the widest gap between marks. */
+  #band(look, from, until, y, texts, marks) {
+    const x = this.x(from);
+    const width = Math.max(2, this.x(until) - x - 1);
+    const edges = [x - 4, ...marks.filter((mark) => mark >= x && mark <= x + width), x + width + 4];
+    const gaps = edges.slice(1).map((edge, index) => [edges[index], edge - edges[index]]);
+    const [start, room] = gaps.reduce((best, gap) => (gap[1] > best[1] ? gap : best));
+    const text = texts.find((each) => textWidth(each, 11) + 14 < room);
+    return svg(
+      "g.band",
+      { class: look },
+      texts[0] && svg("title", {}, `${texts[0]}: ${clock(from)} to ${clock(until)}`),
+      svg("rect", { x, y, width, height: this.pitch - 2, rx: 3 }),
+      text && svg("text", { x: start + room / 2, y: y + this.pitch / 2 + 2.7 }, text),
+    );
+  }
+
+  #mark(kind, event, ...shapes) {
+    const title = svg("title", {}, `${clock(event.time)}: ${event.text}`);
+    return svg(`g.mark.${kind}`, { onclick: () => this.onEvent(event) }, title, shapes);
+  }
+}
+
+/** Return a path segment that curves from the uniform ruler to the elastic axis. */
+function fan(fromX, toX, fromY = RULER_Y, toY = AXIS_Y) {
+  const middle = (fromY + toY) / 2;
+  return `C${fromX} ${middle} ${toX} ${middle} ${toX} ${toY}`;
+}

@@ -1,0 +1,205 @@
+"""The lab's page in headless Chromium. Every test fails on a console error or a network request."""
+
+from __future__ import annotations
+
+import functools
+import shutil
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyredis.lab.cli import SHIPPED
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.story.recorder import record
+from pyredis.lab.web.page import render_page
+
+pytestmark = pytest.mark.needs("chromium")
+
+Open = Callable[..., Any]
+TWELVE = """cluster 6 x 2
+config *: cluster-node-timeout 1000
+load w to cluster rate 20 from 2500ms until 6s
+at 3s kill a1
+end 6s
+"""
+# Returns the texts of the drawings that overlap another text, leave the window or are tiny.
+UNREADABLE = """() => {
+  const texts = [...document.querySelectorAll("svg text")].filter((text) => text.textContent);
+  const boxes = texts.map((text) => text.getBoundingClientRect().toJSON());
+  const overlap = (a, b) => Math.min(a.right, b.right) - Math.max(a.left, b.left) > 0
+    && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 3;
+  return texts.filter((text, index) => {
+    const box = boxes[index];
+    const size = parseFloat(getComputedStyle(text).fontSize) * text.getScreenCTM().a;
+    return size < 10 || box.left < 0 || box.right > innerWidth || box.bottom > innerHeight
+      || boxes.some((other) => other !== box && overlap(box, other));
+  }).map((text) => text.textContent);
+}"""
+UNREADABLE_WHILE_STEPPING = f"""(length) => Array.from({{ length }}).flatMap(() => {{
+  document.body.dispatchEvent(new KeyboardEvent("keydown", {{ key: "ArrowRight", bubbles: true }}));
+  return ({UNREADABLE})();
+}})"""
+
+
+@functools.cache
+def story(name: str, seed: int = 1) -> Any:
+    text = TWELVE if name == "twelve" else (SHIPPED / f"{name}.txt").read_text()
+    return record(parse_scenario(text, name), seed).story
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Any]:
+    api = pytest.importorskip("playwright.sync_api", reason="needs the extra 'browser'")
+    with api.sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=shutil.which("chromium"))
+
+
+@pytest.fixture
+def show(browser: Any, tmp_path: Path) -> Iterator[Open]:
+    """A function that opens the page of some stories from a file."""
+    page = browser.new_page(viewport={"width": 1280, "height": 720})
+    path = tmp_path / "page.html"
+    errors: list[object] = []
+    requests: list[str] = []
+    page.on("console", lambda message: errors.append(message.text))
+    page.on("pageerror", lambda error: errors.append(error))
+    page.on("request", lambda request: requests.append(request.url))
+
+    def open_page(*stories: Any) -> Any:
+        path.write_text(render_page(stories), encoding="utf-8")
+        page.goto(path.as_uri())
+        page.wait_for_selector(".card, .problem")
+        return page
+
+    yield open_page
+    page.close()
+    assert errors == []
+    assert {url for url in requests if not url.startswith("data:")} == {path.as_uri()}
+
+
+def card(page: Any, name: str) -> Any:
+    return page.locator(f'.card[data-node="{name}"]')
+
+
+def now(page: Any) -> list[float]:
+    """Return the time of each timeline, in seconds."""
+    return [float(each.get_attribute("aria-valuenow")) for each in page.get_by_role("slider").all()]
+
+
+def test_why_leads_from_the_promotion_back_to_the_fault(show: Open) -> None:
+    page = show(story("first-failover"))
+    assert 6 < now(page)[0] < 6.5
+    page.get_by_role("tab", name="Why?").click()
+    page.locator(".causes .event.fault").click()
+    assert now(page) == [5]
+    assert "down" in card(page, "a").text_content()
+
+
+def test_decision_shows_the_source_of_its_rule(show: Open) -> None:
+    events = story("first-failover")["events"]
+    sdown = next(each for each in events if each.get("rule") == "MarkedSdown" and each["major"])
+    page = show(story("first-failover"))
+    page.locator(f'.event[data-id="{sdown["id"]}"]').click()
+    page.locator("button.rule").click()
+    assert page.locator(".source").is_visible()
+    assert f"def {sdown['function']}(" in page.locator(".source").inner_text()
+    assert "emit(" in page.locator(".source mark").inner_text()
+
+
+def test_why_not_and_beliefs_before_the_failure_is_detected(show: Open) -> None:
+    page = show(story("first-failover"))
+    page.locator(".mark.fault path").first.click()
+    card(page, "s").click()
+    assert "not needed" in page.locator(".answer").first.inner_text()
+    page.get_by_role("button", name="as s believes").click()
+    assert "primary" in card(page, "a").get_attribute("class")
+    assert card(page, "a").locator(".tag").text_content() == "really down"
+    page.keyboard.press("Escape")
+    assert "down" in card(page, "a").get_attribute("class")
+
+
+def test_keyboard_steps_through_the_milestones(show: Open) -> None:
+    milestones = [e for e in story("first-failover")["events"] if e["major"] and e["time"] > 0]
+    page = show(story("first-failover"))
+    page.keyboard.press("Home")
+    for key, index in [("ArrowRight", 0), ("ArrowRight", 1), ("ArrowRight", 2), ("ArrowLeft", 1)]:
+        page.keyboard.press(key)
+        assert page.locator(".caption p").inner_text() == milestones[index]["text"]
+    page.keyboard.press("End")
+    assert now(page) == [35]
+    page.keyboard.press("Space")  # plays from the start again
+    page.wait_for_function("() => document.querySelector('[role=slider]').ariaValueNow > 0.01")
+    page.keyboard.press("Space")
+    assert now(page)[0] < 35
+    card(page, "t").focus()
+    page.keyboard.press("Enter")
+    assert page.locator(".answer strong").first.inner_text() == "t"
+
+
+def test_elastic_axis_expands_the_election(show: Open) -> None:
+    page = show(story("first-failover"))
+
+    def election_width() -> float:
+        return sum(
+            each.bounding_box()["width"] for each in page.locator(".outage > rect").all()[1:4]
+        )
+
+    assert election_width() > 100
+    page.keyboard.press("e")
+    assert election_width() < 20
+
+
+def test_dragging_moves_both_runs(show: Open) -> None:
+    page = show(story("first-failover"), story("first-failover", 2))
+    box = page.get_by_role("slider").first.bounding_box()
+    page.mouse.move(box["x"] + 100, box["y"] + 20)
+    page.mouse.down()
+    page.mouse.move(box["x"] + box["width"], box["y"] + 20, steps=5)
+    page.mouse.up()
+    assert now(page) == [35, 35]
+    page.get_by_role("button", name="First difference").click()
+    assert now(page)[0] < 6.5
+    assert page.evaluate(UNREADABLE) == []
+
+
+def test_themes_and_print(show: Open) -> None:
+    page = show(story("first-failover"))
+    ink = "() => getComputedStyle(document.body).color"
+    light = page.evaluate(ink)
+    page.get_by_role("button", name="Theme").click()
+    assert page.evaluate(ink) != light
+    page.emulate_media(media="print")
+    assert page.evaluate(ink) == light
+    assert not page.locator("nav").is_visible()
+
+
+@pytest.mark.parametrize(
+    "name", ["first-steps", "first-failover", "split-brain", "resharding", "twelve"]
+)
+def test_drawings_are_readable_at_every_milestone(show: Open, name: str) -> None:
+    page = show(story(name))
+    for width, height in [(1280, 720), (1920, 1080)]:
+        page.set_viewport_size({"width": width, "height": height})
+        page.evaluate("() => new Promise(requestAnimationFrame)")
+        page.keyboard.press("Home")
+        milestones = sum(each["major"] for each in story(name)["events"])
+        assert page.evaluate(UNREADABLE_WHILE_STEPPING, milestones) == []
+        assert now(page)[0] > 0
+
+
+def test_markup_in_titles_and_keys_is_shown_as_text(show: Open) -> None:
+    markup = "</script><img/src=x/onerror=console.log(1)>"
+    text = f"title {markup}\nnodes a\nat 1s a: SET {markup} 1\nend 2s"
+    page = show(record(parse_scenario(text), 1).story)
+    assert page.title() == page.locator("h1").inner_text() == markup
+    assert markup in page.locator(".caption p").inner_text()
+    for tab in page.get_by_role("tab").all():
+        tab.click()
+        assert page.locator("img").count() == 0
+
+
+def test_damaged_story_gets_one_message(show: Open) -> None:
+    page = show({**story("first-steps"), "states": 7})
+    assert page.locator("body").inner_text().startswith("The story in this page is damaged.")
