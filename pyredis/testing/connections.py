@@ -10,7 +10,7 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from pyredis.testing.fake_server import FakeServer, Version
@@ -135,6 +135,37 @@ class ByPort(_Connection):
         if node is not None:
             self._check_open = node.runtime.check_open
         return node
+
+
+class _ClosedWithLoop:
+    """A mixin that closes an async connection's socket when its event loop shuts down.
+
+    A synchronous fixture is torn down after the test's loop has closed, too late to close a socket.
+    But asyncio, pytest-asyncio and anyio finalize all async generators before they close a loop.
+    """
+
+    async def _connect(self: Any) -> None:
+        await super()._connect()  # type: ignore[misc]
+        self._guard = self._close_at_shutdown(self._writer)
+        await anext(self._guard)
+
+    async def _close_at_shutdown(self: Any, writer: object) -> AsyncIterator[None]:
+        try:
+            yield
+        finally:
+            if self._writer is writer:  # otherwise the connection has been replaced since
+                await self.disconnect(nowait=True)
+
+
+def close_with_loop(client: Any) -> Any:
+    """Make a new ``redis.asyncio.Redis`` close its sockets when their event loop ends; return it.
+
+    The caller must keep a reference to the client until then.
+    """
+    pool = client.connection_pool
+    base = pool.connection_class
+    pool.connection_class = type(base.__name__, (_ClosedWithLoop, base), {})
+    return client
 
 
 class ToFakeServer(_Connection):

@@ -13,6 +13,8 @@ from pyredis.testing.errors import UsageError
 
 _REPEATABLE: Final = ("user", "rename-command", "sentinel")
 
+_OF_CLIENTS: Final = ("decode-responses", "db", "protocol", "username", "socket-timeout", "retry")
+
 _NEED_A_PROCESS: Final = frozenset(
     "daemonize supervised pidfile logfile syslog-enabled unixsocket include loadmodule".split()
 )
@@ -29,13 +31,26 @@ def settings_of(
 ) -> dict[str, Any]:
     """Return a server's options as directives, by name. Raises UsageError for unknown names."""
     settings = {directive_name(key): value for key, value in directives.items()}
+    if "dir" in settings:
+        raise UsageError("The directive 'dir' needs a server process; see pyredis.local.")
     if password is not None:
         settings["requirepass"] = password
     if users:
-        settings["user"] = [f"{name} {rules}" for name, rules in users.items()]
+        lines = settings.get("user", [])
+        settings["user"] = [
+            *([lines] if isinstance(lines, str) else lines),
+            *(" ".join([name, *rules]) for name, rules in rules_by_user(users).items()),
+        ]
     for name in settings:
         _check_name(name)
     return settings
+
+
+def rules_by_user(users: Mapping[str, str]) -> dict[str, list[str]]:
+    """Split the rules of the option ``users`` into words. Raises UsageError for another shape."""
+    if not isinstance(users, Mapping) or not all(isinstance(x, str) for x in users.values()):
+        raise UsageError("The option users must look like {'reader': 'on >secret ~* +@read'}.")
+    return {str(name): rules.split() for name, rules in users.items()}
 
 
 def config_text(directives: Mapping[Any, Any]) -> str:
@@ -59,6 +74,9 @@ def config_text(directives: Mapping[Any, Any]) -> str:
 def _check_name(name: str) -> None:
     if name in _NEED_A_PROCESS:
         raise UsageError(f"The directive {name!r} needs a server process; see pyredis.local.")
+    if name in _OF_CLIENTS:
+        option = name.replace("-", "_")
+        raise UsageError(f"{option!r} is an option of a client: pass it to client() instead.")
     if name not in BY_NAME and name not in _REPEATABLE:
         similar = difflib.get_close_matches(name, [*BY_NAME, "password", "users", "tls"], n=1)
         hint = f"; did you mean {similar[0]!r}?" if similar else "."

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import weakref
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 from urllib.parse import urlsplit
 
 import pytest
 
 from pyredis.protocol.quoting import split_args
-from pyredis.testing.directives import config_text, directive_name
+from pyredis.testing.connections import close_with_loop
+from pyredis.testing.directives import config_text, directive_name, rules_by_user
 from pyredis.testing.errors import UsageError, require
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 else:
     redis = require("redis", "--pyredis-url")
 
-_IN_PROCESS_ONLY: Final = frozenset(("time", "faults", "commands", "log", "restart", "kill"))
+_IN_PROCESS_ONLY: Final = frozenset("time faults commands log restart kill ca_file".split())
 _IN_PROCESS_OPTIONS: Final = frozenset(("password", "requirepass", "tls", "host", "port", "bind"))
 _TIMEOUT_S: Final = 10
 
@@ -69,12 +70,15 @@ class ExternalServer:
         given = {**(config or {}), **directives}
         for option in _IN_PROCESS_OPTIONS & given.keys():
             _skip(f"the option {option}")
+        if users and "default" in users:
+            _skip("a change of the default user")  # it could lock the plugin out of the server
         lines = config_text({directive_name(name): value for name, value in given.items()})
         self.url = url
         self.host, self.port = urlsplit(url).hostname, urlsplit(url).port or 6379
         self._settings = _joined_by_name(lines)
-        self._users = users or {}
+        self._users = rules_by_user(users or {})
         self._clients: weakref.WeakSet[redis.Redis] = weakref.WeakSet()
+        self._async_clients: list[Any] = []  # kept, because they cannot close when collected
         self._admin = _administrator(url)
         self._original_settings = self._current_settings()
         self._original_users = self._current_users()
@@ -96,9 +100,8 @@ class ExternalServer:
         from redis.asyncio import Redis
 
         client: redis.asyncio.Redis = Redis.from_url(self.url, **options)
-        pool = client.connection_pool
-        pool.connection_kwargs.update(options)
-        pool.connection_class = type("Connection", (_ClosedWithLoop, pool.connection_class), {})
+        client.connection_pool.connection_kwargs.update(options)
+        self._async_clients.append(close_with_loop(client))
         return client
 
     def reset(self) -> None:
@@ -131,7 +134,10 @@ class ExternalServer:
             except redis.ResponseError as error:
                 pytest.skip(f"the server at --pyredis-url does not accept {name}: {error}")
         for name, rules in self._users.items():
-            self._admin.execute_command("ACL SETUSER", name, "reset", *rules.split())
+            try:
+                self._admin.execute_command("ACL SETUSER", name, "reset", *rules)
+            except redis.ResponseError as error:
+                raise UsageError(f"Invalid user {name!r}: {str(error).rstrip('.')}.") from None
 
     def _restore(self) -> None:
         _flush(self._admin)
@@ -158,26 +164,6 @@ class ExternalServer:
             return {name: rules for _, name, *rules in map(str.split, self._admin.acl_list())}
         except redis.ResponseError:
             return {}
-
-
-class _ClosedWithLoop:
-    """A mixin that closes an async connection when its event loop shuts down.
-
-    A synchronous fixture is torn down after the test's loop has closed, too late to close a socket.
-    But asyncio, pytest-asyncio and anyio finalize all async generators before they close a loop.
-    """
-
-    async def _connect(self: Any) -> None:
-        await super()._connect()  # type: ignore[misc]
-        self._guard = self._close_at_shutdown(self._writer)
-        await anext(self._guard)
-
-    async def _close_at_shutdown(self: Any, writer: object) -> AsyncIterator[None]:
-        try:
-            yield
-        finally:
-            if self._writer is writer:  # otherwise the connection has been replaced since
-                await self.disconnect()
 
 
 def _administrator(url: str) -> Any:

@@ -8,6 +8,7 @@ runtime's timers. It holds the runtime's lock except while it waits in ``select`
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import selectors
 import socket
@@ -16,8 +17,22 @@ import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.ports.machine import Address
+from pyredis.ports.host import Line
+from pyredis.ports.machine import (
+    Address,
+    Connect,
+    Connected,
+    Event,
+    Hold,
+    LinkUser,
+    Lost,
+    Received,
+    Resume,
+    Send,
+)
+from pyredis.protocol.resp import Error
 from pyredis.testing.errors import UsageError
+from pyredis.testing.node import InProcessHost
 
 if TYPE_CHECKING:
     from pyredis.testing.channel import Channel
@@ -26,6 +41,7 @@ if TYPE_CHECKING:
 
 _READ_BYTES: Final = 256 * 1024
 _BACKLOG: Final = 511
+_NO_TLS: Final = "a server inside a test cannot connect to others with TLS"
 _WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 NODES_BY_PORT: Final[weakref.WeakValueDictionary[int, InProcessNode]] = (
@@ -41,6 +57,7 @@ class Listener:
         self.runtime = runtime
         self.ports: list[Port] = []
         self.bridges: set[_Bridge] = set()
+        self.links: set[_Link] = set()
         self._selector = selectors.DefaultSelector()
         self._wake_reader, self._wake_writer = socket.socketpair()
         self._wake_writer.setblocking(False)
@@ -58,7 +75,7 @@ class Listener:
             runtime.listener._thread.start()
         return runtime.listener
 
-    def watch(self, sock: socket.socket, events: int, handler: Port | _Bridge) -> None:
+    def watch(self, sock: socket.socket, events: int, handler: Port | _Bridge | _Link) -> None:
         """Set the events for which ``handler.on_ready`` is called; 0 removes the socket."""
         with contextlib.suppress(KeyError):
             self._selector.unregister(sock)
@@ -98,6 +115,8 @@ class Listener:
         for bridge in self.bridges:
             bridge.channel.close()
             bridge.sock.close()
+        for link in self.links:
+            link.forget()
         self._close_own()
 
     def _close_own(self) -> None:
@@ -284,6 +303,137 @@ class _Bridge:
         if events != self._events:
             self._events = events
             self._listener.watch(self.sock, events, self)
+
+
+class SocketLinks(InProcessHost):
+    """The host of a node that reaches other servers over TCP, for REPLICAOF and MIGRATE."""
+
+    def __init__(self, node: InProcessNode) -> None:
+        self._node = node
+        self._links: dict[tuple[LinkUser, int], _Link] = {}  # by component and link number
+        node.after_batch = [self._perform_all]
+        node.on_stop.append(self._close_all)
+
+    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
+        """Open a blocking connection. Raises LookupError for an unknown host, or OSError."""
+        from pyredis.process.host import TcpLine  # few tests need this module
+
+        if tls:
+            raise Error(f"ERR {_NO_TLS}")
+        step_s = timeout_ms / 1000
+        try:
+            return TcpLine(socket.create_connection((host, port), step_s), step_s)
+        except socket.gaierror as error:
+            raise LookupError(host) from error
+
+    def _perform_all(self) -> None:
+        for user in self._node.parts.link_users:
+            for action in user.take_actions():
+                key = user, action.link
+                if isinstance(action, Connect):
+                    self._links = {at: each for at, each in self._links.items() if each.is_open}
+                    self._links[key] = _Link(self._node, user, action)
+                elif (link := self._links.get(key)) is None:
+                    pass  # the link has been lost
+                elif isinstance(action, Send):
+                    link.output += action.data
+                    link.watch()
+                elif isinstance(action, (Hold, Resume)):
+                    link.is_held = isinstance(action, Hold)
+                    link.watch()
+                else:
+                    link.close()
+
+    def _close_all(self) -> None:
+        while self._links:
+            self._links.popitem()[1].close()
+
+
+class _Link:
+    """An outgoing connection of a node's component. It reports to that component in batches."""
+
+    def __init__(self, node: InProcessNode, user: LinkUser, request: Connect) -> None:
+        self.output = bytearray()
+        self.is_held = False
+        self.is_open = True  # until the component closes it, or learns that it is lost
+        self._node = node
+        self._user = user
+        self._number = request.link
+        self._is_connected = False
+        self._sock: socket.socket | None = None
+        listener = node.runtime.listener
+        if request.tls or listener is None:  # a forked child has no listener
+            self._report(Lost(self._number, _NO_TLS if request.tls else "Network is unreachable"))
+            return
+        self._listener = listener
+        listener.links.add(self)
+        try:
+            self._sock = socket.socket(socket.AF_INET6 if ":" in request.host else socket.AF_INET)
+            self._sock.setblocking(False)
+            self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with contextlib.suppress(BlockingIOError):
+                self._sock.connect((request.host, request.port))
+        except OSError as error:
+            self._fail(error)
+        self.watch()
+
+    def watch(self) -> None:
+        if self._sock is not None:
+            events = selectors.EVENT_READ if self._is_connected and not self.is_held else 0
+            if self.output or not self._is_connected:
+                events |= selectors.EVENT_WRITE
+            self._listener.watch(self._sock, events, self)
+
+    def on_ready(self, events: int) -> None:
+        if (sock := self._sock) is None:
+            return  # closed by another thread since ``select`` returned
+        try:
+            if not self._is_connected:
+                if code := sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                    raise OSError(code, os.strerror(code))
+                self._is_connected = True
+                address = Address(_joined(sock.getpeername()), _joined(sock.getsockname()))
+                self._report(Connected(self._number, address))
+            elif events & selectors.EVENT_WRITE:
+                del self.output[: sock.send(self.output[:_READ_BYTES])]
+            elif data := sock.recv(_READ_BYTES):
+                self._report(Received(self._number, data))
+            else:
+                raise OSError(errno.ECONNRESET, "closed by the peer")
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            self._fail(error)
+        self.watch()
+
+    def close(self) -> None:
+        self.is_open = False
+        self._release()
+
+    def forget(self) -> None:
+        """Close the socket without touching the selector, which a forked child shares."""
+        if self._sock is not None:
+            self._sock.close()
+            self._sock = None
+
+    def _release(self) -> None:
+        if self._sock is not None:
+            self._listener.watch(self._sock, 0, self)
+            self._listener.links.discard(self)
+            self.forget()
+
+    def _fail(self, error: OSError) -> None:
+        self._release()
+        is_refused = isinstance(error, ConnectionRefusedError)
+        self._report(Lost(self._number, error.strerror or str(error), is_refused))
+
+    def _report(self, event: Event) -> None:
+        self._node.later(self._deliver, event)
+
+    def _deliver(self, event: Event) -> None:
+        if self.is_open:
+            self.is_open = not isinstance(event, Lost)
+            self._node.engine.run(self._user.deliver, event)
 
 
 def bind(host: str, port: int = 0) -> socket.socket:

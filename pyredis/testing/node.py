@@ -24,7 +24,7 @@ from pyredis.assembly import (
     load_and_start,
     load_config,
 )
-from pyredis.config.config import Config, encode
+from pyredis.config.config import Config, ConfigError, encode
 from pyredis.config.file import CommandLine, FatalConfigError
 from pyredis.engine.batch import serve
 from pyredis.engine.limits import check_output
@@ -47,6 +47,9 @@ if TYPE_CHECKING:
 
 HOST: Final = "127.0.0.1"
 CONFIG_PATH: Final = "/redis.conf"
+_OF_THE_PORT: Final = (
+    "port tls-port bind tls-cert-file tls-key-file tls-ca-cert-file tls-auth-clients".split()
+)
 _LOG_LINES: Final = 200
 _LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 
@@ -144,6 +147,7 @@ class InProcessNode:
             raise UsageError(f"Invalid {what}: {error.reason.rstrip('.')}.") from None
         except StartError as error:
             raise UsageError(f"The server cannot start: {str(error).rstrip('.')}.") from None
+        config.subscribe(_OF_THE_PORT, self._refuse_port_change)
         self.faults.install(engine, is_new=True)
         self.is_up = self.is_running = True
         self._schedule_cron()
@@ -198,6 +202,10 @@ class InProcessNode:
     def _update_port(self) -> None:
         if self.port is not None:
             self.port.set_accepting(self.is_up and not self.faults.refuses)
+
+    def _refuse_port_change(self) -> None:
+        if self.port is not None:
+            raise ConfigError("a server inside a test cannot change its port or TLS settings")
 
     def _log(self, config: Config, level: str, text: str) -> None:
         if _LEVELS.index(level) >= _LEVELS.index(config.loglevel):

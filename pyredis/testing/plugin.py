@@ -8,6 +8,7 @@ nothing of the server or of redis-py until a fixture is used, and all its names 
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _REPORTED_COMMANDS: Final = 20
+_OF_SENTINEL_GROUPS: Final = ("sentinels", "name", "quorum", "sentinel-password", "sentinel-config")
 _HISTORIES: Final = pytest.StashKey[dict[str, Any]]()
 """The servers of a test by name. Each has ``commands``, for the report of a failure."""
 
@@ -95,13 +97,14 @@ def pyredis_server(request: pytest.FixtureRequest) -> Iterator[Server | External
     if url is None:
         from pyredis.testing import Server
 
-        with _create(Server, request) as server:
+        with _create(Server, "pyredis_server", request) as server:
             _histories(request)["pyredis_server"] = server
             yield server
     else:
         from pyredis.testing.external import ExternalServer
 
-        with _exclusive(request), _create(ExternalServer, request, url) as external:
+        connect = functools.partial(ExternalServer, url)
+        with _exclusive(request), _create(connect, "pyredis_server", request) as external:
             yield external
 
 
@@ -140,7 +143,7 @@ def pyredis_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 def _group(kind: Callable[..., Any], request: pytest.FixtureRequest) -> Iterator[Any]:
     if request.config.getoption("pyredis_url") is not None:
         pytest.skip(f"{request.fixturename} cannot run on the single server of --pyredis-url")
-    with _create(kind, request) as group:
+    with _create(kind, str(request.fixturename), request) as group:
         _histories(request).update({node.name: node for node in group.nodes})
         yield group
 
@@ -150,14 +153,41 @@ def _histories(request: pytest.FixtureRequest) -> dict[str, Any]:
     return histories
 
 
-def _create(kind: Callable[..., T], request: pytest.FixtureRequest, *arguments: str) -> T:
-    """Call ``kind`` with the options of all ``pyredis`` markers. The closest marker wins."""
+def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest) -> T:
+    """Call ``kind`` with the options of all ``pyredis`` markers. The closest marker wins.
+
+    An option of other fixtures is left out if the test uses one of them, or if it is set for a
+    whole class or module.
+    """
     options: dict[str, Any] = {}
     for marker in reversed(list(request.node.iter_markers("pyredis"))):
         if marker.args:
             pytest.fail("The pyredis marker takes only keyword arguments.", pytrace=False)
-        options |= marker.kwargs
-    return _plainly(lambda: kind(*arguments, **options))
+        for name, value in marker.kwargs.items():
+            takers = _fixtures_that_take(name)
+            if not takers or fixture in takers:
+                options[name] = value
+            elif marker in request.node.own_markers and not set(takers) & {*request.fixturenames}:
+                message = f"The option {name!r} is for {' and '.join(takers)}, not for {fixture}."
+                pytest.fail(message, pytrace=False)
+    return _plainly(lambda: kind(**options))
+
+
+def _fixtures_that_take(option: str) -> tuple[str, ...]:
+    """Return the only fixtures to which an option applies, or () if it applies to all."""
+    from pyredis.sentinel.configuration import DIRECTIVES
+    from pyredis.testing.directives import directive_name
+
+    name = directive_name(option)
+    if name in ("host", "port"):
+        return ("pyredis_server",)
+    if name == "replicas":
+        return ("pyredis_sentinel", "pyredis_cluster")
+    if name == "shards":
+        return ("pyredis_cluster",)
+    if name in _OF_SENTINEL_GROUPS or (name in DIRECTIVES and name != "rename-command"):
+        return ("pyredis_sentinel",)
+    return ()
 
 
 def _plainly(create: Callable[[], T]) -> T:

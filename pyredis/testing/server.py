@@ -20,7 +20,7 @@ from pyredis.testing.directives import config_text, settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.faults import Faults
 from pyredis.testing.history import Command
-from pyredis.testing.listener import Port, bind
+from pyredis.testing.listener import Port, SocketLinks, bind
 from pyredis.testing.node import HOST, InProcessNode
 from pyredis.testing.runtime import Runtime, Time
 
@@ -84,10 +84,14 @@ class ServerHandle:
 
     @property
     def url(self) -> str:
-        """The URL, such as ``redis://:password@127.0.0.1:41234/0``; ``rediss://`` with TLS."""
+        """The URL, such as ``redis://default:password@127.0.0.1:41234/0``.
+
+        With TLS it starts with ``rediss://``, and a client also needs ``ca_file``.
+        """
         self._runtime.check_open()
         scheme = "rediss" if self._uses_tls else "redis"
-        login = f":{quote(self._password, safe='')}@" if self._password else ""
+        # Without a user name, redis-cli 7.0 would log in as the user "".
+        login = f"default:{quote(self._password, safe='')}@" if self._password else ""
         host = f"[{self._host}]" if ":" in self._host else self._host
         return f"{scheme}://{login}{host}:{self._port}/0"
 
@@ -118,13 +122,14 @@ class ServerHandle:
         """Return a new ``redis.asyncio.Redis`` for this server; see ``client``.
 
         Each command lets other tasks run before it returns, as over a network, so races between
-        tasks show. Without TLS, the client can be used in several event loops.
+        tasks show. The client can be used in one event loop after another, and needs no closing.
         """
+        from pyredis.testing.connections import close_with_loop
         from pyredis.testing.redis_clients import AsyncRedis, AsyncServerConnection
 
         client: redis.asyncio.Redis = self._new_client(AsyncRedis, AsyncServerConnection, options)
         if self._uses_tls:
-            self._async_tls_clients.append(client)
+            self._async_tls_clients.append(close_with_loop(client))
         return client
 
     def _new_client(self, client_class: Any, connection: type, options: dict[str, Any]) -> Any:
@@ -153,6 +158,11 @@ class ServerHandle:
             defaults["password"] = self._password
         if self._uses_tls:
             defaults |= {"ssl": True, "ssl_ca_certs": self._ca_file}
+            config = self._node.engine.config
+            if config.show("tls-auth-clients") == "yes" and "ssl_certfile" not in options:
+                # Like a replica, the client presents the server's own certificate.
+                defaults["ssl_certfile"] = config.tls_cert_file
+                defaults["ssl_keyfile"] = config.tls_key_file
         return defaults | options
 
     # Control
@@ -196,6 +206,10 @@ class ServerHandle:
             if not keep_data:
                 node.erase()
             elif node.is_up:
+                # A server does not exit before its first AOF is complete. One cron tick starts a
+                # scheduled rewrite, and the next one collects it.
+                for _ in range(2):
+                    self._runtime.advance(0)
                 node.later(self._save_and_exit)
                 self._runtime.run()
                 node.kill()
@@ -238,7 +252,8 @@ class Server(ServerHandle):
             assert client.get("session") is None
 
     Subprocesses and programs in other languages reach the same data at ``url``. The server's files
-    (RDB, AOF, redis.conf) are in memory. One background thread serves the port.
+    (RDB, AOF, redis.conf) are in memory. One background thread serves the port. REPLICAOF and
+    MIGRATE reach other servers over TCP, without TLS; for failovers, see ``SentinelGroup``.
 
     Args:
         password: The password of the default user. ``client()`` and ``url`` include it.
@@ -269,12 +284,18 @@ class Server(ServerHandle):
     ) -> None:
         settings = settings_of(password, users, {**(config or {}), **directives})
         host = settings.pop("bind", host)
-        port = settings.pop("tls-port", settings.pop("port", port))
+        port = settings.pop("port", port)
+        port = settings.pop("tls-port", 0) or port
+        if not isinstance(host, str) or " " in host:
+            raise UsageError(f"A server listens on one address, not on {host!r}.")
+        if isinstance(port, str) and port.isdecimal():
+            port = int(port)
         with contextlib.ExitStack() as cleanup:
             sock = cleanup.enter_context(bind(host, port))
             if tls and "tls-cert-file" not in settings:
                 settings |= issue_certificate(cleanup, host)
             super().__init__(Runtime(), sock, host, settings)
+            self._node.host = SocketLinks(self._node)
             cleanup.callback(self._close_clients)
             cleanup.callback(self._runtime.close)
             with self._runtime.lock:

@@ -163,3 +163,15 @@ def test_an_async_client_follows_a_failover() -> None:
             return await client.get("key")
 
     assert asyncio.run(main()) == b"value"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("side", ["source", "target"])
+def test_a_slot_move_can_be_finished_after_a_failover(side: str) -> None:
+    with Cluster() as cluster:
+        cluster.client().mset({"{user}a": 1, "{user}b": 2})
+        with cluster.begin_slot_move("{user}") as move:
+            new = cluster.failover(getattr(move, side))
+        assert getattr(move, side) is new
+        assert cluster.primary_of("{user}") is move.target
+        assert cluster.client().mget("{user}a", "{user}b") == [b"1", b"2"]

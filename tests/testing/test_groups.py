@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import os
 import socket
 import threading
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import pytest
 
-from pyredis.testing import Cluster, SentinelGroup, UsageError
+from pyredis.testing import Cluster, SentinelGroup, Server, UsageError
 
 both = pytest.mark.parametrize("make", [SentinelGroup, Cluster])
 
@@ -107,3 +109,21 @@ def test_a_stall_of_the_test_or_a_patched_clock_causes_no_failover(make: Any) ->
             group.nodes[0].kill()
             group.settle()
         assert not [line for node in group.nodes for line in node.log if "tilt" in line]
+
+
+@pytest.mark.parametrize("make", [partial(Server, tls=True), SentinelGroup, Cluster])
+def test_async_clients_close_their_sockets_with_each_event_loop(make: Any) -> None:
+    gc.collect()
+    before = resources()
+    with make() as group:
+        client = group.async_client()
+        assert [asyncio.run(client.incr("count")) for _ in range(2)] == [1, 2]
+    assert resources() == before
+
+
+def test_a_fault_from_before_a_reset_does_not_end_a_later_one() -> None:
+    with SentinelGroup(replicas=0, sentinels=1) as group:
+        with group.primary.pause():
+            group.reset()
+            group.primary.pause()
+        assert not group.primary.is_running

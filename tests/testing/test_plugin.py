@@ -147,3 +147,24 @@ def test_xdist_workers_take_turns_on_redis(run_pytest: RunPytest, redis_server: 
         )
     finally:
         real.close()
+
+
+@pytest.mark.slow
+def test_options_of_a_group_reach_only_that_group(run_pytest: RunPytest) -> None:
+    source = """
+        import pytest
+
+        pytestmark = pytest.mark.pyredis(replicas=1, down_after_milliseconds=1000)
+
+        def test_server(pyredis_client): ...
+
+        @pytest.mark.pyredis(sentinels=1)
+        def test_both(pyredis_client, pyredis_sentinel):
+            assert len(pyredis_sentinel.nodes) == 3
+
+        @pytest.mark.pyredis(shards=1)
+        def test_wrong_fixture(pyredis_client): ...
+    """
+    output = run_pytest(source).stdout
+    assert " 2 passed, 1 error in " in output
+    assert "\nThe option 'shards' is for pyredis_cluster, not for pyredis_server.\n" in output

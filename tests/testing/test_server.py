@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
+import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -129,6 +130,10 @@ def test_tls() -> None:
         ),
         ({"cluster_enabled": True}, "A single server cannot be cluster-enabled; use Cluster."),
         ({"port": 70_000}, "Cannot listen on 127.0.0.1:70000: it is not a port number."),
+        ({"dir": "/data"}, "The directive 'dir' needs a server process; see pyredis.local."),
+        ({"bind": "::1 ::2"}, "A server listens on one address, not on '::1 ::2'."),
+        ({"db": 1}, "'db' is an option of a client: pass it to client() instead."),
+        ({"users": ["a"]}, "The option users must look like {'reader': 'on >secret ~* +@read'}."),
         ({"tls_cert_file": "/none"}, "Failed to configure TLS: /none."),
         ({"aclfile": "/none"}, "Cannot read /none: No such file or directory."),
     ],
@@ -371,3 +376,64 @@ def test_out_of_memory(server: Server, connect: Connect) -> None:
         assert (client.get("a"), client.delete("b")) == ("1", 1)
     assert client.set("c", 3)
     assert client.config_get("maxmemory-policy") == {"maxmemory-policy": "allkeys-lru"}
+
+
+def test_a_server_replicates_another_one_also_after_a_restart(server: Server) -> None:
+    primary = server.client()
+    primary.config_set("repl-diskless-sync-delay", 0)
+    primary.set("big", b"x" * 1_000_000)
+    before = descriptors()
+    with Server(replicaof=(server.host, server.port)) as other:
+        for count in (1, 2):
+            primary.incr("count")
+            assert primary.wait(1, 4000) == 1
+            assert other.client().mget("count", "big") == [b"%d" % count, b"x" * 1_000_000]
+            other.restart()
+        server.close()
+    assert descriptors() < before
+
+
+def test_keys_migrate_to_another_server(server: Server) -> None:
+    client = server.client()
+    client.mset({"a": 1, "b": 2})
+    with Server(password="secret") as other:
+        client.migrate(other.host, other.port, "a", 0, 5000, auth="secret")
+        assert (client.get("a"), other.client().get("a")) == (None, b"1")
+        other.kill()
+        with pytest.raises(redis.ResponseError, match="IOERR"):
+            client.migrate(other.host, other.port, "b", 0, 5000)
+
+
+@pytest.mark.parametrize(("name", "value"), [("port", "7777"), ("bind", "::1")])
+def test_config_set_cannot_move_the_port(server: Server, name: str, value: str) -> None:
+    client = server.client()
+    before = client.config_get(name)
+    with pytest.raises(redis.ResponseError, match="cannot change its port"):
+        client.config_set(name, value)
+    assert client.config_get(name) == before
+
+
+def test_restart_waits_for_the_first_append_only_file(server: Server) -> None:
+    client = server.client()
+    client.pipeline(transaction=False).bgsave().config_set("appendonly", "yes").execute()
+    client.config_rewrite()
+    client.set("key", "value")
+    server.restart()
+    assert client.get("key") == b"value"
+
+
+def test_users_add_to_the_user_directive_and_may_span_lines() -> None:
+    with Server(user="alice on", users={"bob": "on nopass\n+@all"}) as server:
+        assert server.client(username="bob").acl_users() == ["alice", "bob", "default"]
+
+
+def test_clients_present_a_certificate_if_the_server_requires_one() -> None:
+    with Server(tls=True, tls_auth_clients=True) as server:
+        assert server.client(retry=None).ping()
+
+
+@pytest.mark.needs("redis-cli")
+def test_redis_cli_logs_in_with_the_url() -> None:
+    with Server(password="p@ss/word") as server:
+        command = ["redis-cli", "-u", server.url, "PING"]
+        assert subprocess.run(command, capture_output=True, timeout=30).stdout == b"PONG\n"

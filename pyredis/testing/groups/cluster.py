@@ -234,8 +234,6 @@ class Cluster(Group):
                 present = sorted(move._remaining_keys())
                 keys = present[: (len(present) + 1) // 2]
             checked = move._checked([keys] if isinstance(keys, (str, bytes)) else keys)
-            target._call("CLUSTER", "SETSLOT", slot, "IMPORTING", _id(source))
-            source._call("CLUSTER", "SETSLOT", slot, "MIGRATING", _id(target))
             move.move(*checked)
             return move
 
@@ -247,26 +245,33 @@ class Cluster(Group):
         ``options`` are those of that class. Raises UsageError for an unknown option, and
         ImportError if redis-py is not installed.
         """
-        client: redis.RedisCluster = self._new_client("redis", options)
+        library = require("redis", "A client")
+        options = self._client_options(library.cluster, [library.Redis], options)
+        client: redis.RedisCluster = library.cluster.RedisCluster(**options)
         self._clients.add(client)
         return client
 
     def async_client(self, **options: Any) -> redis.asyncio.RedisCluster:
-        """Return a new ``redis.asyncio.RedisCluster``; see ``client``. ``async with`` closes it."""
-        client: redis.asyncio.RedisCluster = self._new_client("redis.asyncio", options)
+        """Return a new ``redis.asyncio.RedisCluster``; see ``client``.
+
+        Its sockets close at the end of ``async with``, or when their event loop ends.
+        """
+        library = require("redis.asyncio.cluster", "A client")
+        from pyredis.testing.groups.async_clients import ClusterClient  # it imports redis-py
+
+        client = ClusterClient(**self._client_options(library, [], options))
         self._async_clients.append(client)
         return client
 
-    def _new_client(self, package: str, options: dict[str, Any]) -> Any:
-        library = require(f"{package}.cluster", "A client")
-        known = [library.RedisCluster]
-        if package == "redis":
-            known.append(require(package, "A client").Redis)  # these options are passed on
-        options = self._nodes[0]._client_options(known, options)
+    def _client_options(
+        self, library: Any, passed_to: list[Any], options: dict[str, Any]
+    ) -> dict[str, Any]:
+        """Complete the options of a cluster client, which passes some on to other classes."""
+        options = self._nodes[0]._client_options([library.RedisCluster, *passed_to], options)
         # A paused node would make the client wait for its timeout before it tries the next one.
         nodes = [node for node in self._nodes if node.is_running] or self._nodes
         startup_nodes = [library.ClusterNode(node.host, node.port) for node in nodes]
-        return library.RedisCluster(**{"startup_nodes": startup_nodes} | options)
+        return {"startup_nodes": startup_nodes} | options
 
     # The state of the cluster
 
@@ -303,7 +308,8 @@ class Cluster(Group):
 class SlotMove:
     """A slot that is being moved key by key, as ``redis-cli --cluster reshard`` does it.
 
-    ``Cluster.begin_slot_move`` returns one. A ``with`` block finishes the move at its end.
+    ``Cluster.begin_slot_move`` returns one. A ``with`` block finishes the move at its end. After
+    a failover of either side, ``move`` and ``finish`` continue with the new primary.
     """
 
     def __init__(self, cluster: Cluster, slot: int, source: GroupNode, target: GroupNode) -> None:
@@ -318,6 +324,7 @@ class SlotMove:
         with self._cluster._changing():
             if self._is_finished:
                 raise UsageError(f"The move of slot {self.slot} has been finished.")
+            self._open()
             login = self._cluster._login(self.target)
             where = (HOST, self.target.port, "", 0, _MIGRATE_TIMEOUT_MS)
             auth = ("AUTH2", *login) if login else ()
@@ -328,11 +335,23 @@ class SlotMove:
         """Move the remaining keys, and give the slot to the target. A second call does nothing."""
         with self._cluster._changing():
             if not self._is_finished:
+                self._open()
                 self.move(*self._remaining_keys())
                 for node in (self.target, self.source):
                     if node.role == "primary":  # a source without slots becomes a replica
                         node._call("CLUSTER", "SETSLOT", self.slot, "NODE", _id(self.target))
                 self._is_finished = True
+
+    def _open(self) -> None:
+        """Mark the slot as moving. A replica that has taken over meanwhile does not know that."""
+        cluster = self._cluster
+        self.source = cluster.primary_of(self.slot)
+        self.target = next(
+            (each for each in cluster.primaries if self.target in cluster.replicas_of(each)),
+            self.target,
+        )
+        self.target._call("CLUSTER", "SETSLOT", self.slot, "IMPORTING", _id(self.source))
+        self.source._call("CLUSTER", "SETSLOT", self.slot, "MIGRATING", _id(self.target))
 
     def _remaining_keys(self) -> list[bytes]:
         count = self.source._call("CLUSTER", "COUNTKEYSINSLOT", self.slot)

@@ -235,6 +235,7 @@ class Group:
         self._cleanup = contextlib.ExitStack()
         self._clients: weakref.WeakSet[Any] = weakref.WeakSet()
         self._async_clients: list[Any] = []  # kept, because they cannot close when collected
+        self._faults: set[Fault] = set()  # those that have not ended
         self._credentials = _add_credentials(settings)
         try:
             if tls and "tls-cert-file" not in settings:
@@ -309,14 +310,14 @@ class Group:
             self._runtime.run()
 
     def _fault(self, undo: Callable[[], object]) -> Fault:
-        pending = [undo]
-
         def end(fault: Fault) -> None:
-            if pending and not self._runtime.closed:
+            if fault in self._faults and not self._runtime.closed:
                 with self._changing():
-                    pending.pop()()
+                    self._faults.discard(fault)
+                    undo()
 
-        return Fault(end)
+        self._faults.add(fault := Fault(end))
+        return fault
 
     # Nodes
 
@@ -398,6 +399,7 @@ class Group:
             for node in self._nodes:
                 node._node.kill()
             self.heal()
+            self._faults.clear()
             for node in self._nodes:
                 node._node.reset()
             self._begin()

@@ -11,7 +11,7 @@ from pyredis.sentinel.configuration import DIRECTIVES
 from pyredis.sentinel.model.actions import Resolved
 from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.sentinel.server.service import SentinelNode
-from pyredis.testing.connections import client_parameters
+from pyredis.testing.connections import client_parameters, close_with_loop
 from pyredis.testing.directives import as_text, directive_name, settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.groups.group import Group, GroupNode, check_count, check_directives
@@ -212,20 +212,23 @@ class SentinelGroup(Group):
         return client
 
     def async_client(self, **options: Any) -> redis.asyncio.Redis:
-        """Return the ``redis.asyncio`` counterpart of ``client``. ``async with`` closes it."""
+        """Return the ``redis.asyncio`` counterpart of ``client``.
+
+        Its sockets close at the end of ``async with``, or when their event loop ends.
+        """
         sentinel = self.async_sentinel_client(**options)
-        from pyredis.testing.groups.async_pool import YieldingPool  # it imports redis-py
+        from pyredis.testing.groups.async_clients import YieldingPool  # it imports redis-py
 
         client: redis.asyncio.Redis = sentinel.master_for(
             self._name, connection_pool_class=YieldingPool
         )
-        self._async_clients.append(client)
+        self._async_clients.append(close_with_loop(client))
         return client
 
     def async_sentinel_client(self, **options: Any) -> redis.asyncio.Sentinel:
         """Return the ``redis.asyncio`` counterpart of ``sentinel_client``."""
         client: redis.asyncio.Sentinel = self._new_sentinel_client("redis.asyncio", options)
-        self._async_clients.extend(client.sentinels)
+        self._async_clients.extend(map(close_with_loop, client.sentinels))
         return client
 
     def _remember(self, client: redis.Redis) -> redis.Redis:
