@@ -203,6 +203,12 @@ class Scripting:
         self._evictable = {}
         self._eval = None
 
+    def close(self) -> None:
+        """Release both Lua states at once. The component cannot run scripts afterwards."""
+        for sandbox in self._eval, self._functions:
+            if sandbox is not None:
+                sandbox.close()
+
     # Running
 
     def evaluate(

@@ -14,7 +14,7 @@ memory and fetches it.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
+from functools import cache, lru_cache
 from importlib.resources import files
 from itertools import islice
 from typing import Any, Final, NoReturn
@@ -25,7 +25,7 @@ from pyredis.scripting.run import FAILED, HOOK_INTERVAL, NO_MEMORY, WAITING
 MEMORY_MAX_BYTES: Final = 1 << 30
 RESERVE_BYTES: Final = 32 << 20
 _FEW: Final = 1000  # up to this many keys and arguments are passed directly
-_CHUNKS: Final = ("boot", "sandbox", "redis", "cjson", "cmsgpack", "struct", "bit", "functions")
+_CACHED_DUMP_MAX_BYTES: Final = 16 << 10
 
 
 def _no_attributes(target: object, name: object, setting: bool) -> NoReturn:
@@ -40,8 +40,17 @@ def _compiled_chunks() -> dict[bytes, bytes]:
     compile_ = LuaRuntime(encoding=None).execute(
         b'return function(text) return string.dump(assert(loadstring(text, "=(redis)"))) end'
     )
-    folder = files(__package__) / "lua"
-    return {name.encode(): compile_((folder / f"{name}.lua").read_bytes()) for name in _CHUNKS}
+    return {
+        file.name.removesuffix(".lua").encode(): compile_(file.read_bytes())
+        for file in (files(__package__) / "lua").iterdir()
+        if file.name.endswith(".lua")
+    }
+
+
+@lru_cache(maxsize=256)
+def _adapted_small(dump: bytes) -> bytes:
+    """Return ``adapted(dump)``. The servers of one process tend to compile the same scripts."""
+    return adapted(dump)
 
 
 class Sandbox:
@@ -65,23 +74,27 @@ class Sandbox:
         )
         self.errors = LuaError
         chunks = _compiled_chunks()
-        table = self.table_from = self.lua.table_from
+        self.table_from = self.lua.table_from
         self.used_bytes: Callable[[], int] = self.lua.get_memory_used
         self._waiting: Any = None  # a value that Lua is to fetch, or what is left of a list
         self._interrupt: BaseException | None = None  # raised again when Lua has returned
         callables = offer(self)
         self._tick = callables["tick"]
         callables |= {"adapt": self._adapt, "take": self._take, "slice": self._slice}
-        callables["is_interrupt"] = self._is_interrupt
+        callables |= {"is_interrupt": self._is_interrupt, "chunk": lambda name: chunks[name]}
         self._compile, self._script, self._function, self._library = self.lua.execute(
             chunks[b"boot"],
-            table(chunks),
-            table({name.encode(): work for name, work in callables.items()}),
+            lambda name: callables[name.decode()],
+            chunks[b"sandbox"],
             HOOK_INTERVAL,
             (MEMORY_MAX_BYTES - RESERVE_BYTES) // 1024,
             deprecated_api,
             for_functions,
         )
+
+    def close(self) -> None:
+        """Make the sandbox unusable, and break the reference cycles through Lua's callbacks."""
+        vars(self).clear()
 
     def fits(self, bytes_wanted: int) -> bool:
         """Return whether Lua can allocate this many bytes without using the reserve."""
@@ -106,6 +119,8 @@ class Sandbox:
     def _adapt(self, dump: bytes) -> bytes | tuple[None, int]:
         """Return the rewritten chunk, (None, line) if it is rejected, or (None, 0) if killed."""
         try:
+            if len(dump) <= _CACHED_DUMP_MAX_BYTES:
+                return _adapted_small(dump)
             return adapted(dump, lambda: self._tick() != 0)
         except TooManyParameters as error:
             return None, error.line

@@ -157,3 +157,15 @@ def same(ours: object, theirs: object, digits: int = 17) -> bool:
 def test_library_is_loaded_however_a_script_reaches_it(client: EngineClient, script: str) -> None:
     assert client("EVAL", "return 1", 0) == 1
     assert client("EVAL", script, 0) == b"table"
+
+
+def test_each_global_is_loaded_by_its_name_alone(client: EngineClient) -> None:
+    script = "local all = {} for k, v in pairs(_G) do all[#all + 1] = {k, type(v)} end return all"
+    kinds = dict(client("EVAL", script, 0))
+    assert len(kinds) > 30 and b"boolean" not in kinds.values()
+    for name, kind in kinds.items():
+        client("SCRIPT", "FLUSH")
+        assert client("EVAL", b"return type(%s)" % name, 0) == kind, name
+    client("SCRIPT", "FLUSH")
+    client("EVAL", "return type(cjson) .. type(pcall)", 0)
+    assert list(dict(client("EVAL", script, 0))) == list(kinds), "the order is always the same"

@@ -44,4 +44,4 @@ for _, name in ipairs{"band", "bor", "bxor"} do
   end
 end
 
-return bit
+box.globals.bit = box.protect(bit)

@@ -525,4 +525,4 @@ local function new()
   return cjson
 end
 
-return new()
+box.globals.cjson = box.protect(new())

@@ -257,7 +257,7 @@ local function number_argument(at, name, count, value)
   return number == number and floor(number) or -2147483648  -- the result of C's cast of NaN
 end
 
-return {
+box.globals.cmsgpack = box.protect{
   _NAME = "cmsgpack",
   _VERSION = "lua-cmsgpack 0.4.0",
   _COPYRIGHT = "none",

@@ -233,4 +233,4 @@ local function size_of(...)
   end
 end
 
-return {pack = pack, unpack = unpack_text, size = size_of}
+box.globals.struct = box.protect{pack = pack, unpack = unpack_text, size = size_of}
