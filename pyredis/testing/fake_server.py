@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pyredis.testing.directives import config_text
+from pyredis.testing.disposal import dispose_with
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Fault
 from pyredis.testing.listener import Port
@@ -45,6 +46,7 @@ class FakeServer:
         self.version = _parsed(version)
         self.server_type = server_type
         self._node = InProcessNode(Runtime(), config_text(config or {}), records=False)
+        dispose_with(self, self._node)
         self._has_booted = False
         self._outage: Fault | None = None
         if config:

@@ -90,6 +90,7 @@ class InProcessNode:
         self.faults = Faults(self)
         self.log: deque[str] = deque(maxlen=_LOG_LINES)
         self.port: Port | None = None  # its real port, if it has one
+        self.owner: object = None  # a weak reference; see ``disposal.py``
         self.after_batch: list[Callable[[], None]] = [self._refuse_links]
         self.on_stop: list[Callable[[], None]] = []
         self.is_up = False
