@@ -88,7 +88,8 @@ class AclEnforcer:
         engine.on_connect.append(self.reset_session)
         engine.tracking.may_read = self.may_read
         engine.config.subscribe(("requirepass",), self._apply_password)
-        self._apply_password()
+        if engine.config.requirepass:
+            self._apply_password()
 
     # Authentication
 

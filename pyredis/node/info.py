@@ -516,10 +516,10 @@ def _debug(node: DataNode) -> Pairs:
 
 
 class Section(NamedTuple):
-    """An INFO section: its title, and a function that produces its fields on demand."""
+    """An INFO section: its title, and a function that produces its fields from the node."""
 
     title: str
-    fields: Callable[[], Pairs]
+    fields: Callable[[Any], Pairs]
 
 
 _ORDER: Final = (
@@ -529,30 +529,27 @@ _ORDER: Final = (
 _NON_DEFAULT: Final = frozenset(("commandstats", "latencystats"))  # are printed only if asked for
 
 
-def common_sections(node: Node) -> dict[str, Section]:
-    """Return the INFO sections that every kind of server has, by name."""
-    return {
-        "server": Section("Server", lambda: _server(node)),
-        "clients": Section("Clients", lambda: _clients(node)),
-        "stats": Section("Stats", lambda: _stats(node)),
-        "cpu": Section("CPU", lambda: _cpu(node)),
-        "commandstats": Section("Commandstats", lambda: _commandstats(node)),
-        "errorstats": Section("Errorstats", lambda: _errorstats(node)),
-        "latencystats": Section("Latencystats", lambda: _latencystats(node)),
-    }
+COMMON_SECTIONS: Final = {
+    "server": Section("Server", _server),
+    "clients": Section("Clients", _clients),
+    "stats": Section("Stats", _stats),
+    "cpu": Section("CPU", _cpu),
+    "commandstats": Section("Commandstats", _commandstats),
+    "errorstats": Section("Errorstats", _errorstats),
+    "latencystats": Section("Latencystats", _latencystats),
+}
+"""The INFO sections that every kind of server has, by name."""
 
-
-def data_sections(node: DataNode) -> dict[str, Section]:
-    """Return the additional INFO sections of a data node, by name."""
-    return {
-        "memory": Section("Memory", lambda: _memory(node)),
-        "persistence": Section("Persistence", lambda: _persistence(node)),
-        "replication": Section("Replication", lambda: _replication(node)),
-        "modules": Section("Modules", tuple),
-        "cluster": Section("Cluster", lambda: _cluster(node)),
-        "keyspace": Section("Keyspace", lambda: _keyspace(node)),
-        "debug": Section("Debug", lambda: _debug(node)),
-    }
+DATA_SECTIONS: Final = COMMON_SECTIONS | {
+    "memory": Section("Memory", _memory),
+    "persistence": Section("Persistence", _persistence),
+    "replication": Section("Replication", _replication),
+    "modules": Section("Modules", lambda node: ()),
+    "cluster": Section("Cluster", _cluster),
+    "keyspace": Section("Keyspace", _keyspace),
+    "debug": Section("Debug", _debug),
+}
+"""The INFO sections of a data node, by name."""
 
 
 def info(node: Node, sections: Sequence[str] = ()) -> str:
@@ -570,7 +567,7 @@ def info(node: Node, sections: Sequence[str] = ()) -> str:
     wanted: set[str] = set()
     for name in (each.lower() for each in sections or ("default",)):
         wanted |= groups.get(name, frozenset((name,)))
-    return "\r\n".join([_text(node.sections[name]) for name in _in_order(node) if name in wanted])
+    return "\r\n".join([_text(node, name) for name in _in_order(node) if name in wanted])
 
 
 def _in_order(node: Node) -> list[str]:
@@ -579,6 +576,7 @@ def _in_order(node: Node) -> list[str]:
     return known + [name for name in node.sections if name not in _ORDER]
 
 
-def _text(section: Section) -> str:
-    lines = [f"{field}:{value}\r\n" for field, value in section.fields()]
+def _text(node: Node, name: str) -> str:
+    section = node.sections[name]
+    lines = [f"{field}:{value}\r\n" for field, value in section.fields(node)]
     return f"# {section.title}\r\n{''.join(lines)}"

@@ -20,7 +20,7 @@ from pyredis.memory.eviction import Evictor
 from pyredis.memory.ledger import MemoryAccounting
 from pyredis.memory.meter import MemoryMeter
 from pyredis.node.context import DataContext, NodeContext
-from pyredis.node.info import common_sections, data_sections
+from pyredis.node.info import COMMON_SECTIONS, DATA_SECTIONS, Section
 from pyredis.node.rates import Metrics
 from pyredis.node.shutdown import Shutdown, ShutdownOptions
 from pyredis.node.shutdown_failover import ShutdownFailover
@@ -31,6 +31,8 @@ from pyredis.replication.role import Replication
 from pyredis.scripting.manager import Scripting
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from pyredis.engine.engine import Engine
     from pyredis.ports.machine import LinkUser
 
@@ -45,7 +47,7 @@ class Node:
         self.guard = AclEnforcer(engine, self.acl)
         self.shutdown = Shutdown(self)
         self.metrics = Metrics(self)
-        self.sections = common_sections(self)  # of INFO
+        self.sections: Mapping[str, Section] = COMMON_SECTIONS  # of INFO
         self.link_users: list[LinkUser] = []  # the components with links to other nodes
         engine.ctx = NodeContext(engine, self)
 
@@ -124,7 +126,7 @@ class DataNode(Node):
         self.replication = Replication(engine, self.saver)
         self.link_users.append(self.replication)
         self.shutdown_failover = ShutdownFailover(self)
-        self.sections |= data_sections(self)
+        self.sections = DATA_SECTIONS
         primary = self.replication.primary
         self.memory.reporters += [
             lambda: self.scripting.used_bytes,

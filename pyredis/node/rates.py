@@ -8,7 +8,6 @@ Source: the instantaneous metrics of Redis' INFO.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -25,12 +24,13 @@ class Rate:
     __slots__ = ("_last", "_rates")
 
     def __init__(self) -> None:
-        self._rates: deque[float] = deque(maxlen=SAMPLES)
+        self._rates: list[float] = []
         self._last = 0
 
     def sample(self, counter: int, elapsed_ms: float) -> None:
         """Record the counter's current value, ``elapsed_ms`` after the previous sample. O(1)."""
         self._rates.append(_increase(self._last, counter) * 1000 / elapsed_ms)
+        del self._rates[:-SAMPLES]
         self._last = counter
 
     @property

@@ -240,12 +240,32 @@ def _is_constant_time(spec: Spec) -> bool:
     return (fast and spec.name not in _SOMETIMES_SLOW) or spec.name in ("SET", "MSET")
 
 
-def _entry(spec: Spec) -> Entry:
-    short = spec.name.split(" ")[0]
-    low, high = (spec.arity, spec.arity) if spec.arity > 0 else (-spec.arity, _ARITY_MAX)
-    write, constant_time = "write" in spec.flags, _is_constant_time(spec)
-    header, latency = b"$%d" % len(short), [0] * LATENCY_BUCKETS
-    return Entry(spec, spec.handler, header, low, high, write, constant_time, latency)
+class _Template:
+    """The fields of an ``Entry`` that follow from its spec, computed once for all servers."""
+
+    __slots__ = ("arity_max", "arity_min", "constant_time", "header", "spec", "word", "write")
+
+    def __init__(self, spec: Spec) -> None:
+        name, _, word = spec.name.partition(" ")
+        self.spec = spec
+        self.word = word.encode()  # of a subcommand
+        self.header = b"$%d" % len(name)
+        self.arity_min = abs(spec.arity)
+        self.arity_max = spec.arity if spec.arity > 0 else _ARITY_MAX
+        self.write = "write" in spec.flags
+        self.constant_time = _is_constant_time(spec)
+
+    def entry(self) -> Entry:
+        return Entry(
+            self.spec,
+            self.spec.handler,
+            self.header,
+            self.arity_min,
+            self.arity_max,
+            self.write,
+            self.constant_time,
+            [0] * LATENCY_BUCKETS,
+        )
 
 
 NO_ENTRY: Final = Entry(
@@ -281,6 +301,17 @@ class Catalog:
         self.families = {name: tuple(each.values()) for name, each in families.items()}
         self.names = {name.encode(): name for name in families}
         self.positions = {name: at for at, name in enumerate(families)}
+        self._templates: dict[str, list[_Template]] = {}
+
+    def new_entry(self, name: str) -> Entry:
+        """Return a new entry, with its subcommands, for a top-level name. Raises KeyError."""
+        templates = self._templates.get(name)
+        if templates is None:
+            templates = self._templates[name] = [_Template(spec) for spec in self.families[name]]
+        entry = templates[0].entry()
+        for template in templates[1:]:
+            entry.children[template.word] = template.entry()
+        return entry
 
     def specs(self) -> list[Spec]:
         """Return every spec, each container before its subcommands."""
@@ -303,16 +334,13 @@ class Entries:
     """The top-level entries of one table by name. Each is created when it is first needed."""
 
     def __init__(self, catalog: Catalog) -> None:
-        self._families = catalog.families
+        self._catalog = catalog
         self.created: dict[str, Entry] = {}
 
     def __getitem__(self, name: str) -> Entry:
         entry = self.created.get(name)
         if entry is None:
-            family = self._families[name]
-            entry = self.created[name] = _entry(family[0])
-            for spec in family[1:]:
-                entry.children[spec.name.partition(" ")[2].encode()] = _entry(spec)
+            entry = self.created[name] = self._catalog.new_entry(name)
         return entry
 
 
@@ -391,12 +419,12 @@ class Table:
     def _register_first_use(self, name: bytes, entry: Entry) -> None:
         """Add a command to ``in_use`` and to the hot path's lookup tables on its first use."""
         self.in_use += (entry, *entry.children.values())
-        parts = {2: self.of_two, 3: self.of_three, 4: self.of_four}
-        for token in (name, name.lower()):
-            self.by_token[token] = entry
-            for count, taking in parts.items():
-                if entry.arity_min <= count <= entry.arity_max and not entry.children:
-                    taking[token] = entry
+        lower = name.lower()
+        self.by_token[name] = self.by_token[lower] = entry
+        if not entry.children:
+            for count, taking in (2, self.of_two), (3, self.of_three), (4, self.of_four):
+                if entry.arity_min <= count <= entry.arity_max:
+                    taking[name] = taking[lower] = entry
 
     def all(self) -> Iterator[Entry]:
         """Yield every entry, each container before its subcommands."""

@@ -138,11 +138,9 @@ class SentinelNode(Node):
         self.service = Service(engine, machine, shell, self._rewrite_config)
         self._files = files
         self.link_users.append(self.service)
-        common = self.sections
-        self.sections = {name: common[name] for name in ("server", "clients", "stats", "cpu")}
-        self.sections["sentinel"] = Section(
-            "Sentinel", lambda: status.info(machine, self.service.now_ms)
-        )
+        common = {name: self.sections[name] for name in ("server", "clients", "stats", "cpu")}
+        own = Section("Sentinel", lambda node: status.info(machine, node.service.now_ms))
+        self.sections = common | {"sentinel": own}
         engine.ctx = SentinelContext(engine, self)
 
     def start(self) -> None:

@@ -162,7 +162,8 @@ def test_library_is_loaded_however_a_script_reaches_it(client: EngineClient, scr
 def test_each_global_is_loaded_by_its_name_alone(client: EngineClient) -> None:
     script = "local all = {} for k, v in pairs(_G) do all[#all + 1] = {k, type(v)} end return all"
     kinds = dict(client("EVAL", script, 0))
-    assert len(kinds) > 30 and b"boolean" not in kinds.values()
+    assert len(kinds) > 30
+    assert b"boolean" not in kinds.values()
     for name, kind in kinds.items():
         client("SCRIPT", "FLUSH")
         assert client("EVAL", b"return type(%s)" % name, 0) == kind, name
