@@ -6,7 +6,7 @@ Suggested reading order:
     bytecode.py    rewrites compiled chunks before they run
     arithmetic.py  what Lua 5.1 lacks: bit operations, float packing, Redis' random numbers
     convert.py     converts replies to Lua values
-    lua/*.lua      the Lua side: the sandbox, the redis table, the libraries
+    lua/*.lua      the Lua side, from boot.lua: the sandbox, the redis table, the libraries
     sandbox.py     one Lua state: memory limit, compiling, running
     run.py         the state and permissions of one script execution
     calls.py       redis.call: runs a script's command in the engine

@@ -4,7 +4,8 @@
 -- catch the error that ends it.
 
 local box = ...
-local globals, outside, shown, stop_if_ended = box.globals, box.outside, box.shown, box.stop_if_ended
+local globals, outside, shown = box.globals, box.outside, box.shown
+local stop_if_ended = box.stop_if_ended
 local error, select, type, rawget = error, select, type, rawget
 local pcall, xpcall, unpack = pcall, xpcall, unpack
 local gsub, match, sub = string.gsub, string.match, string.sub
