@@ -9,6 +9,8 @@
     pyredis lab run FILE --story s.json           run once, and save the story
     pyredis lab run FILE --html run.html          run once, and write an interactive page
     pyredis lab explain FILE --at 6s              print what each node believes and waits for
+    pyredis lab compare FILE --vary quorum=1,2    compare outages and losses over many seeds
+    pyredis lab new mine --from first-failover    copy a scenario to mine.txt
     pyredis lab show t.lab --node b --kind log    print a trace as text
     pyredis lab replay t.lab                      repeat a run, and compare all events
     pyredis lab shrink FILE --seed 7 -o small.txt find the smallest scenario that still fails
@@ -30,9 +32,10 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 from pyredis.commands.table import command_table
+from pyredis.lab import compare
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.display import print_table, status_line, track
 from pyredis.lab.run.kinds import DeploymentKind
@@ -43,7 +46,7 @@ from pyredis.lab.runner import KINDS, Runner, reduced_gc
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_time
-from pyredis.lab.scenario.tokenizer import Words
+from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.lab.story.format import Story, StoryError, dumps, loads
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import explain, list_milestones
@@ -106,7 +109,14 @@ def _parser(program: str) -> argparse.ArgumentParser:
     explained.add_argument("file", help="a scenario, or a story whose name ends in .json")
     explained.add_argument("--at", type=_time, metavar="TIME", help="a moment, such as 6.5s")
     explained.add_argument("--seed", type=_seed, help="the random seed (default: 1)")
-    _add_without(explained)
+    _add_changes(explained)
+
+    _add_compare(commands.add_parser("compare", help="compare outages and losses of settings"))
+
+    new = commands.add_parser("new", help="copy a scenario, to edit it")
+    new.set_defaults(run=_new)
+    new.add_argument("name", help="the file to create; .txt is added")
+    new.add_argument("--from", dest="file", default="first-failover", metavar="SCENARIO")
 
     replay = commands.add_parser("replay", help="repeat the run of a trace and compare the events")
     replay.set_defaults(run=_replay)
@@ -119,7 +129,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
     shrink.add_argument(
         "--runs", type=_count, default=600, help="maximum number of runs (default: 600)"
     )
-    _add_without(shrink)
+    _add_changes(shrink)
     shrink.add_argument("-o", "--output", type=Path, help="write the scenario to this file")
 
     campaign = commands.add_parser("campaign", help="run random scenarios")
@@ -184,10 +194,33 @@ def _add_run(run: argparse.ArgumentParser) -> None:
         metavar="DIR",
         help="with --real: keep the servers' files and logs in this directory",
     )
-    _add_without(run)
+    _add_changes(run)
     run.add_argument("--quiet", action="store_true", help="print only failures")
     run.add_argument("--json", action="store_true", help="print each result as a line of JSON")
     run.add_argument("--verbose", action="store_true", help="print every event")
+
+
+def _add_compare(parser: argparse.ArgumentParser) -> None:
+    parser.set_defaults(run=_compare)
+    parser.add_argument("file", help="a scenario file, or the name of a built-in scenario")
+    parser.add_argument("--vary", type=_setting, required=True, metavar="NAME=VALUE,VALUE")
+    parser.add_argument(
+        "--seeds", type=_seeds, default="20", metavar="N|A..B", help="for each value (default: 20)"
+    )
+    parser.add_argument("--jobs", type=_count, default=1, help="number of worker processes")
+    _add_changes(parser)
+
+
+def _add_changes(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--set",
+        type=_setting,
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="override a setting, such as down-after=5s or appendonly=yes",
+    )
+    _add_without(parser)
 
 
 def _add_without(parser: argparse.ArgumentParser) -> None:
@@ -215,10 +248,20 @@ def _seconds(text: str) -> float:
 
 
 def _time(text: str) -> int:
-    def fail(expected: str, found: str) -> NoReturn:
-        raise argparse.ArgumentTypeError(f"expected {expected}")
+    try:
+        return parse_time(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
 
-    return Words([text], fail).time()
+
+def _setting(text: str) -> str:
+    if not re.fullmatch(r"[\w-]+=[^\r\n#]+", text):
+        raise argparse.ArgumentTypeError("expected NAME=VALUE, such as down-after=5s")
+    return text
+
+
+def _seeds(text: str) -> range:
+    return _range(text if ".." in text else f"1..{_count(text)}")
 
 
 def _range(text: str) -> range:
@@ -233,8 +276,11 @@ def _range(text: str) -> range:
     return seeds
 
 
-def _read(name: str) -> tuple[str, Scenario]:
-    """Return the text and the parsed form of a scenario, given a path or a built-in name."""
+def _read(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenario]:
+    """Return the text and the parsed form of a scenario, given a path or a built-in name.
+
+    Each of ``settings`` (NAME=VALUE) is appended to the text as a ``set`` statement.
+    """
     path = Path(name)
     if not path.exists() and (SHIPPED / f"{name}.txt").exists():
         path = SHIPPED / f"{name}.txt"
@@ -252,7 +298,23 @@ def _read(name: str) -> tuple[str, Scenario]:
     scenario = parse_scenario(text, name)
     for warning in _warnings(scenario):
         print(warning, file=sys.stderr)
+    for setting in settings:
+        text = text.removesuffix("\n") + f"\nset {setting.replace('=', ' ', 1)}\n"
+        place = f"{name}, line {text.count(chr(10))}: "
+        try:
+            scenario = parse_scenario(text, name)
+            check_config(scenario, scenario.servers, KINDS[scenario.kind])
+        except ScenarioError as error:
+            raise LabError(str(error).replace(place, f"{setting}: ")) from error
     return text, scenario
+
+
+def _prepare(options: argparse.Namespace, *settings: str) -> tuple[Scenario, Runner]:
+    """Return the validated scenario of the command line, with more settings, and its runner."""
+    scenario = _read(options.file, [*options.set, *settings])[1]
+    runner = _runner(scenario.kind, options.without)
+    check_config(scenario, scenario.servers, runner.kind)
+    return scenario, runner
 
 
 def _write(path: Path, data: bytes) -> None:
@@ -297,7 +359,7 @@ def _run(options: argparse.Namespace) -> int:
     if options.beside and not options.html:
         raise LabError("--beside requires --html")
     beside = [_load_story(options.beside)] if options.beside else []
-    text, scenario = _read(options.file)
+    text, scenario = _read(options.file, options.set)
     runner = _runner(scenario.kind, options.without)
     programs = _parse_programs(options.server, scenario)
     pyredis_servers = [name for name in scenario.servers if name not in programs]
@@ -418,18 +480,50 @@ def _load_story(path: Path) -> Story:
 def _explain(options: argparse.Namespace) -> int:
     """Implement ``explain``: print all milestones of a run, or the state of its nodes at a time."""
     if options.file.endswith(".json"):
-        if options.seed is not None or options.without:
-            raise LabError("--seed and --without apply to a scenario, not to a story")
+        if options.seed is not None or options.without or options.set:
+            raise LabError("--seed, --set and --without apply to a scenario, not to a story")
         story = _load_story(Path(options.file))
     else:
-        scenario = _read(options.file)[1]
-        runner = _runner(scenario.kind, options.without)
-        check_config(scenario, scenario.servers, runner.kind)
+        scenario, runner = _prepare(options)
         story = record(scenario, 1 if options.seed is None else options.seed, runner).story
     if options.at is not None and options.at > story["end"]:
         raise LabError(f"--at {show_time(options.at)}: the run ends at {show_time(story['end'])}")
     lines = list_milestones(story) if options.at is None else explain(story, options.at)
     print("\n".join(lines))
+    return 0
+
+
+# Experiments
+
+
+def _compare(options: argparse.Namespace) -> int:
+    """Implement ``compare``: print a table and a chart. It fails if a run violates an invariant."""
+    name, _, values = options.vary.partition("=")
+    variants = {f"{name}={each}": _prepare(options, f"{name}={each}") for each in values.split(",")}
+    if not all(scenario.loads for scenario, _ in variants.values()):
+        raise LabError(f"{options.file} has no client, so it has no outages to compare")
+    results, seeds = {}, options.seeds
+    for setting, (scenario, runner) in variants.items():
+        runs = compare.measure(runner, scenario, seeds, options.jobs)
+        results[setting] = list(track(runs, len(seeds), setting))
+    rows = ((setting, *compare.statistics(runs)) for setting, runs in results.items())
+    print_table(("setting", *compare.HEADERS), rows, numeric=compare.HEADERS)
+    bars = compare.BARS if "utf" in sys.stdout.encoding.lower() else compare.ASCII_BARS
+    print(f"\nThe longest outage in each of {len(seeds)} runs")
+    print("\n".join(compare.chart(results, bars)))
+    failed = [(each, run) for each, runs in results.items() for run in runs if run.violation]
+    for setting, run in failed:
+        print(f"{setting}, seed {run.seed} FAILED at {run.violation}")
+    return 1 if failed else 0
+
+
+def _new(options: argparse.Namespace) -> int:
+    """Implement ``new``: copy a scenario to a file that does not exist yet."""
+    path = Path(options.name.removesuffix(".txt") + ".txt")
+    if path.exists():
+        raise LabError(f"{path} already exists")
+    _write(path, _read(options.file)[0].encode())
+    print(f"Created {path}. Edit it, then: pyredis lab run {shlex.quote(str(path))}")
     return 0
 
 
@@ -506,9 +600,7 @@ def _replay(options: argparse.Namespace) -> int:
 
 def _shrink(options: argparse.Namespace) -> int:
     """Implement ``shrink``: print or save the smallest scenario that fails in the same way."""
-    scenario = _read(options.file)[1]
-    runner = _runner(scenario.kind, options.without)
-    check_config(scenario, scenario.servers, runner.kind)
+    scenario, runner = _prepare(options)
 
     def run(smaller: Scenario) -> Outcome:
         return runner.run(smaller, options.seed)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import gc
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cluster.kind import CLUSTERS
@@ -17,6 +17,8 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.trace import Trace
+
+T = TypeVar("T")
 
 _BATCH: Final = 20
 KINDS: Final[dict[str, DeploymentKind]] = {
@@ -54,34 +56,30 @@ class Runner(NamedTuple):
         self, scenario: Scenario, seeds: Sequence[int], jobs: int = 1
     ) -> Iterator[Outcome]:
         """Run a scenario with each seed in ``jobs`` processes; yield the outcomes in seed order."""
-        return self._run_all(partial(_fixed_scenario, scenario), seeds, jobs)
+        return map_seeds(partial(self.run, scenario), seeds, jobs)
 
     def run_campaign(self, seeds: Sequence[int], jobs: int = 1) -> Iterator[Outcome]:
         """Run each seed's random scenario in ``jobs`` processes; yield the outcomes in order."""
-        return self._run_all(self.draw, seeds, jobs)
+        return map_seeds(self._run_drawn, seeds, jobs)
 
     def draw(self, seed: int) -> Scenario:
         """Generate the random campaign scenario for a seed."""
         return self.kind.random_scenario(seed)
 
-    def _run_all(
-        self, draw: Callable[[int], Scenario], seeds: Sequence[int], jobs: int
-    ) -> Iterator[Outcome]:
-        """Run the seeds in batches, by several processes if ``jobs`` is more than 1."""
-        batches = [seeds[at : at + _BATCH] for at in range(0, len(seeds), _BATCH)]
-        if jobs == 1:
-            for seed in seeds:
-                yield self.run(draw(seed), seed)
-            return
-        with ProcessPoolExecutor(jobs) as pool:
-            try:
-                for outcomes in pool.map(partial(self._run_batch, draw), batches):
-                    yield from outcomes
-            finally:
-                pool.shutdown(cancel_futures=True)  # the caller may stop iterating early
+    def _run_drawn(self, seed: int) -> Outcome:
+        return self.run(self.draw(seed), seed)
 
-    def _run_batch(self, draw: Callable[[int], Scenario], seeds: Iterable[int]) -> list[Outcome]:
-        return [self.run(draw(seed), seed) for seed in seeds]
+
+def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> Iterator[T]:
+    """Yield ``function(seed)`` for each seed, in order. Several ``jobs`` run in processes."""
+    if jobs == 1:
+        yield from map(function, seeds)
+        return
+    with ProcessPoolExecutor(jobs) as pool:
+        try:
+            yield from pool.map(function, seeds, chunksize=min(_BATCH, len(seeds) // jobs + 1))
+        finally:
+            pool.shutdown(cancel_futures=True)  # the caller may stop iterating early
 
 
 @contextlib.contextmanager
@@ -95,7 +93,3 @@ def reduced_gc() -> Iterator[None]:
     finally:
         gc.set_threshold(*thresholds)
         gc.unfreeze()
-
-
-def _fixed_scenario(scenario: Scenario, seed: int) -> Scenario:
-    return scenario

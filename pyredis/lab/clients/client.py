@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pyredis.lab.world.trace import Trace
 
 TIMEOUT_US: Final = 1 * US_PER_S
-"""How long a client waits for a connection or a reply."""
+"""How long a client waits for a connection or a reply, by default."""
 NEVER_US: Final = 1 << 62
 LEDGER: Final = b"ledger:"
 """The keys of ledgers begin with this."""
@@ -78,6 +78,8 @@ class Load(NamedTuple):
     wait: tuple[int, int] | None = None  # the arguments of WAIT: replicas, milliseconds
     busy_us: tuple[int, int] | None = None  # duty cycle: active time, period
     slot: int | None = None  # in a cluster: the hash slot of its keys
+    timeout_us: int = TIMEOUT_US
+    retry_us: int = 0  # the pause before it connects again after a failure
 
     @property
     def uses_discovery(self) -> bool:
@@ -123,6 +125,7 @@ class SimClient:
         self._reader = ReplyReader()
         self._awaited: list[Callable[[Reply], None]] = []
         self._deadline_us = 0
+        self._retry_us = 0  # the earliest time to connect
         self._mark: ReplyPosition | None = None
         self._number = -1  # of the last ledger write
         world.at(load.start_us, self._on_time)
@@ -147,7 +150,8 @@ class SimClient:
             if now_us > self._deadline_us:
                 self._leave()
         elif self._endpoint is None:
-            self._connect()
+            if now_us >= self._retry_us:
+                self._connect()
         elif self._ready:
             self._operate()
 
@@ -170,17 +174,22 @@ class SimClient:
         """Start connecting to a data server or a Sentinel."""
         self._ready = False
         self._reader = ReplyReader()
-        self._deadline_us = self._world.now_us + TIMEOUT_US
+        self._deadline_us = self._world.now_us + self.load.timeout_us
         self._awaited = [lambda reply: None]  # the connection itself
         self._endpoint = self._network.connect(self, self._host, target, port)
 
     def _leave(self) -> None:
         """Close the connection; the next operation tries the next server."""
-        endpoint, self._endpoint = self._endpoint, None
-        self._awaited = []
-        self._at += 1
+        endpoint = self._endpoint
+        self._give_up()
         if endpoint is not None:
             endpoint.close()
+
+    def _give_up(self) -> None:
+        self._endpoint = None
+        self._awaited = []
+        self._at += 1
+        self._retry_us = self._world.now_us + self.load.retry_us
 
     def opened(self, endpoint: Endpoint) -> None:
         """Start using a new connection, after checking the server's ROLE if a primary is needed."""
@@ -205,9 +214,7 @@ class SimClient:
     def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Try the next server after a lost connection. A pending write stays unacknowledged."""
         if endpoint is self._endpoint:
-            self._endpoint = None
-            self._awaited = []
-            self._at += 1
+            self._give_up()
 
     def drained(self, endpoint: Endpoint) -> None:
         """Do nothing: the client does not track its send queue."""
@@ -217,7 +224,7 @@ class SimClient:
     def _ask(self, requests: Operation, on_last: Callable[[Reply], None]) -> None:
         assert self._endpoint is not None
         self._awaited = [self._note_error] * (len(requests) - 1) + [on_last]
-        self._deadline_us = self._world.now_us + TIMEOUT_US
+        self._deadline_us = self._world.now_us + self.load.timeout_us
         self._endpoint.send(b"".join(map(encode_command, requests)))
 
     def received(self, endpoint: Endpoint, data: bytes) -> None:

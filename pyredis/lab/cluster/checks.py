@@ -43,6 +43,7 @@ from pyredis.quorum import majority
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.scenario.model import Step
     from pyredis.ports.machine import Decision
 
 _PERIOD_US: Final = 200 * US_PER_MS
@@ -83,9 +84,11 @@ class ClusterChecks:
             node.on_change = self._on_change
         for client in run.clients.values():
             cast(SimClusterClient, client).on_served = self._on_served
-        for time_us in sorted({step.time_us for step in run.scenario.steps}):
-            self._world.at(time_us + 1, self._find_minorities)  # before the next periodic check
+        run.for_each_step(self._expect_step)
         self._world.after(_PERIOD_US, self._check_periodically)
+
+    def _expect_step(self, step: Step) -> None:
+        self._world.at(step.time_us + 1, self._find_minorities)  # before the next periodic check
 
     # Decisions and view changes
 

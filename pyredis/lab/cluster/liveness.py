@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from pyredis.lab.checks.fault_history import FaultHistory
     from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.scenario.model import Step
 
 _SLACK_MS: Final = 600  # for the delays of the network, and the period of these checks
 _HEALTHY_PERIOD_US: Final = 2 * US_PER_S  # how often a cluster that is healthy is checked
@@ -92,8 +93,11 @@ class ClusterLiveness:
         self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
         for node in self._nodes.values():
             node.on_command = self._on_command
-        for time_us in {s.time_us for s in run.scenario.steps if s.words[0] not in _HARMLESS}:
-            self._world.at(time_us, self._disturb)
+        run.for_each_step(self._expect_step)
+
+    def _expect_step(self, step: Step) -> None:
+        if step.words[0] not in _HARMLESS:
+            self._world.at(step.time_us, self._disturb)
 
     def is_settled(self) -> bool:
         """Return whether all properties have been found true since the last fault or command."""

@@ -30,13 +30,14 @@ from typing import Any, Final, Protocol, cast
 from pyredis.client.replies import NO_ANSWER, Failure, Reply, show
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
+from pyredis.lab.clients.outages import longest_outage_us
 from pyredis.lab.real.addresses import HOSTS_MAX, PORT, RealAddresses
 from pyredis.lab.real.ledgers import lost_writes
 from pyredis.lab.real.network import RealNetwork
 from pyredis.lab.real.processes import DirectConnection
 from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
 from pyredis.lab.real.world import RealWorld
-from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.expect import NO_CLIENT, NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_target
 from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
@@ -490,9 +491,11 @@ class RealRun(Servers):
 
     def count(self, what: str, name: str = "") -> int | str:
         """Return the counter ``what``, or a string that explains why there is nothing to count."""
+        clients = [each for each in self._clients if name in ("", each.name)]
+        if what == "outage":
+            return longest_outage_us(clients, self.world.now_us) if clients else NO_CLIENT
         if what not in CLIENT_COUNTERS:
             return self.count_syncs(self.scenario.nodes)[what]
-        clients = [each for each in self._clients if name in ("", each.name)]
         acked = sum(len(client.acknowledged) for client in clients)
         if what == "acked":
             return acked

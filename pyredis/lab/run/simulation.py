@@ -6,11 +6,18 @@
 
 Random faults are drawn from the seed before the run, and become ordinary steps of the scenario. A
 run stops at the first violation.
+
+A run can also be driven in parts, and be given more steps meanwhile:
+
+    run.start()
+    run.advance(5 * US_PER_S)
+    run.apply("kill a")
+    outcome = run.finish()
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, Protocol
 
@@ -20,11 +27,12 @@ from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import TIMEOUT_US, SimClient
+from pyredis.lab.clients.outages import longest_outage_us
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
-from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.expect import NO_CLIENT, NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_target
 from pyredis.lab.scenario.model import (
@@ -32,9 +40,11 @@ from pyredis.lab.scenario.model import (
     OPERATIONS,
     Expectation,
     Scenario,
+    ScenarioError,
     Step,
 )
-from pyredis.lab.scenario.render import show_action, show_expectation
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render, show_action, show_expectation, show_time, with_steps
 from pyredis.lab.world.dns import expand_addresses
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace
@@ -92,6 +102,7 @@ class Simulation:
         self.network = SimNetwork(self.world, self.trace, NetworkSettings())
         self.replies: dict[str, Reply] = {}
         self.observer: RunObserver | None = None
+        self._step_callbacks: list[Callable[[Step], None]] = []
         self._kind = kind
         self._outcome = Outcome(seed, self.scenario)
         if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
@@ -127,7 +138,12 @@ class Simulation:
 
     def run(self) -> Outcome:
         """Run the scenario to its end, or to the first violation."""
-        scenario, world, outcome = self.scenario, self.world, self._outcome
+        self.start()
+        return self.finish()
+
+    def start(self) -> None:
+        """Boot the servers, and schedule the steps, checks and expectations. Call it once."""
+        scenario, world = self.scenario, self.world
         for node in self.servers.values():
             node.boot()
         for step in scenario.steps:
@@ -136,7 +152,6 @@ class Simulation:
         world.at(period_us, self._sample, period_us)
         world.at(_COMPARE_US, self._compare)
         self._undecided = list(scenario.expectations)
-        last = [each for each in scenario.expectations if each.time_us is None]
         for each in scenario.expectations:
             if each.time_us is None:
                 continue
@@ -146,7 +161,45 @@ class Simulation:
                 world.at(each.time_us, self._expect, each)
             else:
                 world.at(each.time_us, self._wait_for, each, each.time_us + each.within_us)
-        world.run(scenario.end_us)
+
+    def advance(self, until_us: int) -> None:
+        """Run until this time, the end of the scenario or a violation. The run can continue."""
+        self.world.run(min(until_us, self.scenario.end_us))
+
+    def step(self) -> None:
+        """Run the events of the next instant at which anything happens."""
+        next_us = self.world.next_us()
+        self.advance(self.scenario.end_us if next_us is None else next_us)
+
+    def apply(self, action: str) -> Step:
+        """Add an action, such as ``kill a``, to ``scenario``, and return its step.
+
+        The step is due at the next free microsecond, so that no event shares its instant. Running
+        the extended scenario from the start therefore gives the same trace. Raises ScenarioError.
+        """
+        time_us = self.world.free_us()
+        if "\n" in action or time_us > self.scenario.end_us:
+            raise ScenarioError(f"{action!r}: expected one action, before the end of the run")
+        text = f"{render(self.scenario)}at {show_time(time_us)} {action}"
+        steps = parse_scenario(text, repr(action)).steps
+        step = max(steps, key=lambda each: each.line)
+        self.scenario = self._outcome.scenario = with_steps(self.scenario, [step])
+        for callback in self._step_callbacks:
+            callback(step)
+        self.world.at(time_us, self._run_step, step)
+        return step
+
+    def for_each_step(self, callback: Callable[[Step], None]) -> None:
+        """Call ``callback`` with each step of the scenario, and later with each that is added."""
+        self._step_callbacks.append(callback)
+        for step in self.scenario.steps:
+            callback(step)
+
+    def finish(self) -> Outcome:
+        """Run to the end of the scenario or the next violation, and return the result."""
+        world, outcome = self.world, self._outcome
+        last = [each for each in self.scenario.expectations if each.time_us is None]
+        self.advance(self.scenario.end_us)
         while len(self._undecided) > len(last) and not outcome.violations:
             world.run(world.now_us + _POLL_US)
         for each in last:
@@ -219,9 +272,12 @@ class Simulation:
 
     def _run_step(self, step: Step) -> None:
         """Carry out a step of the scenario."""
-        step = replace(step, words=resolve_target(self, step.words))
-        if not step.words:
+        words = resolve_target(self, step.words)
+        if not words:
+            if step.line:
+                self.remark(f"{show_action(step.words)}: no effect, because no such primary runs")
             return
+        step = replace(step, words=words)
         verb, *args = step.words
         state = self.servers[args[0]].state if verb in _ACTS_ON else None
         if (
@@ -473,9 +529,11 @@ class Simulation:
             return self.checkers.loss_checker.copies.takeovers
         if what == "checks":
             return self.checkers.checks_made[name]
+        clients = [each for each in self.clients.values() if name in ("", each.name)]
+        if what == "outage":
+            return longest_outage_us(clients, self.world.now_us) if clients else NO_CLIENT
         if what not in CLIENT_COUNTERS:
             return self.nodes_count(what)
-        clients = [each for each in self.clients.values() if name in ("", each.name)]
         acked = sum(len(client.acknowledged) for client in clients)
         if what == "acked":
             return acked

@@ -20,11 +20,27 @@ _ACTIONS_ON_NODE: Final = (
     *("kill", "power-off", "stop", "start", "restart", "pause", "resume", "kill-child"),
     *("fill-disk", "free-disk", "erase", "new-address", "break-resolver", "repair-resolver"),
 )
+_ACTIONS_ON_HOST: Final = (*_ACTIONS_ON_NODE, "clock", "drift", "slow-disk", "slow-resolver")
 
 
-def parse_action(scope: Scope, words: Words) -> tuple[str, ...]:
-    """Parse one action. Raises ScenarioError."""
+def parse_actions(scope: Scope, words: Words) -> list[tuple[str, ...]]:
+    """Parse an action; one on a ``host`` becomes one for each server. Raises ScenarioError."""
     verb = words.next("an action")
+    if verb not in _ACTIONS_ON_HOST or words.peek() not in scope.servers:
+        return [_action(scope, verb, words)]
+    name, *rest = words.rest()
+    found = []
+    for member in scope.servers[name]:
+        if member in scope.servers():
+            each = Words([member, *rest], scope.fail)
+            found.append(_action(scope, verb, each))
+            each.end()
+    if not found:
+        scope.fail("a host with a server", name)
+    return found
+
+
+def _action(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
     if verb.endswith(":"):
         return _command(scope, verb[:-1], words)
     if verb == "partition":
@@ -43,8 +59,7 @@ def parse_action(scope: Scope, words: Words) -> tuple[str, ...]:
             scope.fail("two different nodes", one)
         return ("cut", one, *other)
     if verb in _ACTIONS_ON_NODE and words.accept("primary"):
-        words.require("of")
-        return verb, "primary", "of", scope.group_name(words.next("a group name"))
+        return verb, "primary", *_primary(scope, words)
     if verb in _ACTIONS_ON_NODE:
         return verb, scope.server(words.next("a node"))
     if verb == "clock":
@@ -69,6 +84,20 @@ def parse_action(scope: Scope, words: Words) -> tuple[str, ...]:
     known = ", ".join(("NODE: COMMAND", "partition", "delay", "heal", "cut", *_ACTIONS_ON_NODE))
     rest = "cut-write, clock, drift, slow-disk, slow-resolver, network"
     scope.fail(f"an action ({known}, {rest})", verb)
+
+
+def _primary(scope: Scope, words: Words) -> tuple[str, ...]:
+    """Parse what follows ``primary``: ``of GROUP``, ``of slot N``, or nothing if there is one."""
+    if scope.is_cluster:
+        words.require("of")
+        words.require("slot")
+        return "of", "slot", str(scope.slot(words.next("a slot")))
+    if not words.left and not scope.sentinels:
+        return ()
+    if not words.left and len(scope.groups()) == 1:
+        return "of", scope.groups()[0]
+    words.require("of")
+    return "of", scope.group_name(words.next("a group name"))
 
 
 def parse_network(scope: Scope, words: Words) -> tuple[str, ...]:

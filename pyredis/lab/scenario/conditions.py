@@ -16,6 +16,7 @@ from pyredis.lab.scenario.model import (
     ORDER,
     TEXT,
 )
+from pyredis.lab.scenario.render import show_time
 from pyredis.lab.scenario.scope import Scope
 from pyredis.lab.scenario.tokenizer import NUMBER, Words, unquote
 
@@ -44,6 +45,12 @@ def parse_condition(scope: Scope, words: Words) -> tuple[str, ...]:
         return first, event, *of, *_comparison(scope, words.rest(), counter=True)
     if first in COUNTERS:
         return (first, *_of(scope, first, words), *_comparison(scope, words.rest(), counter=True))
+    if first == "outage":
+        of_client = _of(scope, first, words)
+        operator = words.next("one of " + " ".join(ORDER))
+        if operator not in ORDER:
+            scope.fail("one of " + " ".join(ORDER), operator)
+        return first, *of_client, operator, show_time(words.time())
     if first == "reply":
         return (first, words.next("a label"), *_comparison(scope, words.rest()))
     if first == "log":
@@ -57,7 +64,7 @@ def parse_condition(scope: Scope, words: Words) -> tuple[str, ...]:
         return ("info", first, section, name, *_comparison(scope, words.rest()))
     scope.fail(
         "a condition (equal, offsets, up, down, reply, log, NODE INFO, NODE: COMMAND, events, "
-        + ", ".join((*GROUP_CONDITIONS, *COUNTERS))
+        + ", ".join((*GROUP_CONDITIONS, *COUNTERS, "outage"))
         + ")",
         first,
     )
@@ -72,7 +79,7 @@ def _of(scope: Scope, counter: str, words: Words) -> tuple[str, ...]:
         known += CLUSTER_CHECKS if scope.is_cluster else ()
         if name not in known:
             scope.fail("one of " + ", ".join(known), name)
-    elif counter in CLIENT_COUNTERS and words.accept("of"):
+    elif counter in (*CLIENT_COUNTERS, "outage") and words.accept("of"):
         name = words.next("a client name")
         scope.counted.append((name, scope.line))
     else:

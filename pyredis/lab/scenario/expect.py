@@ -13,6 +13,8 @@ from pyredis.client.info import parse_info
 from pyredis.client.replies import NO_ANSWER, Failure, Reply, show, text
 from pyredis.lab.scenario import shards
 from pyredis.lab.scenario.groups import GroupQueries, count_events, describe, disagreement
+from pyredis.lab.scenario.tokenizer import parse_time
+from pyredis.lab.world.world import US_PER_S
 
 
 class RunQueries(GroupQueries, Protocol):
@@ -27,7 +29,7 @@ class RunQueries(GroupQueries, Protocol):
     def count(self, what: str, name: str = "") -> int | str:
         """Return the counter ``what``, or a string that explains why there is nothing to count.
 
-        ``name`` selects one client or one check.
+        ``name`` selects one client or one check. "outage" is the longest one, in microseconds.
         """
 
     def unsettled(self) -> str:
@@ -37,6 +39,7 @@ class RunQueries(GroupQueries, Protocol):
         """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
 
 
+NO_CLIENT: Final = "no client runs, so there can be no outage"
 NOTHING_ACKED: Final = "no write was acknowledged, so none could be lost"
 
 _COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
@@ -91,7 +94,12 @@ def check_condition(words: tuple[str, ...], run: RunQueries) -> str:
         return compare(str(count_events(run, event, of[1:] or run.monitors())), operator, value)
     *of, operator, value = args
     count = run.count(kind, *of[1:])
-    return count if isinstance(count, str) else compare(str(count), operator, value)
+    if isinstance(count, str):
+        return count
+    if kind == "outage":
+        holds = _COMPARE[operator](count, parse_time(value))
+        return "" if holds else f"the longest outage lasted {count / US_PER_S:.3f} s"
+    return compare(str(count), operator, value)
 
 
 def compare(found: str, operator: str, value: str) -> str:

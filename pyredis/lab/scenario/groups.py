@@ -64,18 +64,31 @@ def describe(run: GroupQueries, kind: str, group: str) -> tuple[str, str]:
 
 
 def resolve_target(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
-    """Replace ``primary of GROUP`` in an action with the server that most Sentinels name.
+    """Replace ``primary`` in an action with the server that most Sentinels or nodes name.
 
     Return an empty tuple if they name no server, or one that is down.
     """
-    if words[1:3] != ("primary", "of"):
+    if words[1:2] != ("primary",):
         return words
     asked = filter(run.is_up, run.monitors())
-    replies = (_fields(run.ask(each, ["SENTINEL", "MASTER", words[3]])) for each in asked)
-    named = Counter(run.node_at(each["ip"], each["port"]) for each in replies if each)
+    named = Counter(name for each in asked if (name := _named_primary(run, each, words[3:])))
     # ``node_at`` returns host and port for an address that no server has.
     running = (name for name, _ in named.most_common(1) if ":" not in name and run.is_up(name))
     return next(((words[0], name) for name in running), ())
+
+
+def _named_primary(run: GroupQueries, node: str, of: tuple[str, ...]) -> str:
+    """Return the primary that a node names for ``(GROUP,)``, ``("slot", N)`` or itself; or ""."""
+    if len(of) == 1:
+        fields = _fields(run.ask(node, ["SENTINEL", "MASTER", of[0]]))
+        return run.node_at(fields["ip"], fields["port"]) if fields else ""
+    reply = run.ask(node, ["CLUSTER", "SLOTS"] if of else ["ROLE"])
+    if not isinstance(reply, list):
+        return ""
+    if not of:
+        return node if reply[0] == b"master" else run.node_at(text(reply[1]), text(reply[2]))
+    owners = (owner for first, last, owner, *_ in reply if first <= int(of[1]) <= last)
+    return next((run.node_at(text(host), text(port)) for host, port, *_ in owners), "")
 
 
 def disagreement(run: GroupQueries, group: str) -> str:

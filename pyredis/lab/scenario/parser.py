@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from pyredis.lab.clients.client import NEVER_US, Load
 from pyredis.lab.clients.workload import CLUSTER_MIX, DEFAULT_MIX, FAMILIES
-from pyredis.lab.scenario.actions import parse_action, parse_network
+from pyredis.lab.scenario.actions import parse_actions, parse_network
 from pyredis.lab.scenario.conditions import parse_condition
 from pyredis.lab.scenario.groups import monitored
 from pyredis.lab.scenario.model import (
@@ -41,6 +42,7 @@ _GROUP_OPTIONS: Final = {
     "parallel-syncs": "parallel-syncs",
 }
 """Options of ``monitor``, and the directives of Sentinel that they stand for."""
+_CLIENT_SETTINGS: Final = ("rate", "client-timeout", "client-retry")  # Redis has a ``timeout``
 _DEFAULT_TAIL_US: Final = 10 * US_PER_S  # without ``end``, the time after the last step
 _STEPS_MAX: Final = 100_000
 _SHARD_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
@@ -75,6 +77,8 @@ class _Parser(Scope):
             "sentinels": self._sentinels,
             "monitor": self._monitor,
             "config": self._config,
+            "host": self._host,
+            "set": self._set,
             "network": lambda words: self.network.append(parse_network(self, words)),
             "load": self._load,
             "at": self._at,
@@ -191,12 +195,7 @@ class _Parser(Scope):
             option = words.next("")
             if option not in _GROUP_OPTIONS:
                 self.fail(" or ".join(_GROUP_OPTIONS), option)
-            if option.startswith(("quorum", "parallel")):
-                value = words.next("a number")
-                if not re.fullmatch(r"[1-9]\d{0,8}", value):
-                    self.fail("a positive integer", value)
-            else:
-                value = str(max(1, words.positive_time() // US_PER_MS))
+            value = self._option_value(option, words)
             if option == "quorum":
                 lines.insert(0, f"sentinel monitor {group} {{{primary}}} {value}")
             else:
@@ -205,6 +204,59 @@ class _Parser(Scope):
             self.fail("a quorum")
         for each in self.sentinels:
             self.config += (NodeDirective(each, line, self.line) for line in lines)
+
+    def _option_value(self, option: str, words: Words) -> str:
+        """Parse the value of an option of Sentinel or the cluster: a count, or milliseconds."""
+        if not option.startswith(("quorum", "parallel")):
+            return str(max(1, words.positive_time() // US_PER_MS))
+        value = words.next("a number")
+        if not re.fullmatch(r"[1-9]\d{0,8}", value):
+            self.fail("a positive integer", value)
+        return value
+
+    def _host(self, words: Words) -> None:
+        """Parse ``host NAME: MEMBER ...``, which names the servers and clients of one machine."""
+        words.split_colon()
+        name = self.new_name(words.next("a name"))
+        words.require(":")
+        members = [self.host(words.next("a node")), *map(self.host, words.rest())]
+        for at, member in enumerate(members):
+            if member in members[:at] or any(member in each for each in self.servers.values()):
+                self.fail("a node that is not on a host yet", member)
+        self.servers[name] = tuple(members)
+
+    def _set(self, words: Words) -> None:
+        """Parse ``set NAME VALUE``, which overrides a setting of everything declared so far."""
+        name = words.next("the name of a setting")
+        if name in _GROUP_OPTIONS:
+            self._set_groups(name, self._option_value(name, words))
+        elif name in _CLIENT_SETTINGS:
+            if not self.loads:
+                self.fail(f"a client for '{name}'")
+            value, option = words.rest(), name.removeprefix("client-")
+            for at, load in enumerate(self.loads):
+                values = Words(value, self.fail)
+                self.loads[at] = self._with_option(load, option, values)
+                values.end()
+        elif name == "node-timeout":
+            if not self.is_cluster:
+                self.fail(f"a cluster for '{name}'")
+            value = ["cluster-node-timeout", self._option_value(name, words)]
+            self._config(Words(["*:", *value], self.fail))
+        else:
+            self._config(Words(["*:", name, *words.rest()], self.fail))
+
+    def _set_groups(self, option: str, value: str) -> None:
+        """Set an option of ``monitor`` on each Sentinel, for each group that it monitors."""
+        if not self.groups():
+            self.fail(f"a monitored group for '{option}'")
+        for at, each in enumerate(list(self.config)):
+            for group in monitored([each.text]):
+                if option == "quorum":
+                    self.config[at] = replace(each, text=f"{each.text.rpartition(' ')[0]} {value}")
+                else:
+                    text = f"sentinel {_GROUP_OPTIONS[option]} {group} {value}"
+                    self.config.append(NodeDirective(each.node, text, self.line))
 
     def _config(self, words: Words) -> None:
         """Parse ``config HOSTS: DIRECTIVE``. Placeholders such as ``{a}`` are kept as they are."""
@@ -295,7 +347,11 @@ class _Parser(Scope):
             if period_us < busy_us:
                 self.fail("a period that is not shorter than its busy part")
             return load._replace(busy_us=(busy_us, period_us))
-        self.fail("rate, from, until, mix, wait or busy", what)
+        if what == "timeout":
+            return load._replace(timeout_us=words.positive_time())
+        if what == "retry":
+            return load._replace(retry_us=words.time())
+        self.fail("rate, from, until, mix, wait, busy, timeout or retry", what)
 
     def _mix(self, text: str) -> tuple[str, ...]:
         names = () if text == "none" else tuple(text.split(","))
@@ -313,7 +369,7 @@ class _Parser(Scope):
         time_us = words.time()
         if words.peek() == "expect":
             self.fail("'expect at TIME CONDITION' for an expectation", "expect")
-        self.steps.append(Step(time_us, parse_action(self, words), self.line))
+        self.steps += (Step(time_us, each, self.line) for each in parse_actions(self, words))
 
     def _every(self, words: Words) -> None:
         """Parse ``every PERIOD [from TIME] until TIME ACTION`` into one step per repetition."""
@@ -323,8 +379,8 @@ class _Parser(Scope):
         times = range(start_us, end_us + 1, period_us)
         if len(times) > _STEPS_MAX:
             self.fail(f"at most {_STEPS_MAX} times", str(len(times)))
-        action = parse_action(self, words)
-        self.steps += (Step(time_us, action, self.line) for time_us in times)
+        actions = parse_actions(self, words)
+        self.steps += (Step(time_us, each, self.line) for time_us in times for each in actions)
 
     def _faults(self, words: Words) -> None:
         """Parse ``faults random every RANGE [from T] until T [for RANGE] [on HOSTS]: KINDS``."""

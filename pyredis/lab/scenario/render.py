@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from pyredis.lab.clients.client import NEVER_US, Load
+from pyredis.lab.clients.client import NEVER_US, TIMEOUT_US, Load
 from pyredis.lab.scenario.model import OPERATORS, Expectation, Scenario, Step
 from pyredis.lab.scenario.tokenizer import UNITS_US
 from pyredis.lab.world.world import US_PER_S
@@ -130,6 +130,10 @@ def _shown_load(load: Load) -> str:
         parts.append(f"wait {load.wait[0]} {load.wait[1]}ms")
     if load.busy_us is not None:
         parts.append(f"busy {show_time(load.busy_us[0])} of {show_time(load.busy_us[1])}")
+    if load.timeout_us != TIMEOUT_US:
+        parts.append(f"timeout {show_time(load.timeout_us)}")
+    if load.retry_us:
+        parts.append(f"retry {show_time(load.retry_us)}")
     return " ".join(parts)
 
 

@@ -19,6 +19,7 @@ _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _KEYWORDS: Final = (
     *("primary", "equal", "offsets", "reply", "log", "up", "down", "acked", "checks"),
     *("sentinels", "cluster", "agree", "events", "served", "owner", "slot", "settled"),
+    "outage",
 )
 """Words that cannot be names of nodes and clients."""
 _QUOTED_MAX: Final = 60  # the maximum length of the input quoted in an error
@@ -36,6 +37,7 @@ class Scope:
         self.is_cluster = False
         self.config: list[NodeDirective] = []
         self.loads: list[Load] = []
+        self.servers: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement
         self.labels: set[str] = set()  # labels of replies
         self.counted: list[tuple[str, int]] = []  # clients named in conditions, with the line
 
@@ -51,7 +53,7 @@ class Scope:
             self.fail("a name made of letters and digits", name)
         if name in _KEYWORDS:
             self.fail("a name that is not a keyword", name)
-        if name in self.hosts():
+        if name in self.hosts() or name in self.servers:
             self.fail("an unused name", name)
         return name
 
@@ -80,9 +82,13 @@ class Scope:
         return name
 
     def name_set(self, text: str, member: Callable[[str], str]) -> tuple[str, ...]:
-        """Parse ``a`` or ``{a,b}`` into distinct names, and validate each with ``member``."""
+        """Parse ``a`` or ``{a,b}`` into distinct names, and validate each with ``member``.
+
+        The name of a ``host`` statement stands for its members.
+        """
         inside = text[1:-1] if text.startswith("{") and text.endswith("}") else text
-        names = inside.replace(",", " ").split()
+        given = inside.replace(",", " ").split()
+        names = [name for each in given for name in self.servers.get(each, (each,))]
         if not names:
             self.fail("at least one name", text)
         return tuple(dict.fromkeys(map(member, names)))

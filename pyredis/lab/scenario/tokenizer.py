@@ -48,6 +48,15 @@ def unquote(words: Iterable[str]) -> Iterator[str]:
             yield word
 
 
+def parse_time(text: str) -> int:
+    """Parse a time such as ``1.5s`` to microseconds. Raises ValueError with what was expected."""
+
+    def fail(expected: str, found: str) -> NoReturn:
+        raise ValueError(f"expected {expected}")
+
+    return Words([text], fail).time()
+
+
 def parse_number(text: str) -> float:
     """Parse a decimal number; return -1 if the text is not one."""
     return float(text) if len(text) < 20 and NUMBER.fullmatch(text) else -1.0

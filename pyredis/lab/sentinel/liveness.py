@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.scenario.model import Step
     from pyredis.lab.sentinel.process import SimSentinelNode
     from pyredis.sentinel.model.group import Group
 
@@ -109,13 +110,14 @@ class GroupLiveness:
         self._faults = faults
         self._sentinels = sentinels
         self._records: dict[str, _Record] = {}
-        self._stalled = {
-            words[1].partition("/")[0]
-            for words in (step.words for step in run.scenario.steps)
-            if words[0] in _STALLING or "SLEEP" in words
-        }
+        self._stalled: set[str] = set()
+        run.for_each_step(self._expect_step)
         self._unsettled: str | None = None  # cached until the next periodic check
         self._world.after(_PERIOD_US, self._check_periodically)
+
+    def _expect_step(self, step: Step) -> None:
+        if step.words[0] in _STALLING or "SLEEP" in step.words:
+            self._stalled.add(step.words[1].partition("/")[0])
 
     # Events of the Sentinels
 

@@ -108,7 +108,7 @@ MAJOR: Final = frozenset(
 
 _PACKAGES: Final = ("sentinel", "cluster")
 _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
-    "ms": lambda time_ms: duration(time_ms * US_PER_MS) if time_ms else "0 ms",
+    "ms": lambda time_ms: duration(time_ms * US_PER_MS),
     "list": listed,
     "words": lambda name: name.lower().replace("_", " "),
     "role": lambda primary: f"a replica of {primary}" if primary else "a primary",

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.outages import Gap, outages
 from pyredis.lab.story.wording import duration
-from pyredis.lab.world.world import US_PER_MS
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import Load, SimClient
@@ -51,7 +51,7 @@ def _outage(load: Load, gap: Gap, events: list[Event]) -> Outage:
     events = [each for each in events if load.group in ("", _group(each) or load.group)]
     recent = [each for each in events if each["time"] >= since_us]
     ends = list(_failover(gap, recent)) if load.finds_primary else []
-    steps = [each for each in recent if each["type"] == "fault" and each is not fault]
+    steps = [each for each in recent if each is not fault and _may_repair(each)]
     is_replaced = any(event.get("rule") in ("ReplicaPromoted", "ElectionWon") for _, event in ends)
     if gap.after and steps and not is_replaced:
         named = (each for each in steps[::-1] if gap.after in each["nodes"] or not each["nodes"])
@@ -92,6 +92,12 @@ def _phase(name: str, start_us: int, end_us: int, text: str, event: int | None) 
     return {"name": name, "from": start_us, "until": end_us, "text": text, "event": event}
 
 
+def _may_repair(event: Event) -> bool:
+    """Return whether an event is a step that can end an outage: a repair or a command."""
+    verb = event.get("action", "").partition(" ")[0]
+    return verb in (*_REPAIRS, "restart", "network", "fix", "repair") or verb.endswith(":")
+
+
 def _ending(name: str, event: Event, events: list[Event]) -> str:
     """Return the text of the phase that ``event`` ends."""
     if name == "wait":
@@ -110,7 +116,7 @@ def _group(event: Event) -> str:
 
 
 def _fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
-    """Return the last fault before an outage, preferably one of the client or its server."""
+    """Return the last fault before an outage, or a recent one of the client or its server."""
     faults = [
         each
         for each in reversed(events)
@@ -118,8 +124,7 @@ def _fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
         and each["time"] <= gap.start_us + load.interval_us
         and each["action"].partition(" ")[0] not in _REPAIRS
     ]
-    # Of simultaneous faults, the one that hit this client.
-    latest = [each for each in faults if each["time"] == faults[0]["time"]]
+    latest = [each for each in faults if each["time"] >= faults[0]["time"] - US_PER_S]
     own = (each for each in latest if {gap.before, load.name}.intersection(each["nodes"]))
     return next(own, latest[0] if latest else None)
 

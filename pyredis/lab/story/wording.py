@@ -9,6 +9,8 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 def duration(time_us: int) -> str:
     """Format a duration, such as "0.4 ms", "15 ms" or "1.2 s"."""
+    if not time_us:
+        return "0 ms"
     if time_us >= 1000 * US_PER_S:
         return f"{time_us / US_PER_S:.0f} s"
     if time_us >= US_PER_S:

@@ -65,6 +65,17 @@ class World:
         if not self._stopped:
             self.now_us = max(self.now_us, until_us)
 
+    def next_us(self) -> int | None:
+        """Return the time of the next event, or None if there is none."""
+        return self._heap[0][0] if self._heap else None
+
+    def free_us(self) -> int:
+        """Return the first instant after now for which no event is scheduled. O(events)."""
+        taken, time_us = {event[0] for event in self._heap}, self.now_us + 1
+        while time_us in taken:
+            time_us += 1
+        return time_us
+
     def stop(self) -> None:
         """Make ``run`` return after the current event."""
         self._stopped = True

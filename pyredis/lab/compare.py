@@ -1,0 +1,89 @@
+"""``lab compare``: the outages and losses of a scenario over many seeds, for several settings."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.lab.clients.outages import outages
+from pyredis.lab.runner import Runner, map_seeds
+from pyredis.lab.story.wording import duration
+
+if TYPE_CHECKING:
+    from pyredis.lab.scenario.model import Scenario
+
+HEADERS: Final = (
+    *("outage: min", "median", "max", "(seed)", "unended"),
+    *("runs with loss", "most lost", "violations"),
+)
+"""The columns of ``statistics``."""
+BARS: Final = "▁▂▃▄▅▆▇█"
+ASCII_BARS: Final = ".:-=+*#@"
+_CHART_WIDTH: Final = 60
+
+
+class Measurement(NamedTuple):
+    """What the clients of one run have experienced."""
+
+    seed: int
+    outage_us: int  # the longest of any client
+    is_unended: bool  # that outage lasted until the client or the run stopped
+    lost: int  # acknowledged writes
+    violation: str  # the first failed check, or ""
+
+
+def measure(
+    runner: Runner, scenario: Scenario, seeds: Sequence[int], jobs: int = 1
+) -> Iterator[Measurement]:
+    """Run a scenario with each seed, and yield the results in that order.
+
+    The expectations are dropped, since they describe one setting and would stop the other runs.
+    Those that exempt a node or a client from the final checks stay. All invariants are checked.
+    """
+    kept = tuple(
+        each
+        for each in scenario.expectations
+        if each.words[0] in ("down", "acked") and each.time_us is None
+    )
+    return map_seeds(partial(_measure, runner, replace(scenario, expectations=kept)), seeds, jobs)
+
+
+def _measure(runner: Runner, scenario: Scenario, seed: int) -> Measurement:
+    with runner.simulation(scenario, seed) as run:
+        outcome = run.run()
+    gaps = (gap for client in run.clients.values() for gap in outages(client, run.world.now_us))
+    longest = max(((gap.end_us - gap.start_us, not gap.after) for gap in gaps), default=(0, False))
+    violation = str(outcome.violations[0]) if outcome.violations else ""
+    return Measurement(seed, *longest, outcome.counters["lost-writes"], violation)
+
+
+def statistics(runs: Sequence[Measurement]) -> tuple[object, ...]:
+    """Return the cells of a table row with the columns ``HEADERS``."""
+    lengths = sorted(run.outage_us for run in runs)
+    return (
+        *map(duration, (lengths[0], lengths[(len(lengths) - 1) // 2], lengths[-1])),
+        max(runs, key=lambda run: run.outage_us).seed,
+        sum(run.is_unended for run in runs),
+        sum(run.lost > 0 for run in runs),
+        max(run.lost for run in runs),
+        sum(bool(run.violation) for run in runs),
+    )
+
+
+def chart(results: Mapping[str, Sequence[Measurement]], bars: str = BARS) -> Iterator[str]:
+    """Yield a one-line histogram of the outages for each setting, then their common axis."""
+    longest_us = max(1, *(run.outage_us for runs in results.values() for run in runs))
+    indent = max(map(len, results))
+    for name, runs in results.items():
+        counts = Counter(run.outage_us * (_CHART_WIDTH - 1) // longest_us for run in runs)
+        cells = (
+            bars[(counts[at] * len(bars) - 1) // len(runs)] if counts[at] else " "
+            for at in range(_CHART_WIDTH)
+        )
+        yield f"{name:{indent}} |{''.join(cells)}|"
+    middle, end = duration(longest_us // 2), duration(longest_us)
+    third = _CHART_WIDTH // 3
+    yield f"{'':{indent}}  {'0':<{third}}{middle:^{third}}{end:>{third}}"

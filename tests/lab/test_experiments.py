@@ -1,0 +1,143 @@
+"""Settings, hosts, ``primary``, ``outage`` and client timeouts; ``lab compare`` and ``lab new``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.cli import SHIPPED, main
+from pyredis.lab.compare import ASCII_BARS, Measurement, chart, statistics
+from pyredis.lab.runner import Runner
+from pyredis.lab.scenario.model import ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
+
+PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
+GROUP = f"{PAIR}sentinels s\nmonitor m a quorum 1 down-after 500ms\nload x to m\n"
+RESTART = "nodes a\nload w to a\nat 2s kill a\nat 3s start a\nend 6s\n"
+
+
+def run(text: str) -> Outcome:
+    """Run a scenario, which must also survive being printed and parsed again."""
+    scenario = parse_scenario(text)
+    assert render(parse_scenario(render(scenario))) == render(scenario)
+    return Runner().run(parse_scenario(render(scenario)), 1)
+
+
+def test_an_outage_can_be_expected() -> None:
+    bounds = "expect at 1900ms outage <= 0s\nexpect outage >= 1s\nexpect outage of w < 1.2s\n"
+    assert run(RESTART + bounds).succeeded
+    (violation,) = run(f"{RESTART}expect outage < 1s").violations
+    assert violation.text.startswith("expect outage < 1s: the longest outage lasted 1.")
+
+
+def test_an_outage_without_an_end_counts_and_one_without_a_client_fails() -> None:
+    assert run("nodes a\nload w to a\nat 2s kill a\nend 5s\nexpect outage >= 3s").succeeded
+    assert "no client runs" in run("nodes a\nend 1s\nexpect outage < 1s").violations[0].text
+
+
+@pytest.mark.parametrize(
+    ("options", "low", "high"),
+    [("", "1s", "1400ms"), ("timeout 200ms", "200ms", "600ms"), ("retry 2s", "3s", "3400ms")],
+)
+def test_timeout_and_retry_determine_the_outage(options: str, low: str, high: str) -> None:
+    text = f"{PAIR}load w to primary {options}\nat 2s power-off a\nat 2s b: REPLICAOF NO ONE\n"
+    assert not run(f"{text}end 7s\nexpect outage > {low}\nexpect outage < {high}").violations
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{PAIR}at 1s a: FAILOVER\nat 2s kill primary\nexpect down b\nexpect up a",
+        f"{GROUP}at 1500ms s: SENTINEL FAILOVER m\nat 2s kill primary\nexpect down b\nexpect up a",
+        "cluster 3 x 1\nat 2s kill primary of slot 6000\nexpect down b1\nexpect up a1",
+    ],
+)
+def test_primary_is_resolved_when_the_step_runs(text: str) -> None:
+    assert not run(f"{text}\nend 2100ms").violations
+
+
+def test_a_step_without_a_primary_is_reported() -> None:
+    outcome = run(f"{PAIR}at 1s kill primary\nat 2s kill primary\nend 3s")
+    assert outcome.remarks == ["at 2s kill primary: no effect, because no such primary runs"]
+
+
+def test_an_action_on_a_host_acts_on_its_members() -> None:
+    text = f"{GROUP}host h: a s x\nat 1s partition h\nat 2s clock h +1s\nat 3s power-off h"
+    assert [" ".join(step.words) for step in parse_scenario(text).steps] == [
+        *("partition a,s,x b", "clock a 1000000", "clock s 1000000", "power-off a", "power-off s")
+    ]
+
+
+def test_set_overrides_earlier_statements() -> None:
+    lines = (
+        "set quorum 2\nset down-after 5s\nset rate 10\nset client-timeout 2s\nset appendonly yes"
+    )
+    scenario = parse_scenario(GROUP + lines)
+    assert scenario.directives("s")[0] == "sentinel monitor m {a} 2"
+    assert scenario.directives("s")[-1] == "sentinel down-after-milliseconds m 5000"
+    assert scenario.directives("b")[-1] == "appendonly yes"
+    assert (scenario.loads[0].interval_us, scenario.loads[0].timeout_us) == (100_000, 2_000_000)
+    cluster = parse_scenario("cluster 3 x 1\nset node-timeout 2s")
+    assert cluster.directives("c1") == ["cluster-node-timeout 2000"]
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("set quorum 2", "a monitored group for 'quorum'"),
+        ("set node-timeout 2s", "a cluster for 'node-timeout'"),
+        ("set rate 5", "a client for 'rate'"),
+        ("host h: a a", "a node that is not on a host yet"),
+        ("host a: b", "an unused name"),
+        ("host h: a\nat 1s kill h now", "the end of the line"),
+        ("expect outage == 1s", "one of < <= > >="),
+        ("expect outage < 1", "a time such as"),
+        ("expect outage of nobody < 1s", "a client"),
+    ],
+)
+def test_mistakes_are_reported(line: str, expected: str) -> None:
+    with pytest.raises(ScenarioError) as error:
+        parse_scenario(PAIR + line)
+    assert f": expected {expected}" in str(error.value)
+
+
+def test_a_setting_is_saved_in_the_trace(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path, trace = tmp_path / "s.txt", str(tmp_path / "s.lab")
+    path.write_text(f"{RESTART}expect lost-writes == 0")
+    assert main(["run", str(path), "--quiet"]) == 1
+    assert main(["run", str(path), "--quiet", "--set", "appendonly=yes", "--trace", trace]) == 0
+    assert main(["replay", trace]) == 0
+    for setting in ("appendonly=maybe", "nonsense=1", "rate=fast"):
+        assert main(["run", str(path), "--set", setting]) == 2
+        (line,) = capsys.readouterr().err.splitlines()
+        assert line.startswith(f"pyredis lab: {setting}: ")
+
+
+def test_compare_measures_each_value(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = tmp_path / "s.txt"
+    path.write_text(f"{GROUP}at 2s kill primary\nend 5s\nexpect at 4s outage < 1s")
+    assert main(["compare", str(path), "--vary", "down-after=1s,2s,9s", "--seeds", "2"]) == 0
+    rows = [line.split() for line in capsys.readouterr().out.splitlines()[1:4]]
+    assert [row[0] for row in rows] == ["down-after=1s", "down-after=2s", "down-after=9s"]
+    assert [(int(float(row[3])), row[8]) for row in rows] == [(1, "0"), (2, "0"), (3, "2")]
+
+
+def test_statistics_and_chart() -> None:
+    slow = [Measurement(seed, seed * 1_000_000, seed == 3, seed - 1, "") for seed in (1, 2, 3)]
+    assert statistics(slow) == ("1.0 s", "2.0 s", "3.0 s", 3, 1, 2, 2, 0)
+    none, spread, axis = chart({"a": [Measurement(1, 0, False, 0, "")], "b": slow}, ASCII_BARS)
+    assert none == f"a |{'@':60}|"
+    assert spread == f"b |{'-':>20}{'-':>20}{'-':>20}|"
+    assert axis.split() == ["0", "1.5", "s", "3.0", "s"]
+
+
+def test_new_copies_a_scenario_and_overwrites_nothing(tmp_path: Path) -> None:
+    path = tmp_path / "mine.txt"
+    assert main(["new", str(tmp_path / "mine"), "--from", "split-brain"]) == 0
+    assert main(["new", str(path)]) == 2
+    assert path.read_text() == (SHIPPED / "split-brain.txt").read_text()
