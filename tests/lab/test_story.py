@@ -113,7 +113,7 @@ def test_a_decision_has_numbers_a_source_and_causes_back_to_the_fault() -> None:
     assert (suspicion["numbers"]["member"], suspicion["numbers"]["down_after_ms"]) == ("a", 1000)
     assert suspicion["file"] == "pyredis/sentinel/rules/detection.py"
     source = story["sources"][f"{suspicion['file']}:{suspicion['function']}"]
-    assert "MarkedSdown" in source["text"].splitlines()[suspicion["line"] - source["line"]]
+    assert "emit(" in source["text"].splitlines()[suspicion["line"] - source["line"]]
     chain = causes(story, find(story, rule="ReplicaPromoted")[0])
     assert chain[0]["action"] == "kill a"
     steps = [each.get("rule") or each.get("name") for each in chain]

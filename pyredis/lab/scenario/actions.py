@@ -26,11 +26,11 @@ _ACTIONS_ON_HOST: Final = (*_ACTIONS_ON_NODE, "clock", "drift", "slow-disk", "sl
 def parse_actions(scope: Scope, words: Words) -> list[tuple[str, ...]]:
     """Parse an action; one on a ``host`` becomes one for each server. Raises ScenarioError."""
     verb = words.next("an action")
-    if verb not in _ACTIONS_ON_HOST or words.peek() not in scope.servers:
+    if verb not in _ACTIONS_ON_HOST or words.peek() not in scope.colocated:
         return [_action(scope, verb, words)]
     name, *rest = words.rest()
     found = []
-    for member in scope.servers[name]:
+    for member in scope.colocated[name]:
         if member in scope.servers():
             each = Words([member, *rest], scope.fail)
             found.append(_action(scope, verb, each))

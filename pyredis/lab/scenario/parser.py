@@ -221,9 +221,9 @@ class _Parser(Scope):
         words.require(":")
         members = [self.host(words.next("a node")), *map(self.host, words.rest())]
         for at, member in enumerate(members):
-            if member in members[:at] or any(member in each for each in self.servers.values()):
+            if member in members[:at] or any(member in each for each in self.colocated.values()):
                 self.fail("a node that is not on a host yet", member)
-        self.servers[name] = tuple(members)
+        self.colocated[name] = tuple(members)
 
     def _set(self, words: Words) -> None:
         """Parse ``set NAME VALUE``, which overrides a setting of everything declared so far."""

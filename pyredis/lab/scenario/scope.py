@@ -37,7 +37,7 @@ class Scope:
         self.is_cluster = False
         self.config: list[NodeDirective] = []
         self.loads: list[Load] = []
-        self.servers: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement
+        self.colocated: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement
         self.labels: set[str] = set()  # labels of replies
         self.counted: list[tuple[str, int]] = []  # clients named in conditions, with the line
 
@@ -53,7 +53,7 @@ class Scope:
             self.fail("a name made of letters and digits", name)
         if name in _KEYWORDS:
             self.fail("a name that is not a keyword", name)
-        if name in self.hosts() or name in self.servers:
+        if name in self.hosts() or name in self.colocated:
             self.fail("an unused name", name)
         return name
 
@@ -88,7 +88,7 @@ class Scope:
         """
         inside = text[1:-1] if text.startswith("{") and text.endswith("}") else text
         given = inside.replace(",", " ").split()
-        names = [name for each in given for name in self.servers.get(each, (each,))]
+        names = [name for each in given for name in self.colocated.get(each, (each,))]
         if not names:
             self.fail("at least one name", text)
         return tuple(dict.fromkeys(map(member, names)))
