@@ -79,7 +79,7 @@ def free_slot() -> int:
 
 
 def node() -> Target:
-    """Return a target in cluster mode."""
+    """Return the name and command line of a pyredis server in cluster mode."""
     options = "--cluster-enabled yes --cluster-require-full-coverage no --cluster-port"
     return Target("cluster", (*OURS.command, *options.split(), str(local.free_port())))
 
@@ -91,7 +91,10 @@ def assign(server: Server, *ranges: tuple[int, int]) -> None:
 
 
 def one_node(section: Section, rounds: int, scale: float, core: int) -> Iterator[Table]:
-    """Yield a table for each of the two cluster nodes, compared with a standalone server."""
+    """Yield tables that compare a single cluster node with a standalone server.
+
+    In the first table the node owns all slots, in the second all but one.
+    """
     hole = free_slot()
     parts = {
         "all slots": [(0, SLOTS - 1)],

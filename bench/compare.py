@@ -81,7 +81,7 @@ def load(server: Server, section: Section, test: Case, scale: float) -> Sample:
 def measure(
     section: Section, targets: tuple[Target, Target], rounds: int, scale: float, core: int
 ) -> list[Samples]:
-    """Return the samples of a section; both servers run on `core`."""
+    """Start both servers on ``core``, run a group of benchmarks, and return the measurements."""
     with ExitStack() as stack:
         redis, ours = (stack.enter_context(Server(target, core)) for target in targets)
         return alternate(section, redis, ours, rounds, scale)
@@ -90,7 +90,7 @@ def measure(
 def alternate(
     section: Section, redis: Server, ours: Server, rounds: int, scale: float
 ) -> list[Samples]:
-    """Return the samples of two running servers, which take turns test by test."""
+    """Benchmark two running servers in turn, test by test, and return the measurements."""
     results = [Samples(test, [], []) for test in section.tests]
     for _ in range(rounds):
         for samples in results:

@@ -1,4 +1,4 @@
-"""The benchmark plan as data: the tests, the sections they run in, and their floors.
+"""The benchmark plan as data: the tests, their groups, and the minimum results required.
 
 A *floor* is the minimum acceptable fraction of redis-server's throughput. It applies both to a
 section with one fixed key and to its twin with random keys, which is the harder case because it
@@ -75,7 +75,7 @@ class Section:
     random_keys: int = 0  # the size of the key space; 0 for one fixed key
 
     def bound(self, test: Case) -> Bound | None:
-        """Return the floor of a test, or None if its result is only reported."""
+        """Return the minimum required result of a test, or None if it is only reported."""
         floor = self.floors.get(test.name, self.default_floor)
         return None if floor is None else Bound(">=", floor)
 
@@ -134,7 +134,7 @@ def _pair(
 
 
 def sections(compiled: bool) -> tuple[Section, ...]:
-    """Return all sections, with the floors of one build."""
+    """Return all groups of tests, with the minimum results for the pure or the compiled build."""
     plain = {name: floors[compiled] for name, floors in PLAIN_FLOORS.items()}
     piped = {name: floors[compiled] for name, floors in PIPELINE_FLOORS.items()}
     others = PIPELINE_DEFAULT_FLOORS[compiled]

@@ -87,7 +87,10 @@ PROJECTS: Final = (
 
 
 def outcomes(project: Project, converted: bool, tests: Sequence[str] = ()) -> Outcomes:
-    """Run ``tests`` or all selected tests in a copy of the project, with or without conversion."""
+    """Run a project's tests in a copy of it, with fakeredis or, if ``converted``, with pyredis.
+
+    ``tests`` restricts the run; by default all selected tests run.
+    """
     ours = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     packages = [f"{project.name}=={project.version}", f"fakeredis[lua]=={project.fakeredis}"]
     packages += ["pytest", "pytest-timeout"]
@@ -127,7 +130,7 @@ def passing_with_fakeredis(project: Project, fresh: bool) -> list[str]:
 
 
 def check(project: Project, fresh: bool) -> bool:
-    """Print the result for one project, and return whether it keeps the rule."""
+    """Print a project's result; return whether all tests that pass with fakeredis still pass."""
     expected = passing_with_fakeredis(project, fresh)
     found = dict.fromkeys(expected, ("failed", "did not run")) | outcomes(project, converted=True)
     first_failures = [test for test in expected if found[test][0] != "passed"]

@@ -1,4 +1,4 @@
-"""The servers that are compared.
+"""The servers of a differential test: an in-process engine, and processes compared with it.
 
 The *leader* is an engine in this process; the harness sets its clock. It runs every command first,
 so the harness knows how many replies to expect and which clients block. The *followers* are
@@ -57,7 +57,7 @@ def read_statistics(info: Any) -> list[int]:
 
 
 class NoReplyError(Exception):
-    """Raised when a follower does not reply or disconnects. ``args[0]`` is what was expected."""
+    """Raised when a server does not reply or disconnects. ``args[0]`` is what was expected."""
 
 
 class _VirtualSleepHost(Host):
@@ -102,7 +102,7 @@ class Leader:
         self.ask(SUBSCRIBE_EVENTS, self.listener)
 
     def feed(self, wanted: bool) -> None:
-        """Record the commands that would be propagated to replicas, or stop that."""
+        """Start or stop recording the commands that would be propagated to replicas."""
         self.tap.commands()
         self.engine.feeds[:] = [self.tap] if wanted else []
         self.engine.update_observers()
@@ -187,7 +187,7 @@ def _is_comparable(
 
 
 class Wire(Connection):
-    """One connection to a follower. Its methods raise Silence instead of OSError."""
+    """One connection to a server process. Its methods raise NoReplyError instead of OSError."""
 
     def __init__(self, port: int) -> None:
         super().__init__(Target(port=port), REPLY_TIMEOUT_S)
@@ -217,7 +217,7 @@ class Wire(Connection):
     def match(self, expected: bytes) -> bool:
         """Return whether exactly these bytes arrive next, and consume them only if so.
 
-        Raises Silence if only a prefix of them arrives.
+        Raises NoReplyError if only a prefix of them arrives.
         """
         size = len(expected)
         while len(self.buffer) < size:
@@ -262,7 +262,7 @@ class Wire(Connection):
 
 
 class Follower:
-    """A server process that is compared with the leader, and the connections to it."""
+    """A server process that is compared with the in-process engine, and its connections."""
 
     def __init__(self, name: str, program: local.Program, ours: bool) -> None:
         self.name = name

@@ -124,7 +124,7 @@ class Suite:
 
 
 def tests_of(kind: str) -> list[str]:
-    """Return the pytest arguments that select the tests of one kind."""
+    """Return the pytest arguments that select redis-py's sync, asyncio or cluster tests."""
     folder = "tests/test_asyncio" if kind.endswith("asyncio") else "tests"
     if kind.startswith("cluster"):
         names = "test_cluster.py test_cluster_transaction.py".split()
@@ -168,7 +168,7 @@ def reference_outcomes(
 
 
 def judge(suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool) -> Verdict:
-    """Run one protocol and kind on both servers, retry failures, and return the comparison."""
+    """Run one part of redis-py's tests on both servers, retry failures, and compare the results."""
     reference = reference_outcomes(suite, protocol, kind, select, fresh)
     with serving(kind, local.PYREDIS) as url:
         ours = suite.outcomes(url, protocol, [*tests_of(kind), *select])

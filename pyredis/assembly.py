@@ -1,4 +1,4 @@
-"""The composition root: ``build_node`` makes a server of any kind from its configuration and ports.
+"""Server construction: ``build_node`` makes any kind of server from its settings and its I/O.
 
 The server process (``programs/``), the lab and ``pyredis.testing`` all start a node in this way:
 
@@ -46,7 +46,7 @@ class StartError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    """Everything outside a node that the node uses, except for network connections."""
+    """The interfaces through which a node reaches the outside world, except for the network."""
 
     clock: Clock
     rng: Rng
@@ -93,7 +93,7 @@ class DataKind(NodeKind[DataNode]):
 
 
 def connect_storage(node: DataNode, ports: Ports) -> None:
-    """Give a data node its disk and its children, and enable CONFIG REWRITE if it has a file."""
+    """Give a data node its disk and child processes; enable CONFIG REWRITE if it has a file."""
     node.child.connect(ports.children)
     node.saver.connect(ports.disk)
     node.aof.connect(ports.disk)

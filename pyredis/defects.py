@@ -24,7 +24,9 @@ class Defects:
     def __init__(
         self, log: Callable[[str], None], hides: Callable[[], bool], clock_ns: Callable[[], int]
     ) -> None:
-        """``log`` writes a warning; ``hides`` returns whether user data must be omitted from it."""
+        """Store the callbacks: ``log`` writes a warning; ``hides`` says whether to omit
+        user data.
+        """
         self.observers: list[Callable[[str], None]] = []
         """Callbacks that get the first line of each report. The simulator fails the run."""
         self._log = log

@@ -16,7 +16,7 @@ SEEDS = range(1, 101)
 
 
 def main() -> None:
-    """Print the hashes."""
+    """Run the scenarios, and print the hash of each one's trace."""
     for path in sorted(Path(pyredis.lab.__file__).with_name("scenarios").glob("*.txt")):
         pyredis_main(["lab", "run", path.stem])
     runner = Runner()

@@ -134,7 +134,7 @@ def run(server: Server, command: str) -> tuple[float, float]:
 
 
 def line(servers: tuple[Server, Server], case: Case, rounds: int, scale: float) -> Line:
-    """Return the medians of one case; the servers are emptied first."""
+    """Empty both servers, measure one slow command on them, and return a table row of medians."""
     size = int(case.size * scale)
     data = list(case.data(random.Random(1), size))
     rows = []
@@ -159,7 +159,7 @@ def line(servers: tuple[Server, Server], case: Case, rounds: int, scale: float) 
 
 
 def table(targets: tuple[Target, Target], rounds: int, scale: float, core: int) -> Table:
-    """Return a line for each case."""
+    """Return a table with one row for each slow command."""
     options = ("--enable-debug-command", "yes")
     redis, ours = (Target(each.name, each.command + options) for each in targets)
     with Server(redis, core) as first, Server(ours, core) as second:

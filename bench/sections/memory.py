@@ -48,7 +48,7 @@ def settled_kb(server: Server) -> int:
 
 
 def growths(target: Target, keys: int, core: int) -> list[Growth]:
-    """Return the figures of a new server, and those after it was emptied and filled again."""
+    """Measure a server's memory when it is filled, and again after FLUSHALL and a second fill."""
     found = []
     with Server(target, core) as server:
         before_kb = settled_kb(server)
@@ -76,7 +76,7 @@ def line(name: str, keys: int, redis: Growth, ours: Growth) -> Line:
 
 
 def table(targets: tuple[Target, Target], keys: int, core: int) -> Table:
-    """Return the lines that compare both servers, one after the other."""
+    """Measure the resident memory of both servers in turn, and return the comparison table."""
     redis, ours = (growths(target, keys, core) for target in targets)
     names = (f"{keys:,} keys", "filled again")
     return Table(

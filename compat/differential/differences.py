@@ -43,7 +43,7 @@ OLDEST: Final[Version] = (7, 0)
 
 
 def explain(argv: list[bytes], expected: Any, got: Any, version: Version = OLDEST) -> Row | None:
-    """Return the row that explains a difference from a reference of this version, or None."""
+    """Return the known difference that explains a mismatch with this Redis version, or None."""
     return next(
         (
             row

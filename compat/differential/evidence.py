@@ -1,4 +1,4 @@
-"""Validates nondeterministic replies against the leader's data.
+"""Validates nondeterministic replies, such as SPOP's, against the in-process engine's data.
 
 Only the shape of a random member or a partial scan can be compared with the reference, and likewise
 for some other replies (``undefined.py``, ``differences.py``). To check their content, ``claim``

@@ -124,7 +124,7 @@ class Generator:
         self.tables: dict[tuple[str, ...], tuple[list[Template | Recipe], list[float]]] = {}
 
     def _request(self, rng: Random) -> Argv:
-        """Return a random request of an ordinary command, for use inside a recipe."""
+        """Return a random request of an ordinary command, for example for a script to call."""
         return rng.choice(self.inner).draw(rng) if self.inner else [b"PING"]
 
     def _near(self, rng: Random) -> Argv:
@@ -141,7 +141,7 @@ class Generator:
         ]
 
     def _table(self, focus: tuple[str, ...]) -> tuple[list[Template | Recipe], list[float]]:
-        """Return the templates for a focus and their cumulative weights."""
+        """Return the request generators for some command groups, and their cumulative weights."""
         table = self.tables.get(focus)
         if table is None:
             templates: list[Template | Recipe] = []
@@ -463,7 +463,7 @@ _COUNTED: Final = (
 
 
 def _streams(key: Maker, ids: Sequence[bytes]) -> Maker:
-    """Return a maker for the STREAMS block: some keys followed by as many IDs."""
+    """Return a function that appends the arguments after STREAMS: keys, then as many IDs."""
 
     def make(rng: Random, argv: Argv) -> None:
         count = rng.choice((1, 1, 1, 2))
@@ -521,7 +521,10 @@ def _sometimes(value: Maker, chance: float) -> Maker:
 
 
 def _repeated(value: Maker, token_first: bytes, token_each: bytes) -> Maker:
-    """Return a maker for ``TOKEN v v v``, or ``TOKEN v TOKEN v`` if ``token_first`` is empty."""
+    """Return a function that appends a repeated argument to a request.
+
+    The form is ``TOKEN v v v``, or ``TOKEN v TOKEN v`` if ``token_first`` is empty.
+    """
 
     def make(rng: Random, argv: Argv) -> None:
         if token_first:
@@ -549,7 +552,7 @@ def _one_of_two(first: Sequence[bytes], second: Sequence[bytes]) -> Maker:
 
 
 def _time(argument: Argument) -> Maker:
-    """Return a maker for a time argument that is far in the future, in the past, or invalid."""
+    """Return a function that appends a time that is far in the future, past, or invalid."""
     in_ms = "milli" in argument.name
     absolute = argument.type == "unix-time"
     odd = (

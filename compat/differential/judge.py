@@ -71,8 +71,9 @@ NORMAL: Final = {
 
 @dataclass
 class Difference(Exception):
-    """Raised when two servers disagree. ``expected`` is the follower's result, ``got`` the
-    leader's.
+    """Raised when two servers disagree.
+
+    ``got`` is the result of the in-process engine, ``expected`` that of the server process.
     """
 
     follower: str
@@ -127,7 +128,7 @@ class Judge:
 
         ``small`` selects low encoding limits. With ``streams`` the propagated commands are compared
         too; otherwise the leader has no replication feed, like most servers. Raises Difference, or
-        Silence if a follower does not reply.
+        NoReplyError if a follower does not reply.
         """
         self._clean(any(survives_flush(argv) for step in steps for argv in step.commands))
         self.leader.feed(streams)
@@ -243,7 +244,7 @@ class Judge:
         self._follow_queue(client, commands, chunks)
 
     def _check_consistency(self, client: int) -> None:
-        """Raise Difference if a reply of the leader contradicted its own data."""
+        """Raise Difference if a reply of the in-process engine contradicted its own data."""
         contradictions, self.leader.contradictions = self.leader.contradictions, []
         for argv, reply in contradictions:
             raise Difference("the leader's data", client, argv, "(not so)", reply, "truth")
@@ -257,7 +258,10 @@ class Judge:
         chunks: list[bytes],
         answer: bytes,
     ) -> None:
-        """Read as many replies as the leader sent and compare them. Raises Difference."""
+        """Read a server's replies and compare them with the in-process engine's.
+
+        Raises Difference.
+        """
         try:
             if wire.match(answer):
                 return
@@ -357,7 +361,7 @@ class Judge:
                 self._expect(follower, wire, number, [RESET], [chunk], chunk)
 
     def _check_closed(self, number: int) -> None:
-        """Check that a client that the leader disconnected was disconnected by the followers."""
+        """Check that all servers have disconnected a client that the in-process engine has."""
         for follower in self.followers:
             if not follower.clients[number].is_closed():
                 argv = self.waiting[number]
@@ -408,7 +412,7 @@ class Judge:
                 self._stream(follower, expected, propagated, steps)
 
     def _propagated(self) -> list[propagation.Propagated]:
-        """Return the commands that the leader has propagated, without the end marker."""
+        """Return the commands that the in-process engine has propagated, without the end marker."""
         propagated = self.leader.tap.commands()
         assert propagated, "the mark was not propagated"
         assert propagated[-1].argv == _END, f"propagated after the mark: {propagated[-1]}"
@@ -421,7 +425,7 @@ class Judge:
         got: list[propagation.Propagated],
         steps: list[Step],
     ) -> None:
-        """Compare the propagated commands."""
+        """Compare the commands that the servers have propagated to their replicas."""
         allowed = _allowed(steps)
         found = propagation.difference(expected, got, allowed.at(follower.version))
         if found is None and len(expected) != len(got) and not follower.ours:
@@ -473,7 +477,7 @@ class Judge:
                 raise Difference(follower.name, 0, [name.encode()], expected, got, "statistics")
 
     def _dump(self) -> list[Argv]:
-        """Return the commands that read all of the leader's data."""
+        """Return the commands that read all of the in-process engine's data."""
         commands: list[Argv] = []
         for db in self.leader.engine.ks.dbs:
             if db.data or db.index == 0:
@@ -493,7 +497,7 @@ class Judge:
     def _dataset(
         self, follower: Follower, commands: list[Argv], chunks: list[bytes], words: set[bytes]
     ) -> None:
-        """Read the follower's answers to ``_dump`` and compare them one by one."""
+        """Compare a server's data with the in-process engine's, one read command at a time."""
         encoding = None
         for argv, chunk in zip(commands, chunks, strict=True):
             got, expected = parse_all(chunk)[0], follower.control.value()

@@ -42,7 +42,7 @@ def propagated(db: int, argv: Argv) -> Propagated:
 
 
 class FeedTap:
-    """A feed of the leader that records the propagated commands."""
+    """A recorder of the commands that the in-process engine propagates."""
 
     kind = "replicas"
 

@@ -151,7 +151,7 @@ _FCALLS: Final = (b"FCALL", b"FCALL_RO")
 
 
 def inside(argv: Argv) -> tuple[list[Argv], bool]:
-    """Return the commands passed to a script to call, and whether it returns an array of replies.
+    """Return the commands that a generated script will call, and whether it returns all replies.
 
     The list is empty unless the request runs one of the scripts that call their arguments.
     """
@@ -181,13 +181,13 @@ def inside(argv: Argv) -> tuple[list[Argv], bool]:
 
 
 class Scripts:
-    """Recipes for scripts and functions. ``request`` generates the commands that they call."""
+    """Generators of script and function requests. ``request`` makes the commands they call."""
 
     def __init__(self, request: Draw) -> None:
         self.request = request
 
     def recipes(self) -> Iterator[tuple[str, Recipe, float]]:
-        """Yield (group, recipe, weight) for the scripting commands."""
+        """Yield (command group, request generator, weight) for the scripting commands."""
         for name, weight in (("EVAL", 12.0), ("EVAL_RO", 2.0), ("EVALSHA", 3), ("EVALSHA_RO", 1)):
             yield "scripting", Recipe(name, self._evaluation(name.encode())), weight
         yield "scripting", Recipe("SCRIPT LOAD", _one(b"SCRIPT LOAD", _SCRIPTS)), 3
@@ -265,7 +265,7 @@ def _keys(rng: Random) -> Argv:
 
 
 def _fixed(name: str) -> Recipe:
-    """Return a recipe for a command without arguments."""
+    """Return a request generator for a command without arguments."""
     return Recipe(name, lambda rng: name.encode().split())
 
 
@@ -374,7 +374,7 @@ def _authentication(rng: Random) -> Argv:
 
 
 def users(request: Draw) -> Iterator[tuple[str, Recipe, float]]:
-    """Yield (group, recipe, weight) for the ACL and AUTH commands."""
+    """Yield (command group, request generator, weight) for the ACL and AUTH commands."""
     yield "acl", Recipe("ACL SETUSER", _set_user), 8
     yield "acl", Recipe("AUTH", _authentication), 5
     names = (_USER, _UNUSED_USER, b"default", b"nosuch")
@@ -474,7 +474,7 @@ _CLIENT: Final = tuple(
 
 
 def settings(request: Draw) -> Iterator[tuple[str, Recipe, float]]:
-    """Yield (group, recipe, weight) for the CONFIG, COMMAND and CLIENT commands."""
+    """Yield (command group, request generator, weight) for CONFIG, COMMAND and CLIENT."""
     yield "settings", Recipe("CONFIG SET", _set_config), 5
     yield "settings", Recipe("CONFIG GET", _get_config), 2
 
@@ -503,7 +503,7 @@ SETUP_COMMANDS: Final = {
 
 
 def all_recipes(request: Draw, key: Draw) -> Iterator[tuple[str, Recipe, float]]:
-    """Yield (group, recipe, weight) for every recipe.
+    """Yield (command group, request generator, weight) for every hand-written generator.
 
     ``request`` generates a request of an ordinary command, and ``key`` a key name.
     """

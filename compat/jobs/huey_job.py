@@ -10,7 +10,7 @@ done = []
 
 
 def eventually(result):
-    """The value of a task that fails before it succeeds: its errors are results, too."""
+    """Wait for the value of a task that is retried, ignoring the errors of failed attempts."""
     while True:
         try:
             return result.get(blocking=True, timeout=20)

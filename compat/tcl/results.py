@@ -75,7 +75,7 @@ class Comparison:
 
 
 def pattern(row: Known) -> str:
-    """Return a regular expression, valid in Python and in Tcl, for the tests of a row."""
+    """Return a regular expression, valid in Python and Tcl, for a known failure's test names."""
     return "^" + ".*".join(re.escape(part) for part in row.test.split("*")) + "$"
 
 

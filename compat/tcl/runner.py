@@ -43,7 +43,7 @@ def pyredis_command() -> list[str]:
 
 @dataclass(frozen=True)
 class Runner:
-    """What the runs of all files have in common."""
+    """A runner of Redis' Tcl test files, with the settings that apply to all of them."""
 
     tests: Path
     """Redis' ``tests`` folder."""
@@ -132,7 +132,7 @@ def _invocation(
 
 @contextlib.contextmanager
 def port_range() -> Iterator[int]:
-    """Reserve ``PORT_COUNT - 1`` ports against other runs, and yield the first.
+    """Reserve ``PORT_COUNT - 1`` consecutive ports that no other run uses; yield the first.
 
     The reservation is a socket bound to the port below them, so it also holds between processes
     and ends with its owner. The tests skip the ports that other programs use (``util.tcl``).

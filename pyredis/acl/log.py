@@ -20,7 +20,7 @@ _GROUPED_MS: Final = 60_000
 
 @dataclass(slots=True)
 class AclLogEntry:
-    """An ACL log entry.
+    """One entry of ACL LOG: a denied command or a failed authentication.
 
     ``reason`` is command, key, channel or auth; ``context`` is toplevel, multi or lua.
     """

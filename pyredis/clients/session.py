@@ -58,7 +58,7 @@ class Block:
     freed: int = 0
 
     def timeout_reply(self) -> Any:
-        """Return the timeout reply."""
+        """Return the reply that the client gets if its blocking command times out."""
         return self.on_timeout() if callable(self.on_timeout) else self.on_timeout
 
 
@@ -94,7 +94,7 @@ class ReplicaState(Protocol):
 
 
 class FastPathFilter(Protocol):
-    """A fast-path filter: it identifies requests that are certain to pass some admission checks.
+    """A quick test for requests that may skip the full checks made before a command runs.
 
     It may accept fewer requests than the checks do, but never more. It can ignore malformed
     requests, because the hot path stops at those anyway.
@@ -104,11 +104,13 @@ class FastPathFilter(Protocol):
     """The admission checks that this filter covers."""
 
     def passes(self, name: bytes, arguments: Sequence[bytes]) -> bool:
-        """Return whether a request passes; ``name`` is spelled as the client sent it."""
+        """Return whether a request may skip the full checks; ``name`` is as the client
+        spelled it.
+        """
         ...
 
     def passes_all(self, name: bytes, columns: Sequence[Sequence[bytes]], data: bytes) -> bool:
-        """Return whether all requests in a pipeline of the command ``name`` pass.
+        """Return whether all pipelined requests for the command ``name`` may skip the full checks.
 
         ``columns`` holds all first arguments, all second arguments, and so on. ``data`` is the raw
         input, so a substring absent from it is absent from every argument. No argument contains
@@ -117,7 +119,8 @@ class FastPathFilter(Protocol):
         ...
 
     def reach(self, parts: list[bytes], at: int, end: int) -> int:
-        """Return the line index at which the passing requests that start at ``at`` end.
+        """Return the index of the first input line, from ``at`` on, whose request needs full
+        checks.
 
         ``parts`` is the input split at CRLF.
         """

@@ -53,7 +53,7 @@ def old_texts(source: Source, width: int = 0) -> Sequence[bytes]:
 def first_of_each(
     names: Sequence[bytes], contents: Sequence[Content], source: Source, what: str, compact_max: int
 ) -> dict[bytes, Content]:
-    """Map each name to its content, keeping the first content of a duplicate name.
+    """Build a dict of names (fields or members) and values; of duplicates, the first wins.
 
     A duplicate is reported to ``source.report_inconsistency``, and always raises ValueError if
     there are more than ``compact_max`` names. ``what`` begins the error message, as in "hash with a

@@ -117,7 +117,7 @@ def _encode_integer(number: int) -> bytes:
 
 
 def _back(size: int) -> bytes:
-    """Encode the back length that follows an entry of ``size`` bytes."""
+    """Encode the trailing length that lets a listpack be read backwards, for ``size`` bytes."""
     if size < 128:
         return _BACKS[size]
     shifts = range(7 * (back_bytes(size) - 1), -1, -7)
@@ -126,7 +126,7 @@ def _back(size: int) -> bytes:
 
 
 def back_bytes(size: int) -> int:
-    """Return the number of bytes in the back length of an entry of ``size`` bytes.
+    """Return the size of the trailing length field of a listpack entry of ``size`` bytes.
 
     As in Redis, the sizes 2**14 - 1, 2**21 - 1 and 2**28 - 1 take one byte more than necessary.
     """

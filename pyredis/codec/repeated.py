@@ -47,7 +47,8 @@ LOOSE: Final = Layout(1, 1 << 62)
 def read_repeated(
     data: bytes, pos: int, last: int, read: Read[Entry], layout: Layout
 ) -> tuple[Sequence[Entry], int, int]:
-    """Parse entries like ``read(data, pos, last, 0)``, caching repeated byte ranges.
+    """Parse the entries from offset ``pos`` to ``last`` with ``read``, reusing repeated byte
+    ranges.
 
     If ``layout.width`` is 0, the entries are returned as a deque. Raises ValueError if a repetition
     reveals a duplicate name; other duplicates are not detected.

@@ -364,7 +364,7 @@ class _Rewriter:
             self._clear(option)
 
     def keep(self, option: str) -> None:
-        """Leave the lines of a directive unchanged."""
+        """Leave the lines of a directive unchanged in the rewritten file."""
         self._claims.pop(option, None)
 
     def override(self, option: str, lines: Sequence[str]) -> None:

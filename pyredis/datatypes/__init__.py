@@ -1,4 +1,4 @@
-"""One record for each data type: everything that the server does with a value of any type.
+"""One ``DataType`` class for each Redis data type: how to save, copy and measure its values.
 
 ``pyredis.types`` has the data structures, and ``pyredis.commands.data`` their commands. The rest of
 the server (TYPE, COPY, memory accounting, lazy freeing, DEBUG DIGEST, RDB files, DUMP, AOF

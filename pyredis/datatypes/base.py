@@ -1,6 +1,6 @@
-"""The interface of a data type's record, and the part of it that all collections share.
+"""The interface that every data type implements, and the code shared by all collections.
 
-A record has no state. Its methods take the value as an argument, because a string is a plain
+A ``DataType`` has no state. Its methods take the value as an argument, because a string is a plain
 ``bytes`` or ``int`` object, which cannot have methods of ours. The counterpart in Redis is
 ``RedisModuleTypeMethods``; for its built-in types, Redis switches on ``robj.type`` instead.
 """
@@ -40,7 +40,7 @@ ITEMS_MAX: Final = 64
 
 
 class DataType(ABC, Generic[V]):
-    """The record of a data type whose values are of class ``V``.
+    """The generic operations, such as saving and copying, for values of the Python class ``V``.
 
     A subclass must implement the abstract methods. The others have defaults that suit most types.
     """
@@ -60,11 +60,11 @@ class DataType(ABC, Generic[V]):
 
     @abstractmethod
     def encoding(self, value: V, limits: Limits) -> bytes:
-        """Return the label that OBJECT ENCODING reports. It need not describe the storage."""
+        """Return the name that OBJECT ENCODING reports, which may differ from the real storage."""
 
     @abstractmethod
     def length(self, value: V) -> int:
-        """Return the number of elements, or for a string of bytes. O(1)."""
+        """Return the number of elements of a collection, or of bytes of a string. O(1)."""
 
     @abstractmethod
     def copy(self, value: V) -> V:
@@ -178,14 +178,14 @@ class Collection(Protocol):
         """Return the label that OBJECT ENCODING reports."""
 
     def elements_bytes(self) -> int:
-        """Compute ``payload`` from scratch. O(n)."""
+        """Compute the memory used by the elements' byte strings, from scratch. O(n)."""
 
 
 C = TypeVar("C", bound=Collection)
 
 
 class CollectionType(DataType[C]):
-    """The record of a collection. Its memory size is the sum of two parts.
+    """The generic operations of a collection type. Its memory size is the sum of two parts.
 
     The *frame* is the object and its tables, including spare capacity, plus a constant per element
     for tuples, floats and so on. The *payload* is the memory of the elements' byte strings.
@@ -195,14 +195,14 @@ class CollectionType(DataType[C]):
 
     @abstractmethod
     def frame_bytes(self, value: C) -> int:
-        """Return the size of the frame in bytes. O(1)."""
+        """Return the memory size of the collection without its elements' byte strings. O(1)."""
 
     @abstractmethod
     def columns(self, value: C) -> tuple[Iterable[bytes], ...]:
         """Return the elements' byte strings, such as all fields and all values of a hash."""
 
     def estimate_payload(self, value: C, samples: int) -> int:
-        """Extrapolate the payload from the first ``samples`` elements."""
+        """Estimate the memory of all elements' byte strings from the first ``samples`` elements."""
         sampled = sum(weights(islice(column, samples)) for column in self.columns(value))
         return sampled * len(value) // samples
 

@@ -1,4 +1,4 @@
-"""The record of the hash type (``types/hashes.py``). Field TTLs are in ``field_ttls.py``."""
+"""Saving, loading, copying and measuring hashes. Field TTLs are in ``field_ttls.py``."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def _hash_of(found: Sequence[bytes], source: Source, compact_max: int) -> Hash |
 
 
 class HashType(CollectionType[Hash]):
-    """Hashes."""
+    """The generic operations, such as saving and copying, for hashes."""
 
     name = b"hash"
     classes = (Hash,)
@@ -129,7 +129,7 @@ class HashType(CollectionType[Hash]):
         return codes.HASH_LISTPACK if is_listpack else codes.HASH
 
     def dump_type(self, value: Hash, version: int) -> int:
-        """Preserve the listpackex encoding in any version, so that RESTORE gives an exact copy."""
+        """Return the RDB type for DUMP. It preserves listpackex, so RESTORE gives an exact copy."""
         return codes.HASH_TTLS_LISTPACK if _is_listpackex(value) else self.rdb_type(value, version)
 
     def encode(self, value: Hash, kind: int, encoder: Encoder) -> Iterator[bytes]:

@@ -1,4 +1,4 @@
-"""The record of the list type (``types/lists.py``), with its RDB encodings."""
+"""Saving, loading, copying and measuring lists (``types/lists.py``)."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ def _list_of(values: Sequence[bytes], limits: Limits) -> List | None:
 
 
 class ListType(CollectionType[List]):
-    """Lists."""
+    """The generic operations, such as saving and copying, for lists."""
 
     name = b"list"
     classes = (List,)

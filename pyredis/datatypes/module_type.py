@@ -23,14 +23,14 @@ if TYPE_CHECKING:
 
 
 class ModuleType(DataType[V]):
-    """The record of a type that is stored as a module value. ``name`` must have nine characters."""
+    """A data type that is saved as a Redis module value. ``name`` must have nine characters."""
 
     object_type = 5
     version: ClassVar[int] = 0
     """The encoding version that ``save`` writes. ``load`` also gets the earlier ones."""
 
     def __init__(self) -> None:
-        """Raises ValueError if the name or the version cannot be stored in an RDB file."""
+        """Check the type's name and version. Raises ValueError if an RDB file cannot store them."""
         self.module_id = module_id_of(self.name.decode(), self.version)
 
     @abstractmethod
@@ -45,7 +45,10 @@ class ModuleType(DataType[V]):
         return b"raw"
 
     def digest(self, value: V, digest: Digest) -> None:
-        """Add the saved fields in order. Override this if equal values can be saved differently."""
+        """Add the value's saved fields to DEBUG DIGEST, in order.
+
+        Override this if equal values can be saved differently.
+        """
         for chunk in encode_fields(self.save(value), Encoder(False)):
             digest.mix(chunk)
 

@@ -1,4 +1,4 @@
-"""The records of all data types, by the class of a value and by module type name."""
+"""The registry of all data types, indexed by Python class and by module type name."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ BY_MODULE_NAME: Final[dict[str, ModuleType[Any]]] = {}
 
 
 def type_of(value: object) -> DataType[Any]:
-    """Return the record of a value's type. Raises KeyError if no type is registered for it."""
+    """Return the ``DataType`` of a value. Raises KeyError if none is registered for its class."""
     return BY_CLASS[type(value)]
 
 
 def register(record: ModuleType[Any]) -> None:
-    """Add a type for all servers in this process.
+    """Register a data type for all servers in this process.
 
     Raises ValueError if its name or class is taken.
     """
@@ -57,7 +57,7 @@ def register(record: ModuleType[Any]) -> None:
 
 
 def find_module_type(module_id: int) -> ModuleType[Any] | None:
-    """Return the record for a module ID, importing it if necessary, or None if there is none."""
+    """Return the data type for a module ID, importing it if necessary; None if there is none."""
     name = module_name(module_id)
     if name not in BY_MODULE_NAME and name in MODULE_PATHS:
         import_module(MODULE_PATHS[name])

@@ -1,4 +1,4 @@
-"""The record of the set type (``types/sets.py``), with its RDB encodings."""
+"""Saving, loading, copying and measuring sets (``types/sets.py``)."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def _set_of(members: dict[bytes, None], form: int) -> Set | None:
 
 
 class SetType(CollectionType[Set]):
-    """Sets."""
+    """The generic operations, such as saving and copying, for sets."""
 
     name = b"set"
     classes = (Set,)

@@ -1,4 +1,4 @@
-"""The record of the stream type (``types/streams.py``). Its RDB encoding is in ``streams_rdb.py``.
+"""Saving, copying and measuring streams. Their RDB encoding is in ``streams_rdb.py``.
 
 In a rewritten AOF, a stream is written entry by entry, followed by its groups, consumers, pending
 entries and metadata. The time a consumer was last seen is lost, as in Redis, because no command
@@ -133,7 +133,7 @@ def _group_state(stream: Stream) -> list[Any]:
 
 
 class StreamType(CollectionType[Stream]):
-    """Streams, with their consumer groups."""
+    """The generic operations, such as saving and copying, for streams and their groups."""
 
     name = b"stream"
     classes = (Stream,)
@@ -153,11 +153,11 @@ class StreamType(CollectionType[Stream]):
         return value.last_id, value.max_deleted_id, value.entries_added, _group_state(value)
 
     def frame_bytes(self, value: Stream) -> int:
-        """Include the consumer groups, which takes O(groups)."""
+        """Return the memory size without the entries, but with the consumer groups. O(groups)."""
         return object_bytes(value) + value.groups_bytes()
 
     def columns(self, value: Stream) -> tuple[Iterable[bytes], ...]:
-        """Return no columns, because entries have any number of fields."""
+        """Return nothing to sample for a memory estimate: entries have any number of fields."""
         return ()
 
     def estimate_payload(self, value: Stream, samples: int) -> int:

@@ -1,4 +1,4 @@
-"""The record of the string type, whose values are plain Python objects (``types/strings.py``)."""
+"""Saving, loading, copying and measuring strings, which are plain Python objects."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _as_bytes(value: String) -> bytes:
 
 
 class StringType(DataType[String]):
-    """Strings, including counters, bitmaps and HyperLogLogs."""
+    """The generic operations for strings, including counters, bitmaps and HyperLogLogs."""
 
     name = b"string"
     classes = tuple(STRING_TYPES)

@@ -1,4 +1,4 @@
-"""The record of the sorted set type (``types/zset.py``), with its RDB encodings."""
+"""Saving, loading, copying and measuring sorted sets (``types/zset.py``)."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def _zset_taking(
 
 
 class ZSetType(CollectionType[ZSet]):
-    """Sorted sets, including geospatial indexes."""
+    """The generic operations, such as saving and copying, for sorted sets and geo indexes."""
 
     name = b"zset"
     classes = (ZSet,)

@@ -213,7 +213,7 @@ class Engine(Hooks):
         session.out.clear()
 
     def begin_batch(self) -> None:
-        """Start a batch: cache the time, run the start hooks and resume deferred pipelines."""
+        """Start an event loop iteration (a batch): cache the time, run hooks, resume pipelines."""
         if self.busy:
             return  # time is frozen while a script runs
         ks = self.ks
@@ -232,7 +232,7 @@ class Engine(Hooks):
             self.run(self.unblocker.resume_time_slices)
 
     def end_batch(self) -> None:
-        """Finish a batch: handle timeouts, then run the hooks that must precede the replies.
+        """Finish an event loop iteration: handle timeouts, then run the hooks that precede replies.
 
         This corresponds to Redis' ``beforeSleep``.
         """
@@ -255,7 +255,9 @@ class Engine(Hooks):
             run(job)
 
     def cron(self) -> None:
-        """Run the periodic tasks. The shell calls this ``hz`` times per second, inside a batch."""
+        """Run the periodic tasks. The network layer calls this ``hz`` times per second,
+        in a batch.
+        """
         if self.switches.cron_paused:
             return
         self.run(self._expire, "slow")
@@ -289,7 +291,7 @@ class Engine(Hooks):
         return bool(self.with_output)
 
     def take_output(self) -> list[Session]:
-        """Return and dequeue the sessions with pending output. The shell must send all of it."""
+        """Return and dequeue the sessions with pending output. The caller must send all of it."""
         sessions, self.with_output = self.with_output, []
         monotonic_ms = self.ks.monotonic_ms
         for session in sessions:
@@ -337,7 +339,9 @@ class Engine(Hooks):
     # The general path
 
     def feed_general(self, session: Session, data: bytes) -> None:
-        """Run the input that the hot path left over (possibly none), and queue the output."""
+        """Run the input that the fast path could not handle (possibly none), and queue
+        the output.
+        """
         if data:
             reader = session.reader
             reader.receive(data)
@@ -379,7 +383,7 @@ class Engine(Hooks):
             check_input(self, session)
 
     def execute(self, session: Session, argv: list[bytes]) -> None:
-        """Admit and run one request, and append its reply to ``session.out``."""
+        """Check and run one request, and append its reply to ``session.out``."""
         ctx = self.ctx
         ctx.session = self.running = session
         ctx.db = session.db
@@ -436,7 +440,7 @@ class Engine(Hooks):
         return entry, problem
 
     def call(self, session: Session, entry: Entry, argv: list[bytes], again: bool = False) -> Any:
-        """Run an admitted command and update its statistics. An error is returned, not raised.
+        """Run a command that has passed all checks, and update its statistics. Errors are returned.
 
         ``again`` marks the retry of a blocked command, which monitors have already seen. Inside
         EXEC and scripts, where blocking is impossible, a ``Block`` becomes its timeout reply.
@@ -533,7 +537,7 @@ class Engine(Hooks):
                 self.on_memory_limit()
 
     def close_unit(self) -> None:
-        """Finish the execution unit: notify, propagate, and serve clients blocked on ready keys.
+        """Finish a command, transaction or script: notify, propagate, and serve blocked clients.
 
         The engine calls this after each command. Active expiry and eviction call it after each key.
         """
@@ -595,7 +599,7 @@ class Engine(Hooks):
                 self.queue_output(session)
 
     def set_gate(self, order: GateOrder, gate: Gate, wanted: bool) -> None:
-        """Add or remove a server-wide admission check; ``order`` determines its order."""
+        """Add or remove a check that every command must pass; ``order`` is its place among them."""
         if self.gates.set(order, gate, wanted):
             self.refresh_all()
 
@@ -605,7 +609,7 @@ class Engine(Hooks):
             self.run(job)
 
     def close(self, session: Session, when: str = "reply") -> None:
-        """Ask the shell to close a connection: "now", or after its output is sent ("reply")."""
+        """Ask the network layer to close a connection: "now", or after its output ("reply")."""
         if session.closing != "now":
             if not session.closing or when == "now":
                 self.to_close.append(session)
@@ -628,12 +632,15 @@ class Engine(Hooks):
             self.disconnect(session)
 
     def refresh(self, session: Session) -> None:
-        """Recompute a session's admission checks after its mode has changed."""
+        """Recompute which checks a session's commands must pass, after its mode has changed."""
         set_gates(self, session)
         self.ks.work_pending = True
 
     def refresh_all(self) -> None:
-        """Recompute all sessions' admission checks, and whether keys may expire. O(clients)."""
+        """Recompute the checks on all sessions' commands, and whether keys may expire.
+
+        O(clients).
+        """
         for session in self.sessions.values():
             set_gates(self, session)
         self.ks.may_expire = (

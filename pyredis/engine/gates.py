@@ -184,12 +184,12 @@ def queue_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[by
 
 
 def admit_all(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Accept every command. This gate exists only to keep a session off the hot path."""
+    """Accept every command. This check exists only to keep a session off the fast path."""
     return None
 
 
 class GateOrder(IntEnum):
-    """The order of the server-wide gates in ``Engine.gates``."""
+    """The order of the server-wide checks (gates) that a command must pass before it runs."""
 
     INJECTED = -1  # a test has asked for a fault
     REDIRECT = 0  # another node serves the key
@@ -221,7 +221,7 @@ def flags_of(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) 
 
 
 def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
-    """Return the gates that apply to a session in its current mode, in order."""
+    """Return the checks that a session's commands must pass in its current mode, in order."""
     found: list[Any] = []
     if session.trusted:
         if session.from_primary and (
@@ -264,7 +264,7 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
 
 
 def set_gates(engine: Engine, session: Session) -> None:
-    """Store a session's gates, and its fast-path filter if one covers all of those gates."""
+    """Store the checks on a session's commands, and a quick filter that covers them, if any."""
     gates = session.gates = gates_for(engine, session)
     fast_filter = engine.filter_for(session) if gates else None
     is_enough = fast_filter is not None and all(gate in fast_filter.gates for gate in gates)

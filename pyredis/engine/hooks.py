@@ -86,7 +86,7 @@ class OrderedHook(Generic[T]):
 
 
 class Hooks:
-    """The hooks of an engine: callbacks that the components and the shell register."""
+    """The hooks of an engine: callbacks that the components and the network layer register."""
 
     def __init__(self) -> None:
         self.gates: OrderedHook[Gate] = OrderedHook()

@@ -1,4 +1,4 @@
-"""The hot path: the fastest way to run plain requests of a session that has no admission checks.
+"""The hot path: the fastest way to run ordinary requests of a session that needs no checks.
 
 One ``bytes.split`` call divides the input into lines (``parts``). In a well-formed request every
 second line is a length header. A request is therefore validated by comparing each header with a
@@ -58,7 +58,7 @@ _UNIFORM_PARTS_MIN: Final = _UNIFORM_MIN * 5
 
 
 def run(engine: Engine, session: Session, data: bytes) -> bytes:
-    """Run the plain requests at the start of ``data``, and return the remaining bytes.
+    """Run the complete, ordinary requests at the start of ``data``; return the remaining bytes.
 
     Replies go to ``session.out``. The session may be blocked, closing, or in another mode when this
     returns.
@@ -69,7 +69,10 @@ def run(engine: Engine, session: Session, data: bytes) -> bytes:
 
 
 def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes]) -> bytes:
-    """Like ``run``, for input already split into lines. ``ks.work_pending`` must be False."""
+    """Run the ordinary requests in input that is already split into lines; return the rest.
+
+    ``ks.work_pending`` must be False.
+    """
     engine.ctx.session = engine.running = session
     engine.ctx.db = session.db
     end, fast_filter = len(parts) - 1, session.fast_filter
@@ -85,7 +88,7 @@ def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes])
 
 
 def plain_entry(table: Table, parts: list[bytes], at: int, after: int) -> Entry:
-    """Return the command if ``parts[at:after]`` is one plain request, otherwise ``NO_ENTRY``."""
+    """Return the command if ``parts[at:after]`` is one ordinary request, otherwise ``NO_ENTRY``."""
     if LINES.get(parts[at]) != after - at:
         return NO_ENTRY
     entry = table.by_token.get(parts[at + 2], NO_ENTRY)
@@ -114,7 +117,7 @@ def put_reply(engine: Engine, session: Session, reply: Any) -> None:
 
 
 def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes], at: int) -> int:
-    """Run the plain requests from line ``at`` on; return the index of the first unconsumed line.
+    """Run ordinary requests from line ``at`` on; return the index of the first unconsumed line.
 
     This is one long function because each extra call would add 10 % to the cost of a GET.
     """
@@ -265,7 +268,7 @@ def _run_each(engine: Engine, session: Session, data: bytes, parts: list[bytes],
 def _run_uniform(
     engine: Engine, session: Session, data: bytes, parts: list[bytes], end: int
 ) -> int:
-    """Run a uniform pipeline and return the number of lines consumed, or 0 if it does not qualify.
+    """Run a pipeline that repeats one command; return the lines consumed, or 0 for other input.
 
     If a command sets ``ks.work_pending``, that work is done and the function returns early.
     """
@@ -310,7 +313,7 @@ def _run_uniform(
 
 
 def _columns(entry: Entry, parts: list[bytes], end: int) -> list[list[bytes]]:
-    """Return the arguments of a uniform pipeline by position: all first ones, all second ones, etc.
+    """Return the arguments of pipelined requests by position: all first ones, all second ones...
 
     Returns an empty list if the requests are too few, not plain or not uniform.
     """
@@ -338,7 +341,7 @@ def _columns(entry: Entry, parts: list[bytes], end: int) -> list[list[bytes]]:
 def _call_all(
     engine: Engine, session: Session, entry: Entry, columns: list[list[bytes]], idle: list[int]
 ) -> int:
-    """Run and answer requests until ``ks.work_pending`` is set; return how many ran.
+    """Run and answer pipelined requests until one leaves follow-up work; return how many ran.
 
     If commands are propagated, the indexes of writes that changed nothing are appended to ``idle``.
     """

@@ -1,4 +1,4 @@
-"""The fast-path filter of a read-only replica: reads take the hot path (see ``gates.py``)."""
+"""A quick test that lets reads on a read-only replica skip the full checks in ``gates.py``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class ReadOnlyFilter:
-    """The fast-path filter (``FastPathFilter``) for the ``read_only`` gate."""
+    """A quick test for requests that cannot write, and so need no READONLY check."""
 
     def __init__(self, table: Table) -> None:
         self.gates: tuple[Gate, ...] = (read_only,)

@@ -22,7 +22,10 @@ _LINK_ACTIONS: Final = frozenset(get_args(Action))
 
 
 class StateMachineComponent:
-    """A ``LinkUser`` attached to an engine. Subclasses implement ``deliver`` and ``deadline``."""
+    """The adapter between an engine and a replication, Sentinel or cluster state machine.
+
+    Subclasses implement ``deliver`` and ``deadline``.
+    """
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine

@@ -1,1 +1,1 @@
-"""In-memory implementations of the ports, for nodes without a process: a disk, files, children."""
+"""An in-memory disk, files and child processes, for nodes without a process of their own."""

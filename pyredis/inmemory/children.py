@@ -16,10 +16,10 @@ _SIGUSR1 = 10  # the signal with which Redis stops a child; ``signal`` lacks it 
 
 
 class InlineChildren:
-    """The ``Children`` interface for a node that shares its process."""
+    """A stand-in for forked child processes, for a node that shares its process with others."""
 
     def __init__(self, call_soon: Callable[[Callable[[], None]], None]) -> None:
-        """``call_soon`` must run its argument in a later batch of the node."""
+        """Store ``call_soon``, which must run its argument in a later batch of the node."""
         self.report = ChildReport()
         self._call_soon = call_soon
         self._process_id = 0

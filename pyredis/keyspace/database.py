@@ -276,7 +276,9 @@ class Database:
         self.signal(key)  # clients may be blocked on the new value's type or on the old value
 
     def store(self, key: bytes, value: Value, event: str) -> None:
-        """Do ``replace`` and ``changed`` in one call, optimized for SET."""
+        """Set a key's value, remove its TTL and record the change, in one call optimized
+        for SET.
+        """
         ks = self.ks
         if ks.observed or ks.touch_mode or key in self.expires:
             self.replace(key, value)
@@ -628,7 +630,9 @@ class Database:
                 more_words[also_at] = lower + 1
 
     def _begin_counter(self, key: bytes) -> None:
-        """Initialize a new key's LFU counter, without lowering the words it shares with others."""
+        """Initialize a new key's LFU counter, without lowering counters shared by hash
+        collision.
+        """
         number, mask, time = hash(key), self._mask, self.ks.minutes << 8
         words = self._words
         for at in (number & mask, number >> 32 & mask):
@@ -652,7 +656,9 @@ class Database:
             ks.work_pending = True
 
     def _reset_words(self, initial: int = 0) -> None:
-        """Give all keys the access word ``initial``, in dicts indexed by the whole hash."""
+        """Reset the LRU/LFU data of all keys to ``initial``, stored in dicts indexed by
+        key hash.
+        """
         default: Callable[[], int] = (lambda: initial) if initial else int  # ``int`` costs nothing
         self._words: Any = defaultdict(default)
         self._more_words: Any = defaultdict(default)  # used only under an LFU policy
@@ -698,7 +704,7 @@ class Database:
 
 
 def _as_array(words: Any, size: int) -> array[int]:
-    """Convert a ``defaultdict`` of access words to an array. In a collision the higher wins."""
+    """Convert LRU/LFU data from a dict by key hash to an array; in a collision the higher wins."""
     converted = array("I", (words.default_factory(),)) * size
     for word, number in sorted([(word, number) for number, word in words.items()]):
         converted[number & (size - 1)] = word

@@ -59,7 +59,7 @@ class ActiveExpire:
     """The state and statistics of a server's active expire cycle."""
 
     def __init__(self, ks: Keyspace, clock: Clock, close_unit: Callable[[], None]) -> None:
-        """``close_unit`` is called after each deletion."""
+        """Set up the cycle. It calls ``close_unit`` after each deletion, to propagate it."""
         self.ks = ks
         self.clock = clock
         self.close_unit = close_unit

@@ -1,4 +1,4 @@
-"""State shared by all databases of a server: the cached time, counters and the execution unit.
+"""State shared by all databases of a server: the cached time, counters and pending effects.
 
 The time is cached once per batch of commands, so a lookup never reads a clock. Databases read these
 fields directly, so setting one affects all of them.

@@ -1,4 +1,4 @@
-"""The effects of one execution unit, recorded once and delivered to all consumers.
+"""The effects of one command, transaction or script, recorded once for all their consumers.
 
 An execution unit is one command, one EXEC, one script, or one expired or evicted key, together with
 everything it causes. While it runs, the keyspace records two lists:
@@ -75,7 +75,7 @@ UNWATCHED: Final = frozenset(
 
 
 class Unit:
-    """The effects recorded since the last unit was closed. Each server reuses one instance."""
+    """The effects of the running command, transaction or script. A server reuses one instance."""
 
     __slots__ = (
         "changes",
@@ -101,7 +101,7 @@ class Unit:
         self.is_unwrapped = False  # the commands are propagated without MULTI and EXEC
 
     def begin_command(self, dirty: int) -> None:
-        """Start a new command within the unit. ``dirty`` is the current change counter."""
+        """Start recording the effects of a command. ``dirty`` is the current change counter."""
         self.mark = dirty
         self.explicit = False
 
@@ -113,7 +113,7 @@ class Unit:
         self.explicit = False
 
     def limit(self, since: int, kind: str) -> None:
-        """Restrict the commands from index ``since`` on to one kind of feed ("none" for no feed).
+        """Propagate the commands from index ``since`` on only to the AOF, to replicas, or nowhere.
 
         Commands caused by expiry still go to all feeds.
         """
@@ -129,7 +129,7 @@ class Unit:
         self.is_unwrapped = bool(self.commands) and not self.depth
 
     def propagate_to(self, feeds: list[Feed]) -> None:
-        """Send the recorded commands to the feeds, as one transaction if there are several."""
+        """Send the recorded commands to the AOF and replicas, as one transaction if several."""
         commands, self.commands = self.commands, []
         apart, self.is_unwrapped = self.is_unwrapped, False
         limits, self.limits = self.limits, {}
@@ -150,7 +150,7 @@ class Unit:
 def _pieces(commands: list[tuple[int, Argv]], apart: bool) -> list[tuple[int, bytes, bytes]]:
     """Encode commands as ``(db index, RESP, head)`` tuples for ``Feed.take``.
 
-    A transaction is split wherever the database changes. With ``is_unwrapped``, each command is one
+    A transaction is split wherever the database changes. With ``apart``, each command is one
     tuple.
     """
     if apart or len(commands) <= 1:

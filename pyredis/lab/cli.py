@@ -77,7 +77,7 @@ def main(arguments: Sequence[str] | None = None, program: str = "pyredis lab") -
 
 
 def _runner(kind: str, without: str | None) -> Runner:
-    """Return a runner for a kind of deployment, with the safeguards in ``without`` disabled."""
+    """Return a runner for a kind of deployment, with the safety rules in ``without`` disabled."""
     runner = Runner(KINDS[kind], tuple(without.split(",")) if without else ())
     known = [each.name for each in runner.kind.safeguards]
     for each in runner.disabled:
@@ -629,7 +629,10 @@ def _shrink(options: argparse.Namespace) -> int:
 
 
 def _campaign(options: argparse.Namespace) -> int:
-    """Implement ``campaign``. It fails if a seed fails, or if a check hardly ever applies."""
+    """Run ``pyredis lab campaign``: one random scenario for each of many seeds.
+
+    It fails if a seed fails, or if a check hardly ever applies.
+    """
     if options.without_each:
         return _campaign_without_each(options)
     runner = _runner(options.kind, options.without)
@@ -661,7 +664,7 @@ def _run_campaign(runner: Runner, options: argparse.Namespace, title: str) -> It
 
 
 def _campaign_without_each(options: argparse.Namespace) -> int:
-    """Print, for each safeguard, the first seed that fails without it and passes with it."""
+    """Disable each safety rule in turn, and print the first seed that fails only without it."""
     if options.without or options.show:
         raise LabError("--without-each cannot be combined with --without or --show")
     protected, status = _runner(options.kind, None), 0
@@ -682,7 +685,7 @@ def _campaign_without_each(options: argparse.Namespace) -> int:
 
 
 def _list(options: argparse.Namespace) -> int:
-    """Implement ``list``: print the built-in scenarios and the safeguards."""
+    """Run ``pyredis lab list``: print the built-in scenarios and the rules that can be disabled."""
     paths = sorted(SHIPPED.glob("*.txt"))
     titles = (parse_scenario(path.read_text("utf-8"), path.name).title for path in paths)
     print_table(("scenario", "title"), zip((path.stem for path in paths), titles, strict=True))

@@ -63,7 +63,7 @@ class Runner(NamedTuple):
         return map_seeds(self._run_drawn, seeds, jobs)
 
     def draw(self, seed: int) -> Scenario:
-        """Generate the random campaign scenario for a seed."""
+        """Generate the random scenario for a seed."""
         return self.kind.random_scenario(seed)
 
     def _run_drawn(self, seed: int) -> Outcome:

@@ -98,7 +98,7 @@ class Cluster(Group):
             self.shards.append(Shard(primary, replicas, tag_of((first + last) // 2).decode()))
 
     def is_stable(self) -> bool:
-        """Return whether all nodes are running, and ``is_converged`` holds for them."""
+        """Return whether all nodes are running and agree on the state of the cluster."""
         return all(each.can_answer for each in self.members) and is_converged(self.members)
 
 
@@ -114,7 +114,7 @@ def is_synced(node: Member) -> bool:
 
 
 def is_converged(nodes: Sequence[Member]) -> bool:
-    """Return whether these nodes, which are all nodes of a cluster, have come to rest.
+    """Return whether these nodes, which are all nodes of a cluster, have reached a stable state.
 
     They reach each other, have the same view and serve clients; all replicas have their data; and
     no two primaries share a config epoch, which one of them would be about to change.

@@ -25,7 +25,7 @@ STABLE_S: Final = 60.0
 
 
 class Group:
-    """The processes of a layout. Subclasses build the layout, and know when it is stable."""
+    """The processes of a deployment. Subclasses define its nodes, and when it is stable."""
 
     member_type: type[Member] = Member
     """The class of the processes; a subclass of Group may choose a subclass of Member."""
@@ -69,7 +69,7 @@ class Group:
         return True
 
     def wait_until_stable(self, timeout_s: float = STABLE_S) -> None:
-        """Wait until ``is_stable``."""
+        """Wait until the running members have their roles, and agree about them."""
         wait_until(self.is_stable, timeout_s, "the deployment is stable")
 
     def close(self) -> None:

@@ -195,7 +195,7 @@ class Process:
         return True
 
     def wait_until_ready(self, timeout_s: float = START_S, poll_s: float = 0.005) -> None:
-        """Wait until ``is_ready``. Raises StartError or WaitTimeoutError."""
+        """Wait until the server has loaded its data. Raises StartError or WaitTimeoutError."""
         wait_until(self.is_ready, timeout_s, f"{self.name} is ready", poll_s)
 
     def mark_running(self) -> None:
@@ -315,7 +315,7 @@ class Server(Process):
 
 
 class Member(Process):
-    """The process of one node of a layout, with a configuration file."""
+    """The process of one node of a deployment, with a configuration file."""
 
     def __init__(self, node: Node, folder: Path | None = None, **popen_options: Any) -> None:
         """Write the node's files, unless ``folder`` has them from an earlier run."""

@@ -256,7 +256,7 @@ class Evictor:
         return (self._memory.data_bytes() or 0) - before
 
     def has_room_for_exempt(self) -> bool:
-        """Return whether the data in ``exempt_bytes`` will fit once it counts toward the limit."""
+        """Return whether the data now exempt from ``maxmemory`` will fit once it is counted."""
         config = self._engine.config
         if not self._account.complete:
             return True
@@ -265,7 +265,9 @@ class Evictor:
         return self._memory.excess_bytes(config.maxmemory) <= 0
 
     def _done(self, outcome: Outcome) -> Outcome:
-        """Record and return the outcome, track the time over the limit, and gate writes if full."""
+        """Record and return the outcome, track the time over the limit, and reject writes
+        if full.
+        """
         engine = self._engine
         self.unfinished = outcome is Outcome.UNFINISHED
         self.full = outcome is Outcome.FULL
@@ -279,7 +281,7 @@ class Evictor:
         return outcome
 
     def _lift_gate(self) -> None:
-        """Remove the OOM gate unless the server is full. This costs O(clients)."""
+        """Stop rejecting commands with OOM, unless the server is still full. O(clients)."""
         if not self.full:
             self._engine.set_gate(GateOrder.MEMORY, self.out_of_memory, False)
 
@@ -311,7 +313,10 @@ class Evictor:
         return Outcome.FITS
 
     def _ranked(self, wanted: int) -> list[Candidate]:
-        """Return up to ``wanted + POOL_MAX`` pooled and newly sampled keys, lowest rank first."""
+        """Return the best keys to evict, best first, from the candidate pool and a new sample.
+
+        There are at most ``wanted + POOL_MAX`` of them.
+        """
         engine = self._engine
         policy = engine.config.maxmemory_policy
         by_ttl = policy == "volatile-ttl"
@@ -331,7 +336,7 @@ class Evictor:
         return found[: wanted + POOL_MAX]
 
     def _sampled(self, db: Database, index: KeyIndex, wanted: int, by_ttl: bool) -> list[Candidate]:
-        """Sample one database and return up to ``wanted + POOL_MAX`` keys, lowest rank first."""
+        """Sample one database; return up to ``wanted + POOL_MAX`` keys, the best to evict first."""
         count = self._engine.config.maxmemory_samples * wanted
         order, stale = index.order, index.stale
         if stale:
@@ -358,7 +363,9 @@ class Evictor:
         return found
 
     def _pool_ranked(self, volatile: bool, by_ttl: bool) -> list[Candidate]:
-        """Return the pool's candidates that are still eligible, with their current ranks."""
+        """Return the earlier eviction candidates that are still eligible, with current LRU/LFU
+        ranks.
+        """
         found: list[Candidate] = []
         for db, group in groupby(self._pool, key=_database):
             table, hidden = db.expires if volatile else db.data, db.hidden

@@ -242,7 +242,7 @@ class MemoryAccounting:
     __slots__ = ("_active", "_clock", "_ks", "is_enabled")
 
     def __init__(self, ks: Keyspace, clock: Clock) -> None:
-        """Create the account with accounting disabled."""
+        """Start with memory accounting disabled."""
         self._ks = ks
         self._active: list[Database] = []  # the non-empty databases
         self._clock = clock

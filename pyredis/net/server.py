@@ -148,7 +148,7 @@ class Server:
         return list(dict.fromkeys(kinds))
 
     def driver_of(self, user: LinkUser) -> Driver:
-        """Return the driver that owns a component's links to other nodes."""
+        """Return the ``Driver``, which holds the sockets of a component's links to other nodes."""
         return next(driver for each, driver in self._drivers if each is user)
 
     def wake(self) -> None:

@@ -40,7 +40,7 @@ class ChildManager:
         engine.cron_jobs.append(self.cron)
 
     def connect(self, children: Children) -> None:
-        """Set the port used to create child processes."""
+        """Set the ``Children`` implementation, real or simulated, that creates child processes."""
         self.children = children
 
     def start(self, purpose: str, title: str, job: Job, on_end: OnEnd) -> int:

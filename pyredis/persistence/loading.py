@@ -55,7 +55,7 @@ class Loading:
     def __init__(
         self, saver: Saver, file: Input | None = None, keeps_expired: bool = False
     ) -> None:
-        """Prepare the load.
+        """Prepare to load an RDB file.
 
         Set ``keeps_expired`` for the RDB base of an AOF: the commands that follow it may refer to
         keys that have since expired.

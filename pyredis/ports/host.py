@@ -50,7 +50,10 @@ class Line(Protocol):
 
 
 class Host:
-    """The host of a server without a process: values are zero or empty, and most actions fail."""
+    """The operating system services of a server. This base class is for one without a process.
+
+    Its values are zero or empty, and most of its actions fail.
+    """
 
     os = "none"
     arch_bits = 64
@@ -67,8 +70,8 @@ class Host:
         return MemoryUse()
 
     def lua_bytes(self, measured: int) -> int:
-        """Return the size to report for a Lua state. The simulator hides ``measured``, which
-        varies.
+        """Return the memory size to report for Lua: ``measured``, or a constant in the
+        simulator.
         """
         return measured
 

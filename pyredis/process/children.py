@@ -60,7 +60,7 @@ class ForkedChildren:
         watch: Watch = lambda fd, on_readable: None,
         hides: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Store the callbacks.
+        """Store the callbacks, without forking a child yet.
 
         ``on_child`` is called in each new child, with its process title. ``watch`` registers a
         descriptor with the event loop. ``hides`` returns whether user data is hidden from the log.

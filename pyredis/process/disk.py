@@ -99,7 +99,7 @@ class Directory:
     """A real directory as a ``Disk``. Methods may raise OSError."""
 
     def __init__(self, path: str = "") -> None:
-        """A relative ``path`` is resolved at each use; "" is the working directory itself."""
+        """Store the path. A relative one is resolved at each use; "" is the working directory."""
         self._root = path
 
     def _path(self, name: str) -> str:

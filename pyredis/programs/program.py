@@ -87,7 +87,7 @@ class Program:
         return cls.starting_letter
 
     def make_kind(self) -> NodeKind[Node]:
-        """Return the kind of node to build, with whatever I/O it needs from this process."""
+        """Return the builder of this kind of node, with the I/O that it needs from this process."""
         return self.kind()
 
     @staticmethod
@@ -103,7 +103,10 @@ class Program:
         """Prepare the process for its node, after the ports have been opened."""
 
     def begin(self) -> None:
-        """Start the server's work, first in the event loop. An override must lead to ``ready``."""
+        """Start the server's work, as the event loop's first callback.
+
+        An override must make sure that ``ready`` is called.
+        """
         self.ready()
 
     def ready(self) -> None:

@@ -80,7 +80,7 @@ def format_scan_score(x: float) -> bytes:
 
 
 def _lay_out(text: str) -> str:
-    """Return the repr of a finite double re-arranged by the cases 2 to 4."""
+    """Reformat the ``repr`` of a finite double in the plain or exponent notation Redis uses."""
     sign = "-" if text[0] == "-" else ""
     significand, _, scale = text.removeprefix("-").partition("e")
     whole, _, places = significand.partition(".")

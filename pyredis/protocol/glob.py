@@ -101,7 +101,7 @@ def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[Kind, int]:
 
 
 def _elements(pattern: bytes, nocase: bool) -> Iterator[Kind | None]:
-    """Yield the byte set of each element of a pattern, or None for a run of stars."""
+    """Yield the set of bytes that each position of a pattern matches; None for a run of ``*``."""
     plain = _FOLDED if nocase else _EXACT
     at, end = 0, len(pattern)
     while at < end:

@@ -75,7 +75,7 @@ class StartupGuard:
         config.subscribe(("startup-guard",), self._mark)
 
     def started(self, disk: Disk | None) -> None:
-        """Record whether the node is empty after loading, and whether the marker file exists."""
+        """Record whether the node is empty after loading, and whether it had replicas before."""
         self._disk = disk
         self._empty = not self._holds_data() and not self._changes()
         self._replicas_before = self._marked = self._has_marker()
@@ -92,7 +92,9 @@ class StartupGuard:
 
     @property
     def is_active(self) -> bool:
-        """Whether the node is still empty, and known replicas are kept from copying it."""
+        """Whether the node is still empty after its start, and so refuses full syncs to
+        replicas.
+        """
         has_replicas = self._replicas_before or self._has_refused
         return self._config.startup_guard and has_replicas and self._is_empty()
 
@@ -137,13 +139,13 @@ class StartupGuard:
         return self._empty
 
     def _warn_of_loss(self, text: str) -> None:
-        """Log the warning only once, because replicas retry every second."""
+        """Log a warning about data loss only once, because replicas retry every second."""
         if not self._warned_of_loss:
             self._warned_of_loss = True
             self._log("warning", text)
 
     def _has_marker(self) -> bool:
-        """Return whether the marker file exists."""
+        """Return whether the marker file exists, which shows that this node has had replicas."""
         if self._disk is None:
             return False
         try:
@@ -153,7 +155,7 @@ class StartupGuard:
         return True
 
     def _mark(self) -> None:
-        """Create the marker file if the guard is on and a replica has attached."""
+        """Create the file that records that this node has had replicas, if the guard is on."""
         self._warned_of_loss = False
         if self._marked or not self._replicas_now or not self._config.startup_guard:
             return

@@ -179,7 +179,9 @@ class Replication(StateMachineComponent):
         self.apply_gates()
 
     def start(self) -> None:
-        """Finish startup after loading: arm the startup guard and, on a replica, connect."""
+        """Finish startup after loading: note whether the node is empty and, on a replica,
+        connect.
+        """
         self.guard.started(self.saver.disk)
         if self.guard.is_active and self.address is None:
             gate = partial(self._delay_write, self.engine.monotonic_ms + WRITE_DELAY_MS)
@@ -192,7 +194,9 @@ class Replication(StateMachineComponent):
     def _delay_write(
         self, end_ms: int, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Error | None:
-        """Reject writes until ``end_ms`` while the startup guard holds; then remove this gate."""
+        """Reject writes until ``end_ms`` on a primary that restarted empty; then remove
+        this check.
+        """
         if engine.monotonic_ms >= end_ms or self.address is not None or not self.guard.is_active:
             engine.set_gate(GateOrder.GUARD, read_only, False)
         elif "write" in flags_of(engine, session, entry, argv):

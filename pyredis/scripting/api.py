@@ -54,7 +54,9 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
             scripting.fast_calls = scripting.filtered_calls = False
 
     def count_error(text: bytes, counted: bool) -> None:
-        """Record an error nested in the reply; ``counted`` if its command already counted it."""
+        """Count an error nested in a script's reply, unless its command has ``counted``
+        it already.
+        """
         if not counted:
             engine.stats.count_error(Error(text))
         if scripting.run is not None:

@@ -70,11 +70,11 @@ class Interrupted(Exception):
 
 
 def adapted(dump: bytes, may_continue: Callable[[], bool] = lambda: True) -> bytes:
-    """Return a dumped chunk rewritten as the module docstring describes. O(n).
+    """Return compiled Lua code without tail calls, and with guarded vararg functions. O(n).
 
     A chunk can contain a million functions, so ``may_continue`` is polled periodically. Raises
-    Interrupted if it returns False, TooManyNamed for an unsafe vararg function, and ValueError if
-    ``dump`` is not a valid chunk.
+    Interrupted if it returns False, TooManyParameters for an unsafe vararg function, and ValueError
+    if ``dump`` is not a valid chunk.
     """
     if not dump.startswith(HEADER):
         raise ValueError("not a chunk of this Lua version")
@@ -85,7 +85,10 @@ def adapted(dump: bytes, may_continue: Callable[[], bool] = lambda: True) -> byt
 
 
 def _prologue(named: int) -> bytes:
-    """Return the vararg prologue. The register after the parameters is ``arg``, which is nil."""
+    """Return the two instructions to insert at the start of a vararg function.
+
+    The register after the ``named`` parameters is ``arg``, which is nil.
+    """
     copy = _VARARG | (named + 1) << 6
     store = _SETLIST | named << 6 | 1 << 14
     return _WORD.pack(copy) + _WORD.pack(store)
@@ -175,7 +178,9 @@ class _Rewriter:
             self._replace(start, self.at, _INT.pack(count) + prologue + ordinary)
 
     def _names(self, words_before: int) -> None:
-        """Shift the debug information (line numbers, scopes of locals) past the prologue."""
+        """Adjust the debug information (line numbers, scopes of locals) for inserted
+        instructions.
+        """
         start = self.at
         count = self._int()
         if words_before:

@@ -391,7 +391,7 @@ class Scripting:
         return Error(OOM) if refused and "denyoom" in entry.spec.flags else None
 
     def passes(self, name: bytes, arguments: tuple[Any, ...]) -> bool:
-        """Return whether the caller's fast-path filter lets this call skip the admission checks."""
+        """Return whether a script's command may skip the checks that normally precede a command."""
         fast_filter = (
             self.run.caller.fast_filter if self.run is not None and self.filtered_calls else None
         )

@@ -139,7 +139,7 @@ def _bitfield_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
 
 
 def _storing(start: int, *words: bytes) -> Finder:
-    """Return a finder for a command that reads its first key and may store to another.
+    """Return a function that finds the source key and any STORE key of a command like SORT.
 
     Options begin at index ``start``; ``words`` are the options that name the destination key.
     """
@@ -196,12 +196,17 @@ def legacy_range(spec: Spec) -> tuple[int, int, int]:
 
 
 def movable(spec: Spec) -> bool:
-    """Return whether there are keys outside ``legacy_range`` (the flag ``movablekeys``)."""
+    """Return whether a command has keys whose positions are not fixed (the flag
+    ``movablekeys``).
+    """
     return _legacy(spec)[1]
 
 
 def _legacy(spec: Spec) -> tuple[tuple[int, int, int], bool]:
-    """Return the legacy range and the movable flag. Adjacent ranges merge; others are movable."""
+    """Return COMMAND's (first key, last key, step), and whether the command has movable keys.
+
+    Adjacent key ranges are merged; any others count as movable.
+    """
     fixed = [key for key in spec.keys if key.begin[0] == "index" and key.find[0] == "range"]
     moved = any("incomplete" in key.flags for key in fixed) or len(fixed) < len(spec.keys)
     if len(spec.keys) == 1 and fixed:

@@ -331,7 +331,7 @@ def catalog_of(*modules: ModuleType) -> Catalog:
 
 
 class Entries:
-    """The top-level entries of one table by name. Each is created when it is first needed."""
+    """One server's top-level commands by name. Each entry is created when it is first needed."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -431,7 +431,7 @@ class Table:
         return self._with_children(self.catalog.families)
 
     def created(self) -> Iterator[Entry]:
-        """Yield the entries that exist so far, in the order of ``all``. No others were called."""
+        """Yield the command entries created so far, which include all commands that were called."""
         positions = self.catalog.positions
         return self._with_children(sorted(self.entries.created, key=lambda name: positions[name]))
 

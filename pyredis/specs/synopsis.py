@@ -184,7 +184,7 @@ class _Mark(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Word:
-    """A token or the name of a value."""
+    """A word of a command's synopsis: a literal token such as ``NX``, or the name of a value."""
 
     text: str
     mark: _Mark = field(default=_Mark(), compare=False)
@@ -206,7 +206,7 @@ class Bracket:
 
 @dataclass(frozen=True, slots=True)
 class Repeat:
-    """A sequence of nodes that occurs one or more times."""
+    """A part of a command's synopsis that occurs one or more times, such as ``key [key ...]``."""
 
     nodes: tuple[Node, ...]
 
@@ -277,14 +277,14 @@ def _fold(nodes: Sequence[Node]) -> tuple[Node, ...]:
 
 
 def _repetition(node: Node) -> tuple[Node, ...]:
-    """Return ``a b`` if the node is ``[a b ...]``, otherwise an empty tuple."""
+    """Return the repeated items of an optional group like ``[a b ...]``; () for any other node."""
     if isinstance(node, Bracket) and node.optional and len(node.choices) == 1:
         return _unrepeated(node.choices[0])
     return ()
 
 
 def _unrepeated(nodes: tuple[Node, ...]) -> tuple[Node, ...]:
-    """Return ``a b`` if the nodes are ``a b ...``, otherwise an empty tuple."""
+    """Return the repeated items of a sequence like ``a b ...``; () for any other sequence."""
     if not nodes or not isinstance(nodes[-1], Repeat):
         return ()
     return (*nodes[:-1], *nodes[-1].nodes)
@@ -410,7 +410,7 @@ def _one(parts: tuple[Argument, ...]) -> Argument:
 
 
 def _head(argument: Argument) -> str:
-    """Return the word that represents an argument in the keys of ``_CHOICES`` and ``_BLOCKS``."""
+    """Return the word that identifies an argument: its token, or else its name."""
     return argument.token or argument.name
 
 

@@ -278,7 +278,10 @@ def _show(findings: list[Finding], inspector: Inspector) -> int:
 
 
 def repair(inspector: Inspector, diagnoses: list[Diagnosis]) -> int:
-    """Execute all repair steps. Return 1 if a slot stays open, else 0. Raises ClientError."""
+    """Execute all repair steps. Return 1 if a migration stays unfinished, else 0.
+
+    Raises ClientError.
+    """
     for diagnosis in diagnoses:
         print(f"Slot {diagnosis.slot}: {STAGES[diagnosis.stage]}")
         for step in diagnosis.steps:

@@ -48,7 +48,7 @@ class Step(NamedTuple):
 
 
 class Diagnosis(NamedTuple):
-    """The state of an open slot (a key of ``STAGES``), and the repair steps in order."""
+    """The stage at which a slot's migration was interrupted, and the repair steps in order."""
 
     slot: int
     stage: str
@@ -162,7 +162,7 @@ def _close(slot: int, ends: Sequence[Line]) -> list[Step]:
 def _adopt(
     slot: int, ends: Sequence[Line], nodes: Sequence[Line], counts: Mapping[str, int]
 ) -> Diagnosis:
-    """Plan to give an unowned slot to the node with most of its keys, or else one with it open."""
+    """Plan to give an unowned slot to the node with most of its keys, or else one migrating it."""
     ranked = sorted(nodes, key=lambda node: (-counts.get(node.id, 0), node not in ends, node.id))
     chosen, *others = ranked
     holders = [node for node in others if counts.get(node.id)]

@@ -99,7 +99,7 @@ def _interleave(column: int, row: int) -> int:
 def cell_at(
     longitude: float, latitude: float, step: int, latitude_max: float = LATITUDE_MAX
 ) -> Cell:
-    """Return the cell of the given step that contains the coordinates, which must be valid."""
+    """Return the geohash cell with `step` bits per axis that contains these valid coordinates."""
     size = float(1 << step)
     column = (longitude + LONGITUDE_MAX) / (2 * LONGITUDE_MAX) * size
     row = (latitude + latitude_max) / (2 * latitude_max) * size
@@ -278,7 +278,7 @@ def _cos(x: float) -> float:
 
 
 def _step(shape: Shape) -> int:
-    """Return the step at which nine cells are likely to cover a shape.
+    """Return the geohash precision (bits per axis) at which nine cells likely cover a shape.
 
     Cells get narrower towards the poles, so there they have to be larger.
     """

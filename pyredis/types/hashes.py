@@ -138,7 +138,7 @@ class Hash(Keyed):
         return self.deadlines is not None and self.deadlines.discard(field)
 
     def elements_bytes(self) -> int:
-        """Compute ``payload``: the memory used by fields and values, in bytes. O(n)."""
+        """Compute the memory used by fields and values, in bytes. O(n)."""
         return weights(self.fields) + weights(self.fields.values())
 
     # Methods required by Keyed
@@ -150,7 +150,7 @@ class Hash(Keyed):
         return not self.hashtable
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the hash's internal data structures are consistent."""
         assert all(type(text) is bytes for pair in self.fields.items() for text in pair)
         assert self.payload is None or self.payload == self.elements_bytes()
         if self.index is not None:

@@ -112,7 +112,7 @@ class KeyIndex:
         return [*range(start, size, step), *range(low, start, step)]
 
     def draw(self, rng: Random, count: int) -> list[int]:
-        """Return the positions from `spread` that hold live keys: at least one, if any is live."""
+        """Return a sample of about `count` positions of live keys: at least one, if any is live."""
         order, stale = self.order, self.stale
         places = self.spread(rng, count)
         if stale:

@@ -91,7 +91,7 @@ def _matches(short: Text, long: Text) -> dict[int, int]:
 
 
 def _stops(short: Text, long: Text, rows_over_a: bool) -> list[int]:
-    """Return, for each row, a bit mask of the columns at which backtracking leaves that row."""
+    """Return, for each row of the LCS table, a bit mask of where backtracking leaves that row."""
     full = (1 << len(long)) - 1
     match = _matches(short, long)
     row = full

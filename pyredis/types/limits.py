@@ -1,4 +1,4 @@
-"""The configuration directives that limit compact encodings, as a protocol.
+"""The settings that limit compact encodings, as a ``typing.Protocol``.
 
 The server configuration implements it.
 """

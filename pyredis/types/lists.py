@@ -51,7 +51,9 @@ _ENTRY_BYTES_MIN: Final = 2
 
 
 def limits(fill: int) -> tuple[int, int]:
-    """Return the maximum (bytes, entries) of a listpack-encoded list for this ``fill``."""
+    """Return the maximum (bytes, entries) of a listpack for ``list-max-listpack-size``
+    (``fill``).
+    """
     if fill < 0:
         return _NODE_BYTES[min(-fill, 5) - 1], _NO_LIMIT
     return _SAFE_BYTES, fill or 1
@@ -131,7 +133,7 @@ class List:
 
     @classmethod
     def of(cls, values: Sequence[bytes], fill: int) -> List:
-        """Return a list of these values, with the encoding that ``fill`` calls for. O(n).
+        """Return a list of these values, encoded according to ``list-max-listpack-size``. O(n).
 
         If ``values`` is a long deque, the list takes ownership of it instead of copying it.
         """
@@ -314,13 +316,15 @@ class List:
             yield last - at if backwards else at
 
     def elements_bytes(self) -> int:
-        """Compute ``payload``: the memory used by the entries, in bytes. O(n)."""
+        """Compute the memory used by the entries, in bytes. O(n)."""
         return weights(self.items)
 
     # Encoding
 
     def recount(self, fill: int) -> None:
-        """Resume tracking ``size`` once a long list has shrunk to RECOUNT entries. O(RECOUNT)."""
+        """Recompute the listpack size of a long list that has shrunk to RECOUNT entries.
+        O(RECOUNT).
+        """
         self.size = _EMPTY_BYTES + sum(map(entry_bytes, self.items))
         self._shrink((), fill)
 
@@ -375,7 +379,7 @@ class List:
                 self.items = list(items)
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the list's entries, sizes and encoding are consistent."""
         assert self.payload is None or self.payload == self.elements_bytes()
         if self.size is None:
             assert type(self.items) is deque

@@ -182,7 +182,7 @@ class Set(Keyed):
         return [pop(rng) for _ in range(min(count, len(self.members)))]
 
     def elements_bytes(self) -> int:
-        """Compute ``payload``: the memory used by the members, in bytes. O(n)."""
+        """Compute the memory used by the members, in bytes. O(n)."""
         return weights(self.members)
 
     # Methods required by Keyed
@@ -200,7 +200,7 @@ class Set(Keyed):
         return self.form < HASHTABLE
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the set's internal data structures are consistent."""
         assert set(self.members.values()) <= {None}
         assert all(type(member) is bytes for member in self.members)
         assert self.payload is None or self.payload == self.elements_bytes()

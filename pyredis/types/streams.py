@@ -315,7 +315,10 @@ class Stream:
         limit: int,
         length_min: int = -1,
     ) -> int:
-        """Free leading nodes while ``all_of(node)``, then ``part_of(node)`` entries of the next."""
+        """Remove the oldest entries, and return how many.
+
+        Whole nodes are removed while ``all_of(node)``, then ``part_of(node)`` entries of the next.
+        """
         removed = freed = 0
         for node in self.nodes:
             count = len(node.ids)
@@ -385,7 +388,7 @@ class Stream:
     # Memory
 
     def elements_bytes(self) -> int:
-        """Counts what ``payload`` keeps: the nodes with their entries. O(n)."""
+        """Compute the memory used by the stream's nodes and their entries, in bytes. O(n)."""
         return sum(node.frame_bytes() + node.payload_of(0, len(node.ids)) for node in self.nodes)
 
     def groups_bytes(self) -> int:
@@ -393,13 +396,15 @@ class Stream:
         return sum(group.memory_bytes() for group in self.groups.values())
 
     def _account(self, nodes: Sequence[Node], sign: int) -> None:
-        """Add (``sign`` 1) or subtract (-1) the memory of these nodes in ``payload``."""
+        """Add the memory of these nodes to the running total (``sign`` 1), or subtract it (-1)."""
         if self.payload is not None:
             for node in nodes:
                 self.payload += sign * (node.frame_bytes() + node.payload_of(0, len(node.ids)))
 
     def _account_removed(self, node: Node, start: int, stop: int) -> None:
-        """Subtract from ``payload`` the entries in [start, stop) of a node, before removal."""
+        """Subtract a node's entries in [start, stop) from the memory total, before their
+        removal.
+        """
         if self.payload is not None:
             self.payload -= node.payload_of(start, stop)
 

@@ -57,7 +57,7 @@ def _read(data: bytes | bytearray, at: int, size: int = 8) -> int:
 
 
 def _windows(first: int, count: int) -> int:
-    """Return the secret's windows for `count` stripes, concatenated into one integer."""
+    """Return the parts of XXH3's secret for `count` input stripes, joined into one integer."""
     windows = (_SECRET[at : at + _STRIPE_BYTES] for at in range(first, first + 8 * count, 8))
     return int.from_bytes(b"".join(windows), "little")
 

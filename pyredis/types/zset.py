@@ -255,7 +255,7 @@ class ZSet:
         return [(scores.pop(member), member) for member in members]
 
     def elements_bytes(self) -> int:
-        """Compute ``payload``: the memory used by the members, in bytes. O(n)."""
+        """Compute the memory used by the members, in bytes. O(n)."""
         return weights(self.scores)
 
     # Reading
@@ -371,7 +371,7 @@ class ZSet:
         return cursor, [(scores[member], member) for member in members]
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the sorted set's internal data structures are consistent."""
         order = list(self.order)
         assert order == sorted(order), "entries are out of order"
         assert len(order) == len(self.scores)

@@ -16,7 +16,7 @@ OTHER = "acl-other"
 
 @pytest.fixture
 def users(twin: Twin) -> Iterator[Twin]:
-    """Both servers, with only the default user."""
+    """Connections to redis-server and pyredis, both with only the default user."""
     twin.real("ACL", "DELUSER", NAME, OTHER)
     twin.real("ACL", "LOG", "RESET")
     yield twin
@@ -37,7 +37,7 @@ def same_user(twin: Twin, name: str = NAME) -> None:
 
 
 def dry(twin: Twin, *request: Any) -> Any:
-    """Run ACL DRYRUN on both servers, allowing for 7.2 naming the user."""
+    """Run ACL DRYRUN on both servers and compare, ignoring the user name that Redis 7.2 adds."""
     expected = twin.real("ACL", "DRYRUN", NAME, *request)
     expected = expected.replace(b"This user", b"User " + NAME.encode())
     got = twin.ours("ACL", "DRYRUN", NAME, *request)
@@ -252,7 +252,7 @@ def test_acl_pubsub_default_applies_to_new_users(client: EngineClient) -> None:
 
 
 class MemoryFiles:
-    """A disk with one file, which can be made to fail."""
+    """A fake disk with one file, whose operations can be made to fail."""
 
     def __init__(self, text: bytes) -> None:
         self.text = text

@@ -44,7 +44,7 @@ def log(client: EngineClient) -> list[dict[str, Any]]:
 
 
 def logged(client: EngineClient) -> Any:
-    """Return ``reason context object`` of the newest entry."""
+    """Return the reason, context and object of the newest ACL LOG entry, as one string."""
     entry = log(client)[0]
     return entry["reason"] + b" " + entry["context"] + b" " + entry["object"]
 
@@ -54,7 +54,7 @@ def logged(client: EngineClient) -> Any:
 
 @pytest.fixture
 def joe(twin: Twin) -> Iterator[Twin]:
-    """Connections to both servers as the same user, defined by ``rules``."""
+    """Return connections to redis-server and pyredis, logged in as a user with these ``rules``."""
     yield twin
     twin.real("ACL", "DELUSER", "joe")
     twin.real("ACL", "LOG", "RESET")

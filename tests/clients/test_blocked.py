@@ -83,7 +83,7 @@ class Clients:
 
 @pytest.fixture
 def clients(real_redis: RealRedis) -> Iterator[Clients]:
-    """Client 0 runs commands; clients 1, 2 and 3 block."""
+    """Four clients of each server: client 0 runs commands, and clients 1, 2 and 3 block."""
     clients = Clients(real_redis, 4)
     yield clients
     clients.close()
@@ -283,7 +283,10 @@ def test_push_undone_in_the_same_transaction_wakes_no_client(clients: Clients) -
 
 
 def test_key_order_of_the_blocked_command_decides(client: EngineClient) -> None:
-    """This is new in Redis 7.2, which executes the whole command again."""
+    """A woken client is served from the first ready key in its command's argument order.
+
+    This is new in Redis 7.2, which executes the whole command again.
+    """
     waiter, mover = client.another(), client.another()
     waiter.send("BLPOP", "k1", "k2", 0)
     transaction(client, "LPUSH k2 b", "LPUSH k1 a")

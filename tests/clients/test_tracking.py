@@ -24,7 +24,10 @@ NewPeer = Callable[..., "Peer"]
 
 
 class Peer:
-    """One client of each server. A peer passed as an argument is replaced by its client ID."""
+    """A pair of clients, one of redis-server and one of pyredis, that send the same commands.
+
+    A ``Peer`` among a command's arguments is replaced by its client ID.
+    """
 
     def __init__(self, real: WireClient, ours: EngineClient, protocol: int = 3) -> None:
         self.real, self.ours = real, ours
@@ -82,7 +85,7 @@ def shape(messages: list[Any]) -> list[Any]:
 
 @pytest.fixture
 def peer(real_redis: RealRedis) -> Iterator[NewPeer]:
-    """A factory for peers on two empty servers."""
+    """A factory for pairs of clients, one of an empty redis-server and one of an empty pyredis."""
     first, clients = new_client(), [real_redis.client()]
     clients[0]("FLUSHALL")
 
@@ -450,7 +453,7 @@ def test_tracking_options_match_redis(peer: NewPeer, protocol: int, lines: str) 
 
 
 def test_many_prefixes_are_checked_quickly(client: EngineClient) -> None:
-    """Prefixes are not compared pairwise."""
+    """CLIENT TRACKING checks many prefixes for overlaps without comparing every pair."""
     names = [b"%05d" % number for number in range(20_000)]
     words = [word for name in names for word in (b"PREFIX", name)]
     started_s = time.process_time()

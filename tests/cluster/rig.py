@@ -21,7 +21,9 @@ C = ALL & ~A & ~B
 
 
 class Rig:
-    """Primaries ``a``, ``b``, ``c`` with the slots A, B, C and the config epochs 1, 2, 3.
+    """One node's view of a test cluster, with helpers to deliver messages and inspect actions.
+
+    The primaries ``a``, ``b``, ``c`` have the slots A, B, C and the config epochs 1, 2, 3.
 
     ``r`` and ``s`` are replicas of ``a``, ``t`` of ``b``; ``e`` is a primary without slots. Each ID
     consists of the node's letter. ``me`` names the node that has this view.
@@ -58,7 +60,7 @@ class Rig:
         return node
 
     def clear(self) -> None:
-        """Forget what the rules have done so far."""
+        """Discard the messages, actions and events recorded so far."""
         cluster = self.cluster
         cluster.actions.clear()
         cluster.after_save.clear()
@@ -71,7 +73,9 @@ class Rig:
         self.now = self.cluster.now_ms = self.now + duration_ms
 
     def header(self, node: KnownNode, **changes: Any) -> Header:
-        """Return what a node says of itself if it agrees with our view, but for ``changes``."""
+        """Return a message header from ``node`` that matches our view of it, except for
+        ``changes``.
+        """
         shard, primary_id = node.shard, node.primary.id if node.primary else ""
         address = (node.host, node.port, 0, node.bus_port)
         header = Header(node.id, shard.config_epoch, shard.slots, primary_id, *address, 0, True)
@@ -80,7 +84,10 @@ class Rig:
     def receive(
         self, node: KnownNode, kind: int, body: Body = None, message_flags: int = 0, **header: Any
     ) -> None:
-        """Deliver a message by our link to its sender. ``epoch`` may be among the keywords."""
+        """Deliver a cluster bus message from ``node``.
+
+        Keywords set header fields or the ``epoch``.
+        """
         epoch = header.pop("epoch", self.cluster.current_epoch)
         body = Heartbeat() if body is None and kind <= MEET else body
         assert node.link is not None
@@ -90,21 +97,23 @@ class Rig:
         dispatch.receive(self.cluster, node.link, message)
 
     def sent_to(self, kind: int) -> str:
-        """Return the letters of the nodes that were sent a message of that type, sorted."""
+        """Return the sorted one-letter names of the nodes that were sent a message of this type."""
         links = self.cluster.bus.links
         sends = [each for each in self.actions_of(Send) if decode(each.data).type == kind]
         peers = [links[each.link].peer for each in sends]
         return "".join(sorted(peer.id[0] for peer in peers if peer))
 
     def actions_of(self, kind: type) -> list[Any]:
-        """Return the actions of that type."""
+        """Return the recorded actions of the given type."""
         return [action for action in self.cluster.actions if type(action) is kind]
 
     def is_due(self, node: KnownNode) -> bool:
-        """Whether the rules for that contact run in this step."""
+        """Return whether the timer for ``node`` has expired, so that it is due to be
+        checked now.
+        """
         return node in iter(lambda: self.cluster.timers.pop(self.now), None)
 
     @property
     def is_saved(self) -> bool:
-        """Whether a write of ``nodes.conf`` is scheduled. ``must_sync`` shows an urgent one."""
+        """Whether a write of ``nodes.conf`` is scheduled. ``must_sync`` marks an urgent one."""
         return self.cluster.save_at_ms != NEVER

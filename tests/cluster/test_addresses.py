@@ -11,7 +11,11 @@ from tests.cluster.test_lab import run
 def test_a_replica_does_not_sync_from_another_node_at_its_primarys_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """After ten seconds the bus reconnects less often than replication, which reaches b1 first."""
+    """A replica must not copy the data of another shard's node that takes its primary's address.
+
+    After ten seconds the bus reconnects less often than replication, so replication reaches that
+    node (b1) first.
+    """
 
     def exchange_with_b1(network: SimNetwork, name: str) -> None:
         one, other = network.host(name), network.host("b1")

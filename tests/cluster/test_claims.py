@@ -1,4 +1,7 @@
-"""Only the new owner's own claim deletes keys or turns a primary into another shard's replica."""
+"""A node gives up a slot's keys only when the new owner itself claims the slot.
+
+The same holds for a primary that becomes a replica in another shard.
+"""
 
 from __future__ import annotations
 
@@ -101,7 +104,10 @@ def test_the_header_of_a_replica_is_no_claim() -> None:
 
 
 def release_behind_the_replica(world: World) -> None:
-    """Slot 0 moves away; the source's replica sees it released, and then a newer epoch."""
+    """Migrate slot 0 while the source's replica can reach only the source.
+
+    The replica sees the slot released, and then a newer epoch.
+    """
     source, target, _, replica = world.members[:4]
     world.partition([replica], [m for m in world.members if m not in (source, replica)])
     target.server.keys = SLOT
@@ -235,7 +241,11 @@ def test_the_successor_of_a_dead_source_keeps_the_keys_that_have_not_moved() -> 
 
 @pytest.mark.parametrize("is_released", [False, True])
 def test_addslots_is_not_announced_while_the_old_owner_claims_the_slot(is_released: bool) -> None:
-    """The steps of ``redis-cli --cluster fix`` for a target that has most of the keys."""
+    """A node delays announcing a slot from ADDSLOTS while the old owner still claims it.
+
+    The test repeats the steps of ``redis-cli --cluster fix`` for a target that has most of the
+    keys.
+    """
     world = formed()
     source, target = half_moved(world)
     for words in (["DELSLOTS", 0], ["ADDSLOTS", 0], ["BUMPEPOCH"]):
@@ -249,7 +259,10 @@ def test_addslots_is_not_announced_while_the_old_owner_claims_the_slot(is_releas
 
 
 def test_addslots_with_keys_is_not_announced_between_two_commands_of_fix() -> None:
-    """If DELSLOTS fails at the old owner, redis-cli goes on only if the slot is unassigned."""
+    """A slot from ADDSLOTS is not announced in the middle of ``redis-cli --cluster fix``.
+
+    If DELSLOTS fails at the old owner, redis-cli continues only if the slot is unassigned.
+    """
     world = formed()
     source, target = half_moved(world)
     run(source, "DELSLOTS", 0)

@@ -176,7 +176,10 @@ def test_a_shard_gets_one_id_after_a_start_from_files_without_shard_ids() -> Non
 
 
 def test_a_migrating_mark_on_a_slot_of_another_node_is_dropped() -> None:
-    """Redis leaves the mark when it loses the slot by gossip, and then ignores it."""
+    """Loading ``nodes.conf`` drops the migrating state of a slot that another node owns.
+
+    Redis leaves that state in the file when it loses the slot by gossip, and then ignores it.
+    """
     assert not load(REDIS_7_0.replace("[5->", "[6000->")).migrating
 
 

@@ -32,7 +32,7 @@ CHOICES = COMMANDS.replace("\n", "|").split("|")
 
 
 def run(commands: list[bytes], engine: Engine) -> None:
-    """Apply the frames of a copy to the target's engine."""
+    """Apply the commands that a slot migration has sent to the target's engine."""
     session = Session(0, engine.ks.dbs[0], Address("", ""), 0)
     session.trusted = True
     frames = Frames()
@@ -100,7 +100,10 @@ def finish(copy: Copy) -> None:
 
 
 def copy_under_load(client: EngineClient, write: Callable[[int], object]) -> list[bytes]:
-    """Copy all keys with a write after each slice, compare both sides, and return the slices."""
+    """Copy all keys in steps with a write after each, and compare source and target.
+
+    Return the data that each step has sent.
+    """
     sent: list[bytes] = []
     copy, other = Copy(client.engine, ALL, sent.append), new_client().engine
     client.engine.feeds.append(copy)

@@ -46,7 +46,7 @@ def fail(rig: Rig, *nodes: KnownNode, how: Health = Health.FAIL) -> None:
 
 
 def candidate(**options: Any) -> Rig:
-    """The view of ``r``, the best replica of the failed ``a``."""
+    """Return the cluster view of replica ``r``, the best successor of the failed primary ``a``."""
     rig = Rig("r", **options)
     rig.server.written, rig.s.offset_ms = 10, rig.now
     fail(rig, rig.a)

@@ -1,4 +1,4 @@
-"""The typed events of the rules: which are emitted, in what order, and with which numbers."""
+"""The events that report a cluster node's decisions: which, in what order, with what values."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.cluster.world import World
 
 @pytest.fixture
 def world() -> World:
-    """Three shards of two nodes in epoch 6, whose events so far are cleared."""
+    """A simulated cluster of three shards with two nodes each, in epoch 6, with no events yet."""
     world = World()
     world.form()
     for member in world.members:

@@ -60,7 +60,7 @@ def test_random_arguments_cause_no_internal_error(name: str) -> None:
 
 @pytest.mark.parametrize("option", ["BY", "GET"])
 def test_sort_accepts_only_patterns_in_its_own_slot(option: str) -> None:
-    """The answers are those of Redis 7.4.7."""
+    """SORT accepts BY and GET patterns only in its key's slot, with the replies of Redis 7.4.7."""
     client = start()
     for pattern in ("{b}*", "x{b}*->field", "b", "#"):
         assert client("SORT", "{b}list", option, pattern) == []

@@ -394,7 +394,10 @@ def test_a_replaced_primary_is_listed_in_its_shard() -> None:
 
 @pytest.mark.parametrize(("replicas", "stopped"), [(0, 1), (0, 3), (1, 6)])
 def test_writes_resume_one_round_trip_after_a_stall(replicas: int, stopped: int) -> None:
-    """A long script on a primary that cannot be replaced, or a laptop that sleeps."""
+    """A primary that stalled but was not replaced accepts writes again after one round trip.
+
+    Examples of such a stall are a long script and a laptop that sleeps.
+    """
     world = World(replicas=replicas)
     world.form()
     member = world.members[0]
@@ -411,7 +414,10 @@ def test_writes_resume_one_round_trip_after_a_stall(replicas: int, stopped: int)
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
 def test_a_stalled_primary_that_was_replaced_accepts_no_write(is_cut_off: bool) -> None:
-    """The primary receives only old, buffered PONGs and the answers to its new pings."""
+    """A primary that was replaced during a stall accepts no write when it resumes.
+
+    It receives only old, buffered PONGs and the answers to its new pings.
+    """
     world = formed()
     victim, successor = world.members[0], world.members[3]
     for node in victim.cluster.voters():
@@ -434,7 +440,9 @@ def test_a_stalled_primary_that_was_replaced_accepts_no_write(is_cut_off: bool) 
 
 @pytest.mark.parametrize("phase_ms", range(0, 1000, 125))
 def test_a_stall_of_exactly_one_node_timeout_is_detected(phase_ms: int) -> None:
-    """The stall begins before the node's next deadline, and that time counts too."""
+    """A node detects a stall of exactly one node timeout, even if its next timer was not
+    yet due.
+    """
     world = formed(node_timeout_ms=2000)
     victim = world.members[0]
     world.run(phase_ms)
@@ -452,7 +460,10 @@ def test_an_idle_node_detects_no_stall() -> None:
 
 
 def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
-    """MFSTART waits in the socket of a stalled primary, while the operator uses FORCE."""
+    """A delayed manual failover request (MFSTART) does not undo a completed failover.
+
+    The request waits in the socket of a stalled primary while the operator uses FORCE.
+    """
     world = formed()
     old, successor = world.members[0], world.members[3]
     request = successor.cluster.message(messages.MFSTART)

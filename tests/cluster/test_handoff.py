@@ -14,7 +14,10 @@ IMPORT = f"b1: CLUSTER MIGRATION IMPORT {SLOT} {SLOT}"
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["power-off", "stop"])
 def test_a_source_that_restarts_keeps_its_promise(fault: str) -> None:
-    """The target claims at 8 s, when its replica has confirmed. The source is back at 6.3 s."""
+    """A source that has agreed to hand over slots honors that agreement after a restart.
+
+    The source is back at 6.3 s. The target claims the slots at 8 s, when its replica has confirmed.
+    """
     run(
         f"""\
 config *: appendonly yes
@@ -56,7 +59,10 @@ end 10s
 
 
 def test_a_migration_within_a_minority_loses_to_the_failover_of_its_source() -> None:
-    """With equal epochs the node with the smaller ID would win, which is the target here."""
+    """A migration in a minority partition loses the slot to the source's promoted replica.
+
+    With equal epochs the node with the smaller ID would win, which is the target here.
+    """
     run(
         """\
 config *: cluster-require-full-coverage no
@@ -89,7 +95,10 @@ end 7s
 
 
 def test_a_promise_that_cannot_be_saved_is_not_made() -> None:
-    """A restart would forget it. The import succeeds when the disk has room again."""
+    """A source with a full disk does not agree to hand over slots: a restart would forget that.
+
+    The import succeeds when the disk has room again.
+    """
     run(
         f"""\
 at 3s a1: SET b 1
@@ -108,7 +117,11 @@ end 6s
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("option", ["FORCE", "TAKEOVER"])
 def test_a_forced_failover_that_crosses_the_claim_keeps_the_keys(option: str) -> None:
-    """Both b1 and a2 own the slot until the heal. The larger epoch of a2 wins, with its writes."""
+    """No keys are lost if the source is failed over by force while the target claims the slot.
+
+    Both b1 and a2 own the slot until the partition heals. The larger epoch of a2 wins, with its
+    writes.
+    """
     run(
         f"""\
 at 3s a1: SET b old

@@ -1,4 +1,4 @@
-"""The liveness checks detect a cluster that does not recover, with the listed exemptions only."""
+"""The simulator's liveness checks detect a cluster that does not recover, unless it cannot."""
 
 from __future__ import annotations
 

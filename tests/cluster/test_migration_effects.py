@@ -27,7 +27,10 @@ Script = Callable[[Ask, Simulation], Iterator[int]]
 
 
 def play(script: Script, text: str = "", end_s: int = 6) -> None:
-    """Run a script from second 3 on. It yields the milliseconds that are to pass."""
+    """Run a generator of test steps in a simulated cluster, starting at second 3.
+
+    The generator yields the milliseconds to wait before its next step.
+    """
     scenario = parse_scenario(f"{CLUSTER}{text}\nend {end_s}s")
     simulation = Simulation(scenario, 1, kind=CLUSTERS)
     done = []

@@ -36,7 +36,10 @@ class Source:
         self.machine = exporting.Exporter(Config(), lambda: self.epoch, self.may_reclaim)
 
     def may_reclaim(self, node_id: str, since_ms: int) -> bool:
-        """Return True from the second call on: the target has answered, or is flagged FAIL."""
+        """Return whether the source may take its slots back: False at first, then always True.
+
+        True stands for a target that has answered, or is flagged FAIL.
+        """
         if self.asked_ms is None:
             self.asked_ms = self.world.now_ms
             return False
@@ -96,7 +99,7 @@ class Source:
 
 
 class Target:
-    """The node that imports the slots. It also implements ``importing.ServerQueries``."""
+    """The node that imports the slots, with a stub of its data server."""
 
     def __init__(self, world: World) -> None:
         self.world = world

@@ -55,7 +55,11 @@ def kinds(outcomes: Sequence[object]) -> list[type]:
 def export(
     until: str = "", may_reclaim: bool = True, **options: int
 ) -> tuple[exporting.Exporter, Task]:
-    """Begin at time 0 in epoch 5; go on until writes are "held" or the slots are "promised"."""
+    """Start the source's side of a slot migration at time 0 in epoch 5; return it and its task.
+
+    With ``until``, advance it until writes are paused ("held") or the source has agreed to hand
+    over the slots ("promised").
+    """
     config, task = Config(), Task("t", SLOTS, "s", "d", MIGRATE, 0)
     for name, value in options.items():
         setattr(config, f"cluster_slot_migration_{name}", value)
@@ -167,7 +171,11 @@ REPLIES = [b"+OK\r\n", wire.SNAPSHOT, wire.eof(8, 0, 2000)]
 
 
 def importer(replies: int, **facts: object) -> tuple[Importer, Task, dict[str, Any]]:
-    """Connect at time 0, and receive that many of ``REPLIES``. The facts can be changed later."""
+    """Start the target's side of a slot migration, and feed it the first ``replies`` of
+    ``REPLIES``.
+
+    Return the state machine, its task, and a dict of server state that the test can change.
+    """
     known = {"wall_ms": 0, "silence_max_ms": 3000, "login": (), "is_replicated": True}
     known |= {"largest_epoch": 5, "used_epoch": 5, "is_copied": True, **facts}
     server: Any = SimpleNamespace(**{name: lambda name=name: known[name] for name in known})

@@ -320,7 +320,11 @@ def test_nodes_conf_keeps_its_symbolic_link_and_its_mode(tmp_path: Path) -> None
 def test_nodes_conf_changes_its_size_only_with_a_sync(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """After a power cut, one text with the size of another could lack its last line: the vote."""
+    """A write that changes the size of ``nodes.conf`` is always synced.
+
+    Otherwise a power cut could leave the text of one version with the size of another, and cut off
+    the last line, which records the vote.
+    """
     path, synced_sizes = tmp_path / "nodes.conf", [0]
     monkeypatch.setattr(os, "fsync", lambda fd: synced_sizes.append(path.stat().st_size))
     file = NodesFile(str(path))

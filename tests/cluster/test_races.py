@@ -1,4 +1,4 @@
-"""Regression tests for the findings of random campaigns, each as a minimal scenario."""
+"""Regression tests for bugs that random simulations have found, each as a minimal scenario."""
 
 from __future__ import annotations
 
@@ -157,7 +157,10 @@ def test_a_stalled_node_sets_no_fail_from_old_reports(seed: int) -> None:
 
 
 def test_a_write_migrates_with_its_key_while_its_reply_is_in_flight() -> None:
-    """The target loses the write in a crash. The checks must not blame the source."""
+    """A write migrates with its key before its reply arrives, and the target loses it in a crash.
+
+    The checks must not blame the source.
+    """
     text = """
         load x to slot 0 rate 20 from 2s until 4100ms mix none
         at 4s partition a1 -> x
@@ -174,7 +177,10 @@ def test_a_write_migrates_with_its_key_while_its_reply_is_in_flight() -> None:
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) -> None:
-    """Otherwise no node claims the slot, and any old claim to it wins."""
+    """A slot migration survives a power cut even if it needed no new config epoch.
+
+    Otherwise no node would claim the slot, and any old claim to it would win.
+    """
     text = """
         at 4s reshard 0-1 to b1
         at 4050ms power-off b1
@@ -187,7 +193,10 @@ def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) ->
 
 
 def test_writes_move_with_an_atomic_migration() -> None:
-    """The slot returns without the writes. The checks must not blame its first owner."""
+    """A slot migrates with its writes, and later returns without them.
+
+    The checks must not blame its first owner for the loss.
+    """
     text = """
         load x to slot 0 rate 20 from 2s until 3s mix none
         at 4s b1: CLUSTER MIGRATION IMPORT 0 0

@@ -1,4 +1,4 @@
-"""Each line of the table in ``redirects.py``. The expected replies are those of redis-server."""
+"""MOVED, ASK and the other routing errors of a cluster node, with redis-server's replies."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ def start(is_replica: bool = False) -> EngineClient:
 
 
 class FullCheck(Admission):
-    """An admission check whose fast path accepts no request."""
+    """A slot check without the fast path, so that every request is checked in full."""
 
     def update(self) -> None:
         self._routes = self._read_routes = Routes((self.check,), {}, 0)
@@ -68,7 +68,10 @@ several = st.lists(key, min_size=1, max_size=3)
 
 
 def words(*parts: Any) -> st.SearchStrategy[tuple[Any, ...]]:
-    """Return a strategy for requests of these words. A drawn list gives several words."""
+    """Return a Hypothesis strategy for requests made of these words, constant or generated.
+
+    A generated list contributes several words.
+    """
     chosen = [part if isinstance(part, st.SearchStrategy) else st.just(part) for part in parts]
     return st.tuples(*chosen).map(
         lambda found: tuple(

@@ -125,7 +125,7 @@ def test_the_smaller_id_resolves_an_epoch_collision() -> None:
 
 
 def test_a_chain_of_meets_connects_all_nodes() -> None:
-    """Each node meets only the next one, and all start with config epoch 0."""
+    """All nodes find each other if each meets only the next one, starting from config epoch 0."""
     world = World(seed=3, primaries=8, replicas=0)
     for one, other in zip(world.members, world.members[1:], strict=False):
         address = (other.host, other.port, other.port + 10_000, True)

@@ -64,7 +64,7 @@ def test_the_replica_with_an_aof_is_chosen() -> None:
 
 
 def test_a_replica_that_ignores_the_request_is_passed_over(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A Redis replica does that."""
+    """A primary that shuts down skips a replica, such as a Redis one, that will not take over."""
     monkeypatch.setattr(manual_failover, "on_primary_request", lambda cluster, primary: None)
     text = """
         at 4s stop a1

@@ -1,4 +1,4 @@
-"""Each piece of safety state is changed in one module only, so that module shows all changes."""
+"""Each attribute that cluster safety depends on is assigned in only one module."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The keys of lost slots are hidden, deleted in slices, and never mistaken for current data."""
+"""Keys in slots that a node has lost are hidden, deleted gradually, and never served again."""
 
 from __future__ import annotations
 

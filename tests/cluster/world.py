@@ -176,7 +176,7 @@ class StubNode:
             assert self.routes == self.served(), "the routes changed without RoutesChanged"
 
     def served(self) -> tuple[int, int]:
-        """Return the slots served to all clients, and those served to READONLY clients."""
+        """Return the slots that this node serves to all clients, and those for READONLY clients."""
         return stable_slots(self.cluster), stable_slots(self.cluster, for_reads=True)
 
     def persist(self) -> None:

@@ -21,7 +21,7 @@ def fill(twin: Twin) -> None:
 
 
 def modified(twin: Twin, *args: object) -> None:
-    """Run a command and compare how much it adds to the dirty counter."""
+    """Run a command on both servers, and compare how many changes each counts for it."""
 
     def count() -> int:
         found = re.search(rb"rdb_changes_since_last_save:(\d+)", twin.real("INFO", "persistence"))

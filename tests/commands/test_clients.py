@@ -564,7 +564,7 @@ def test_slowlog_redacts_secrets(client: EngineClient) -> None:
 
 
 def test_kill_filters_by_maxage(client: EngineClient) -> None:
-    """MAXAGE is new in Redis 7.4."""
+    """CLIENT KILL accepts the MAXAGE filter, which is new in Redis 7.4."""
     client.clock.advance(5000)
     young = client.another()
     client.clock.advance(4999)
@@ -579,7 +579,7 @@ def test_kill_filters_by_maxage(client: EngineClient) -> None:
 
 
 def test_list_counts_watched_keys(client: EngineClient) -> None:
-    """New in Redis 7.4."""
+    """CLIENT LIST shows the number of watched keys, as Redis does since 7.4."""
     assert described(client)["watch"] == "0"
     client("WATCH", "a", "b")
     assert described(client)["watch"] == "2"

@@ -58,7 +58,7 @@ class SlowClock(ManualClock):
 
 
 def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
-    """Fill a database that takes many slices to free."""
+    """Fill a database with so many keys that freeing it lazily takes many steps."""
     client("MSET", *(word for n in range(5000) for word in (n, n)))
     lazyfree = client.engine.lazyfree
     monkeypatch.setattr(lazyfree, "_clock", SlowClock())

@@ -58,7 +58,7 @@ def request(entry: Entry, arguments: int) -> bytes:
 
 
 def ours(client: EngineClient, wire: bytes) -> bytes:
-    """Return the reply, or nothing if the client blocks."""
+    """Send an encoded request to pyredis; return the raw reply, or b"" if the client blocks."""
     client.engine.begin_batch()
     client.engine.feed(client.session, wire)
     return client.take()

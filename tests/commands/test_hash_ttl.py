@@ -83,7 +83,7 @@ def test_missing_key_has_no_fields(client: EngineClient) -> None:
 def test_hexpire_honors_its_conditions(
     client: EngineClient, condition: str, volatile: str, persistent: int
 ) -> None:
-    """A field without TTL counts as one with an infinite TTL."""
+    """HEXPIRE honors NX, XX, GT and LT. A field without a TTL counts as having an infinite one."""
     do(client, "HSET h a 1 b 2")
     replies = []
     for seconds in (99, 100, 101):
@@ -387,7 +387,10 @@ def test_field_ttl_commands_emit_events_and_are_propagated(client: EngineClient)
 
 
 def test_dirty_counter_counts_changes(client: EngineClient) -> None:
-    """The amount matters only to `save` and INFO; whether it is zero also matters to the AOF."""
+    """Commands for field TTLs add the right amount to the server's count of changes.
+
+    The amount matters only to `save` and INFO; whether it is zero also matters to the AOF.
+    """
     do(client, "HSET h a 1 b 2")
     for request, dirty in (
         ("HEXPIRE h 5 FIELDS 3 a b x", 2),

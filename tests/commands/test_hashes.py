@@ -29,7 +29,7 @@ seeds = st.integers(0, 99)
 
 
 class HashModel(RuleBasedStateMachine):
-    """Exercises every method while a SCAN is in progress."""
+    """A Hypothesis state machine that compares ``Hash`` with a dict, also during a scan."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -144,7 +144,7 @@ def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
 
 
 def both_versions(twin: Twin) -> Iterator[int]:
-    """Yields once in RESP2, once in RESP3."""
+    """Run the test twice, with both servers in RESP2 and then in RESP3."""
     yield 2
     twin.real("HELLO", 3)
     twin.ours.session.resp3 = True

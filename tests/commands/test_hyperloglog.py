@@ -314,7 +314,7 @@ def test_wrong_type_errors_match_redis(twin: Twin) -> None:
 
 
 def dirt_of(twin: Twin, *args: object) -> None:
-    """Run a command and compare what it adds to the dirty, hit and miss counters."""
+    """Run a command on both servers, and compare the changes, hits and misses that they count."""
 
     def figures() -> tuple[bytes, ...]:
         info = twin.real("INFO", "everything")

@@ -14,7 +14,7 @@ OURS = (b"display_text", b"notes")
 
 
 def skeleton(reply: Any) -> Any:
-    """Return the types in a reply, without the entries for ``OURS``."""
+    """Return the types in a reply, without the fields that only one of the two servers has."""
     if isinstance(reply, tuple) and reply[0] == "map":
         pairs = [(key, value) for key, value in reply[1] if key not in OURS]
         return ("map", [(key, skeleton(value)) for key, value in pairs])

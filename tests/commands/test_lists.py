@@ -26,7 +26,9 @@ fills = st.sampled_from([-1, 3, 16, 1000])
 
 
 class ListModel(RuleBasedStateMachine):
-    """Every method compared with the model, under a changing size limit."""
+    """A Hypothesis state machine that compares ``List`` with a Python list as size limits
+    change.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -296,7 +298,7 @@ def test_lpos_matches_redis(twin: Twin) -> None:
 
 
 def test_minimum_integer_is_rejected_as_rank_and_count(client: EngineClient) -> None:
-    """New in 7.2."""
+    """The smallest 64-bit integer is rejected as a rank or count, as in Redis since 7.2."""
     bounds = (
         b"ERR value is out of range, value must between -9223372036854775807 "
         b"and 9223372036854775807"

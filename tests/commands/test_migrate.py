@@ -50,8 +50,9 @@ def address(client: WireClient) -> tuple[str, int]:
     ],
 )  # fmt: skip
 def test_migrating_one_key_matches_redis(source: Twin, target: WireClient, options: str) -> None:
-    """The invalid database is tried before a valid nonzero one, as redis-server caches
-    connections.
+    """MIGRATE of a single key gives the same results from pyredis as from redis-server.
+
+    The invalid database is tried before a valid nonzero one, as redis-server caches connections.
     """
     source("SET", "a", "1")
     request = ["MIGRATE", *address(target), *options.split()]

@@ -42,7 +42,7 @@ seeds = st.integers(0, 99)
 
 
 class SetModel(RuleBasedStateMachine):
-    """Exercises every method while a SCAN is in progress."""
+    """A Hypothesis state machine that compares ``Set`` with a Python set, also during a scan."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -227,7 +227,7 @@ def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
 
 
 def both_versions(twin: Twin) -> Iterator[int]:
-    """Yields once in RESP2, once in RESP3."""
+    """Run the test twice, with both servers in RESP2 and then in RESP3."""
     yield 2
     twin.real("HELLO", 3)
     twin.ours.session.resp3 = True
@@ -497,7 +497,9 @@ def test_dirty_counter_counts_changes(client: EngineClient) -> None:
 
 
 def test_a_million_source_sets_do_not_crash_the_server() -> None:
-    """Deeply nested iterators would overflow the C stack."""
+    """A set operation on a million keys must not nest iterators, which would overflow the
+    C stack.
+    """
     members = [b"a", b"b"]
     assert list(filter_members(members, [{b"a", b"c"}] * 1_000_000)) == [b"a"]
     assert list(filter_members(members, [{b"a", b"c"}] * 1_000_000, wanted=False)) == [b"b"]

@@ -14,7 +14,10 @@ LATER = "9" * 12  # longer than the idle time of any entry
 
 @pytest.fixture
 def group(twin: Twin) -> Twin:
-    """Group g of stream s: a and b each have four pending entries, two of them deleted."""
+    """Create stream s with group g, whose consumers a and b each have four pending entries.
+
+    Two of the pending entries have been deleted from the stream.
+    """
     for number in range(1, 11):
         twin("XADD", "s", f"{number}-0", "f", number)
     twin("XGROUP", "CREATE", "s", "g", "0")

@@ -1,4 +1,4 @@
-"""XDELEX and XACKDEL, and the same reference policies for trimming.
+"""XDELEX and XACKDEL, and the options KEEPREF, DELREF and ACKED when trimming a stream.
 
 The reference server, Redis 7.0, lacks them. The expectations follow the documentation and the tests
 of Redis 8.2.
@@ -120,13 +120,18 @@ def test_acked_waits_for_groups_that_have_not_read(two_groups: EngineClient) -> 
 
 
 def test_acked_deletes_if_there_are_no_groups(client: EngineClient) -> None:
-    """No group needs the entry. The tests of redis-py for Redis 8.2 expect the same."""
+    """ACKED deletes an entry of a stream without groups, as redis-py's tests for Redis
+    8.2 expect.
+    """
     client("XADD", "s", "1-0", "f", "v")
     assert client("XDELEX", "s", "ACKED", "IDS", 1, "1-0") == [1]
 
 
 def test_delref_removes_references_to_deleted_entries(two_groups: EngineClient) -> None:
-    """The reply, -1, is what the documentation's text suggests."""
+    """DELREF removes an already deleted entry from the pending lists.
+
+    The expected reply, -1, is what Redis' documentation suggests.
+    """
     client = two_groups
     client("XDEL", "s", "1-0", "2-0")
     assert client("XDELEX", "s", "DELREF", "IDS", 1, "1-0") == [-1]

@@ -22,7 +22,7 @@ ids = st.integers(0, 60)
 
 
 class PendingModel(RuleBasedStateMachine):
-    """Every method compared with a dict that is sorted for each query."""
+    """A Hypothesis state machine that compares a pending entries list with a plain dict."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -91,7 +91,10 @@ def test_pending_entries_behave_like_a_sorted_dict(monkeypatch: pytest.MonkeyPat
 
 @pytest.mark.slow
 def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
-    """Python hashes an integer modulo 2**61 - 1, so all of these IDs have the same integer hash."""
+    """Stream IDs that are chosen to have equal hashes do not slow down a consumer group.
+
+    Python hashes an integer modulo 2**61 - 1, so all of these IDs have the same integer hash.
+    """
     ids = [format_id(number * (2**61 - 1)) for number in range(1, 15_001)]
     started_s = time.process_time()
     for entry_id in ids:
@@ -108,7 +111,7 @@ def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
 
 
 def test_groups_are_freed_with_their_key(client: EngineClient) -> None:
-    """No reference cycle keeps them alive until the next garbage collection."""
+    """Deleting a stream frees its groups at once: no reference cycle keeps them alive."""
     client("XADD", "s", "1-1", "f", "v")
     client("XGROUP", "CREATE", "s", "g", "0")
     client("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")

@@ -25,7 +25,7 @@ def mask(reply: Any) -> Any:
 
 
 def both(twin: Twin, *request: Any) -> None:
-    """Compare what does not depend on time or version."""
+    """Run a command on both servers, and compare the fields that depend on no time or version."""
     assert mask(twin.ours(*request)) == mask(twin.real(*request))
 
 
@@ -55,7 +55,7 @@ def test_xinfo_replies_match_redis(twin: Twin, protocol: int) -> None:
 
 
 def test_xinfo_reports_seen_and_active_times(client: EngineClient) -> None:
-    """New in 7.2."""
+    """XINFO reports when a consumer was last seen and last active, as Redis does since 7.2."""
     start_ms = client.clock.now_ms()
     client("XADD", "s", "1-1", "f", "v")
     client("XGROUP", "CREATE", "s", "g", "0")

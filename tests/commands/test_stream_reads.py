@@ -11,7 +11,7 @@ from tests.support.observe import Observer
 
 
 def fill(twin: Twin | EngineClient, count: int, key: str = "s") -> None:
-    """Add entries 1-0, 2-0 ..."""
+    """Add entries with the IDs 1-0, 2-0 and so on to a stream."""
     for number in range(1, count + 1):
         twin("XADD", key, f"{number}-0", "field", number)
 
@@ -129,7 +129,7 @@ def test_reading_history_counts_as_a_delivery(twin: Twin) -> None:
 
 
 def test_empty_read_creates_the_consumer(client: EngineClient) -> None:
-    """New in Redis 7.2, like the time of the last successful read."""
+    """XREADGROUP creates the consumer even if it reads nothing, as Redis does since 7.2."""
     client("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
 
     def consumers() -> list[Any]:
@@ -383,7 +383,10 @@ def test_claim_interacts_with_noack_and_explicit_ids(pending: EngineClient) -> N
 
 
 def test_deleted_entries_cannot_be_claimed(pending: EngineClient) -> None:
-    """XCLAIM removes them from the pending list; that CLAIM does the same is an assumption."""
+    """XREADGROUP CLAIM drops deleted entries from the pending list instead of claiming them.
+
+    XCLAIM does so; that Redis' CLAIM option does the same is an assumption.
+    """
     client = pending
     client("XDEL", "s", "1-0", "3-0")
     assert [entry[0] for entry in claiming(client, "two", 0)] == [b"2-0"]
@@ -443,7 +446,9 @@ def test_blocked_claim_may_find_nothing(pending: EngineClient) -> None:
 
 
 def test_two_blocked_claimers_are_served_in_turn(client: EngineClient) -> None:
-    """One receives the new entry, and the other claims it once it has been idle long enough."""
+    """Of two clients blocked in XREADGROUP CLAIM, one gets the new entry; the other claims it
+    later.
+    """
     client("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
     one, two = client.another(), client.another()
     for each, name in ((one, "one"), (two, "two")):

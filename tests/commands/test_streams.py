@@ -27,7 +27,7 @@ UNUSUAL_IDS = [
 
 
 class StreamModel(RuleBasedStateMachine):
-    """Every method, against a dict from ID to content."""
+    """A Hypothesis state machine that compares ``Stream`` with a dict from ID to content."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -93,7 +93,7 @@ def test_the_type_behaves_like_a_dict() -> None:
 
 
 def fill(twin: Twin, count: int, key: str = "s", size: int = 3) -> None:
-    """Add entries 1-0, 2-0 ..."""
+    """Add entries with the IDs 1-0, 2-0 and so on to a stream."""
     for number in range(1, count + 1):
         twin("XADD", key, f"{number}-0", "field", "x" * size)
 

@@ -83,7 +83,10 @@ def test_set_compares_counters_by_their_text(client: EngineClient) -> None:
 
 
 def test_set_rejects_invalid_conditions(client: EngineClient) -> None:
-    """Rejecting a repeated comparison is our interpretation of the documentation."""
+    """SET rejects invalid uses of IFEQ and the other comparison options.
+
+    Rejecting a repeated comparison is our interpretation of the documentation.
+    """
     client("SET", "s", "hello")
     for options in ("IFEQ", "IFEQ a NX", "XX IFEQ a", "IFEQ a IFNE b", "IFEQ a IFEQ a", "IFEX a"):
         assert do(client, f"SET s new {options}") == SYNTAX

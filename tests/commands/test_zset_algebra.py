@@ -36,7 +36,7 @@ OPTIONS = [
 
 @pytest.fixture
 def filled(twin: Twin) -> Twin:
-    """Both servers with sorted sets, sets and a string."""
+    """Connections to redis-server and pyredis, both filled with sorted sets, sets and a string."""
     twin("ZADD", "x", "1", "a", "2", "b", "3", "c", "5", "7")
     twin("ZADD", "y", "10", "b", "-20", "c", "30", "d")
     twin("ZADD", "big", *(part for number in range(200) for part in (number, number)))

@@ -50,7 +50,10 @@ LIMITS = ["0 2", "1 2", "0 0", "2 -1", "-1 2", "100 2", "1 -7", "1 9223372036854
 
 @pytest.fixture
 def filled(twin: Twin) -> Twin:
-    """Both servers with a set of different scores, one of equal scores, and a string."""
+    """Connections to redis-server and pyredis, both with two sorted sets and a string.
+
+    One sorted set has different scores, the other equal scores.
+    """
     twin("ZADD", "z", *SCORED)
     twin("ZADD", "lex", *EQUAL)
     twin("SET", "text", "x")
@@ -90,7 +93,7 @@ def test_ranges_by_lex_match_redis(filled: Twin, ends: str) -> None:
 
 
 def test_lex_ranges_with_different_scores_match_redis(filled: Twin) -> None:
-    """Members whose lexicographic order matches their score order are found by name too."""
+    """Lexicographical ranges work with different scores if score order and member order agree."""
     filled("ZADD", "mixed", 1, "a", 2, "b", 3, "c")
     for low, high in (("[b", "(c"), ("(a", "+"), ("-", "[b"), ("[bb", "[bc"), ("(c", "+")):
         filled("ZRANGEBYLEX", "mixed", low, high)

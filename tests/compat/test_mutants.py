@@ -1,4 +1,4 @@
-"""The differential test detects wrong commands, even where Redis leaves much undefined.
+"""The differential test detects deliberately wrong replies, even of nondeterministic commands.
 
 Each mutant corrupts the reply of one command in one way. A few random sequences of that command,
 and of one that creates data for it, must expose it.
@@ -26,14 +26,14 @@ Lie = Callable[[Any], Any]
 
 
 def invent(reply: Any) -> Any:
-    """Replace one element."""
+    """Corrupt a reply by replacing one element with a value that was never stored."""
     if isinstance(reply, (list, SetReply)):
         return type(reply)([INVENTED, *list(reply)[1:]]) if reply else reply
     return INVENTED if isinstance(reply, bytes) else reply
 
 
 def swap(reply: Any) -> Any:
-    """Swap the value of the first member with that of another."""
+    """Corrupt a reply by swapping the value of its first member with that of another."""
     if isinstance(reply, dict) and len(reply) > 1:
         return dict(
             zip(reply, [*list(reply.values())[1:], next(iter(reply.values()))], strict=True)
@@ -44,22 +44,22 @@ def swap(reply: Any) -> Any:
 
 
 def drop(reply: Any) -> Any:
-    """Drop the last element."""
+    """Corrupt a reply by dropping its last element."""
     return type(reply)(list(reply)[:-1]) if isinstance(reply, (list, SetReply)) else reply
 
 
 def turn(reply: Any) -> Any:
-    """Reverse the order."""
+    """Corrupt a reply by reversing the order of its elements."""
     return reply[::-1] if isinstance(reply, list) else reply
 
 
 def later(reply: Any) -> Any:
-    """Increase the value."""
+    """Corrupt a positive integer reply, such as a TTL, by adding 10,000."""
     return reply + 10_000 if isinstance(reply, int) and reply > 0 else reply
 
 
 def one_more(reply: Any) -> Any:
-    """Off by one."""
+    """Corrupt a numeric reply by adding one."""
     return reply + 1 if type(reply) in (int, float) else reply
 
 
@@ -69,7 +69,7 @@ def in_scan(lie: Lie) -> Lie:
 
 
 def always(value: Any) -> Lie:
-    """Always give the same reply."""
+    """Return a function that replaces every reply of the same type as ``value`` with ``value``."""
     return lambda reply: value if isinstance(reply, type(value)) else reply
 
 
@@ -138,6 +138,6 @@ def test_sort_that_accepts_any_text_as_a_number_is_detected(
 
 
 def test_correct_commands_pass(judge: Judge) -> None:
-    """Otherwise the tests above would prove nothing."""
+    """Unmodified commands show no difference, so the other tests fail only for the injected bug."""
     names = sorted({word for row in MUTANTS for word in row[:2]})
     assert not is_found(judge, names)

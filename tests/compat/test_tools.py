@@ -65,7 +65,7 @@ def test_new_commands_have_the_version_of_their_spec() -> None:
 
 
 def test_the_matrix_is_up_to_date() -> None:
-    """Regenerate it with ``make coverage``."""
+    """COVERAGE.md matches the command table. Regenerate it with ``make coverage``."""
     assert coverage.page(coverage.matrix()) == coverage.FILE.read_text()
 
 

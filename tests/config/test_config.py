@@ -179,7 +179,7 @@ VALUES = {
 
 @pytest.mark.parametrize("name", VALUES)
 def test_value_parsing_matches_redis(name: str, real_redis: RealRedis) -> None:
-    """Acceptance, error message and the subsequent CONFIG GET are all the same."""
+    """CONFIG SET accepts the same values as Redis, with the same errors and CONFIG GET results."""
     redis, config = real_redis.client(), Config()
     before = redis("CONFIG", "GET", name)[1]
     config.set([(name, decode(before))])

@@ -289,7 +289,7 @@ def test_rewrite_replaces_lines_owned_by_other_components() -> None:
 
 
 def test_rewrite_replaces_sentinel_lines() -> None:
-    """Each line replaces an old line of the same option, and surplus lines are removed."""
+    """CONFIG REWRITE replaces each ``sentinel`` line in place, and removes surplus lines."""
     lines = ["sentinel monitor m 1.1.1.1 1 2", "sentinel auth-pass m x", "sentinel myid x", "foo"]
     own = [("sentinel myid", "sentinel myid y"), ("sentinel monitor", "sentinel monitor n 1 2 3")]
     own.append(("sentinel monitor", "sentinel monitor o 1 2 3"))

@@ -67,7 +67,7 @@ class Server:
 
 
 def changed(case: str) -> tuple[Disk, Server]:
-    """Apply the changes of a case, and return the rewritten files and the server."""
+    """Apply a test case's configuration changes; return the rewritten files and the server."""
     main, included, settings, users = CASES[case]
     disk = Disk({"/srv/redis.conf": main, "/srv/a.conf": included, "/srv/b.conf": "include a.conf"})
     server = Server(disk)

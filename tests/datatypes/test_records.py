@@ -201,7 +201,10 @@ def test_json_form_is_valid(server: EngineClient) -> None:
 
 
 def test_only_records_and_data_commands_know_the_classes_of_values() -> None:
-    """Any other module that imports such a class would miss a new type."""
+    """Only ``pyredis.datatypes`` and the data commands import value classes such as ``Hash``.
+
+    Any other module that did so would not handle a newly added type.
+    """
     homes = {cls.__module__: cls.__name__ for cls in registry.BY_CLASS}
     del homes["pyredis.types.strings"]  # generic code has fast paths for strings
     users = {

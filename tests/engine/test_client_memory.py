@@ -122,7 +122,7 @@ def test_large_request_counts_until_it_has_run() -> None:
 
 
 def names(word: str = "") -> list[str]:
-    """Return arguments, each preceded by a keyword if one is given."""
+    """Return 4,000 distinct command arguments, each preceded by the keyword ``word`` if given."""
     return [part for number in range(4000) for part in (word, f"{number:05}") if part]
 
 
@@ -145,7 +145,10 @@ def names(word: str = "") -> list[str]:
     ids=lambda requests: " ".join(requests[-1][:2]) if requests else "half a request",
 )
 def test_per_client_state_counts_toward_its_memory(requests: list[list[str]]) -> None:
-    """The estimate is within a factor of two; the payload alone would be a tenth or less."""
+    """The memory estimate for a client's state is within a factor of two of the real size.
+
+    Counting only the bytes of its strings would give a tenth or less.
+    """
     client = new_client()
     wire = b"".join(encode_command(to_argv(tuple(request))) for request in requests)
     if not requests:

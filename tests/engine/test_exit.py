@@ -162,7 +162,7 @@ def test_replica_sends_no_ack_after_exit(how: str) -> None:
 
 
 def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
-    """Their requests arrive before loading fails, and are read in the same loop iteration."""
+    """Requests that are read in the loop iteration in which loading fails see no empty dataset."""
     server = SimServer(SimDisk())
     engine = server.engine
     loop = asyncio.new_event_loop()

@@ -117,7 +117,9 @@ def test_long_pipeline_yields_to_other_connections(node: Node) -> None:
 
 
 def test_half_closed_client_receives_all_replies(node: Node) -> None:
-    """This also holds if EOF is read in the batch that runs the last requests."""
+    """A client that half-closes gets all its replies, even if EOF arrives with its last
+    requests.
+    """
     for _ in range(10):
         client = node.client()
         client.socket.sendall(pipeline(*["DEBUG SLEEP 0.011"] * 4))

@@ -59,7 +59,7 @@ BEYOND: Final = (
 
 
 class InjectedError(Exception):
-    """The injected exception."""
+    """The exception that these tests inject into the server's functions."""
 
 
 def called(frame: FrameType) -> str:

@@ -17,7 +17,7 @@ from tests.support import EngineClient, new_client
 
 
 def names(client: EngineClient) -> list[str]:
-    """Return the gates of a client's session, in order."""
+    """Return the names of the checks that a client's commands must pass, in order."""
     return [gate.__name__ for gate in client.session.gates]
 
 
@@ -65,7 +65,7 @@ def test_some_modes_only_disable_the_hot_path(client: EngineClient) -> None:
 
 
 def full(engine: Any, session: Any, entry: Any, argv: list[bytes]) -> Any:
-    """A gate that mimics the maxmemory check."""
+    """Reject commands as the ``maxmemory`` check does on a full server."""
     return Error("OOM no") if "denyoom" in flags_of(engine, session, entry, argv) else None
 
 

@@ -1,4 +1,4 @@
-"""The hot path and the general path behave identically."""
+"""The optimized request loop (hot path) and the general one behave identically."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def test_whole_and_bytewise_input_have_the_same_outcome(
 
 
 class Recorder:
-    """A feed that records what it receives."""
+    """A stand-in for the AOF or a replica that records the propagated commands."""
 
     kind = "aof"
 

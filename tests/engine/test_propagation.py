@@ -42,7 +42,7 @@ def test_stream_matches_redis(judge: Judge, steps: list[Step]) -> None:
 
 
 def test_example_sequence_produces_the_expected_stream(client: EngineClient) -> None:
-    """An explicit example, without redis-server, of what the corpus checks."""
+    """A fixed command sequence produces the expected replication stream; needs no redis-server."""
     tap = FeedTap()
     client.engine.feeds.append(tap)
     client.engine.update_observers()

@@ -22,7 +22,10 @@ ways = st.sampled_from(["put", "replace", "store", "store_all"])
 
 
 class KeyspaceTwin(RuleBasedStateMachine):
-    """The model is one dict per database, from key to (value, expiry time or None)."""
+    """A Hypothesis state machine that compares the keyspace with a simple model.
+
+    The model is one dict per database, from key to (value, expiry time or None).
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -155,7 +158,7 @@ TestKeyspaceTwin = KeyspaceTwin.TestCase
 
 @pytest.fixture
 def db() -> Database:
-    """A database at a fixed time."""
+    """A database whose clock stands still."""
     ks = Keyspace(1, random.Random(1))
     ks.set_time(1_700_000_000_000, 0)
     return ks.dbs[0]

@@ -188,7 +188,7 @@ def test_cycle_deletes_expired_fields_that_are_never_accessed(client: EngineClie
 
 
 def test_cycle_rechecks_a_deadline_before_deleting(client: EngineClient) -> None:
-    """Changed deadlines, deleted fields or hashes, and replaced values cause no events."""
+    """Active expiry ignores a field whose TTL has changed, or that was deleted or replaced."""
     client("HSET", "later", "a", 1)
     client("HSET", "gone", "a", 1, "b", 1)
     client("HSET", "string", "a", 1)
@@ -209,7 +209,7 @@ def test_cycle_rechecks_a_deadline_before_deleting(client: EngineClient) -> None
 
 
 def test_cycle_time_is_bounded(client: EngineClient) -> None:
-    """When time is up, the cycle stops after one page of fields, and fast cycles continue."""
+    """When its time is up, active expiry stops after one page of fields, and resumes later."""
     count = 20 * PAGE_FIELDS
     for n in range(0, count, 100):
         names = [f"f{n + more}" for more in range(100)]
@@ -283,7 +283,7 @@ class FieldExpiryModel(RuleBasedStateMachine):
                 del self.ends_ms[field], self.values[field]
 
     def deadline_ms(self, span_ms: int) -> int:
-        """A TTL of 0 deletes immediately; any other TTL includes its last millisecond."""
+        """Return the expiration time for a TTL: 0 deletes at once; others include their last ms."""
         return self.client.clock.now_ms() + (span_ms or -1)
 
     def do(self, *args: object) -> Any:

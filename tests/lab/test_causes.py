@@ -63,7 +63,7 @@ def violation(outcome: Outcome, kind: str = "lost-write") -> str:
 
 
 def deletes(name: str) -> Plant:
-    """Return a defect by which a server deletes the ledgers and propagates the deletion."""
+    """Return an injectable bug: a server deletes the clients' writes and propagates that."""
 
     def plant(simulation: Simulation) -> None:
         node = simulation.nodes[name]
@@ -81,7 +81,7 @@ def deletes(name: str) -> Plant:
 
 
 def follows(name: str, primary: str | None) -> Plant:
-    """Return a defect by which a server changes its role without a command."""
+    """Return an injectable bug: a server changes its role without a command."""
 
     def plant(simulation: Simulation) -> None:
         node = simulation.nodes[name]

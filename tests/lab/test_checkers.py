@@ -23,7 +23,7 @@ load w to a rate 20 until 8s mix strings,lists wait 1 100ms
 
 
 def broken(plant: Callable[[Simulation], None], text: str = "", at_s: int = 4) -> Violation:
-    """Return the first violation of a run in which ``plant`` is called at ``at_s`` seconds."""
+    """Return the first violation of a run in which ``plant`` injects a bug at ``at_s`` seconds."""
     simulation = Simulation(parse_scenario(BASE + text + "\nend 12s"), 1)
     simulation.world.at(at_s * US_PER_S, plant, simulation)
     outcome = simulation.run()

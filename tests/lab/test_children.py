@@ -14,7 +14,7 @@ from pyredis.ports.system import ChildEnd, Report
 
 
 class Parent:
-    """The parent process: a world, a disk and ``SimChildren``."""
+    """A stand-in for a server process, with virtual time, a disk and simulated child processes."""
 
     def __init__(self) -> None:
         self.world = World(1)

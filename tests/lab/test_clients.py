@@ -1,4 +1,4 @@
-"""Simulated clients: their workload, ledger writes and reconnection."""
+"""Simulated clients: their workload, their numbered writes, and reconnection."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ LINK = "b INFO replication master_link_status"
 
 
 def run(text: str) -> None:
-    """Run a scenario that must pass, and that must survive being printed and parsed."""
+    """Run a scenario that must pass, and check that it is unchanged by printing and parsing."""
     scenario = parse_scenario(render(parse_scenario(PAIR + text)))
     outcome = Simulation(scenario, 1).run()
     assert outcome.succeeded, outcome.violations[0]

@@ -29,7 +29,7 @@ from tests.lab.test_causes import (
 
 
 def unobserved(name: str, *argv: str) -> Plant:
-    """Return a defect by which a server executes a command that the checkers do not see."""
+    """Return an injectable bug: a server executes a command that the checkers do not see."""
 
     def plant(simulation: Simulation) -> None:
         node = simulation.servers[name]
@@ -41,7 +41,7 @@ def unobserved(name: str, *argv: str) -> Plant:
 
 
 def stops_replicating(name: str) -> Plant:
-    """Return a defect by which a server's stream stops although the connections stay open."""
+    """Return an injectable bug: a server stops replicating although its connections stay open."""
 
     def plant(simulation: Simulation) -> None:
         for endpoint in simulation.nodes[name].host.endpoints:

@@ -38,10 +38,10 @@ class Watcher:
         self.cron()
 
     def begin_batch(self) -> None:
-        """Do nothing."""
+        """Do nothing: this program needs no preparation before it handles events."""
 
     def end_batch(self) -> None:
-        """Do nothing."""
+        """Do nothing: this program has no work left after it has handled events."""
 
     def emit(self) -> None:
         """Do nothing: output is sent at once."""
@@ -103,7 +103,7 @@ class Client:
         self.data = b""
 
     def opened(self, endpoint: Endpoint) -> None:
-        """Do nothing."""
+        """Do nothing: the client only waits for data once it is connected."""
 
     def received(self, endpoint: Endpoint, data: bytes) -> None:
         self.data += data
@@ -116,7 +116,7 @@ class Client:
 
 
 class Pair:
-    """A data server and its watcher."""
+    """A simulated data server, and a program that polls it with ROLE."""
 
     def __init__(self) -> None:
         self.world, self.trace = World(1), Trace()

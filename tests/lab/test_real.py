@@ -72,7 +72,7 @@ def test_the_same_scenario_holds_on_real_processes_and_in_the_simulator(tmp_path
 
 
 def run(text: str, patience_s: float = PATIENCE_S) -> Outcome:
-    """Run a scenario, on redis-server if available: it starts faster, and the lab is under test."""
+    """Run a scenario on real processes, using redis-server if available, as it starts faster."""
     scenario = parse_scenario(text)
     programs = dict.fromkeys(scenario.nodes, (REDIS_SERVER,)) if REDIS_SERVER else {}
     return run_real(scenario, 1, Setup(programs=programs, patience_s=patience_s))

@@ -1,4 +1,4 @@
-"""The report of a campaign."""
+"""The statistics that are reported after many random simulation runs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from pyredis.lab.scenario.model import Scenario
 
 
 def report_of(seeds: int, applied: int) -> CampaignReport:
-    """Return a report in which the check "rare" applies in ``applied`` seeds; seed 0 has losses."""
+    """Return statistics of runs in which a check named "rare" applied in ``applied`` runs.
+
+    The run with seed 0 has lost writes.
+    """
     report = CampaignReport()
     for seed in range(seeds):
         outcome = Outcome(seed, Scenario(""))

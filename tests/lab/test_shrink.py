@@ -72,7 +72,7 @@ def test_a_shrunk_scenario_can_be_parsed() -> None:
 
 
 def planted(scenario: Scenario) -> Outcome:
-    """Return a failure if the scenario pauses a, kills b and has a client."""
+    """Stand in for a simulation that fails if the scenario pauses a, kills b and has a client."""
     words = [step.words for step in scenario.steps]
     outcome = Outcome(5, scenario)
     if ("pause", "a") in words and ("kill", "b") in words and scenario.loads:

@@ -339,7 +339,7 @@ def test_set_maxmemory_warns(client: EngineClient) -> None:
 
 @pytest.fixture
 def full(twin: Twin) -> Iterator[Twin]:
-    """Both servers, with some keys and no free memory."""
+    """Connections to redis-server and pyredis, both with some keys and no free memory."""
     twin("MSET", "k", "v", "n", 1)
     twin("RPUSH", "list", "a", "b")
     twin("CONFIG", "SET", "maxmemory", 1)

@@ -1,4 +1,4 @@
-"""Memory accounting: updated by every write, complete after a census, and close to reality."""
+"""Memory accounting: updated by every write, complete after the initial scan, and realistic."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ score = st.integers(-9, 9)
 
 
 def made(name: str, *parts: Any) -> st.SearchStrategy[tuple[Any, ...]]:
-    """A strategy for the named command; a list among the drawn arguments is spliced in."""
+    """Return a Hypothesis strategy for a command; a generated list becomes several arguments."""
     strategies = [part if isinstance(part, st.SearchStrategy) else st.just(part) for part in parts]
 
     def flat(args: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -132,7 +132,7 @@ def test_ledger_equals_a_full_recount(before: Any, during: Any, after: Any) -> N
     account = MemoryAccounting(client.engine.ks, client.clock)
     client.node.account = account
     account.enable()
-    for command in during:  # between two slices of the census
+    for command in during:  # between two slices of the initial scan
         client(*command)
         for db in client.engine.ks.dbs:
             if db.ledger.pending:

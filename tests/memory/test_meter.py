@@ -40,7 +40,7 @@ def on_a_machine(client: EngineClient) -> Machine:
 
 
 def many(client: EngineClient) -> None:
-    """Write more keys than a single estimate measures exactly."""
+    """Write so many keys that the server estimates their memory instead of measuring it."""
     client("MSET", *(part for number in range(10_001) for part in (f"k{number}", "")))
 
 

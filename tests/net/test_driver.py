@@ -244,7 +244,10 @@ def test_old_address_of_an_unresolvable_name_is_not_used(
 def test_result_of_a_slow_lookup_serves_the_next_attempt(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each attempt times out before its lookup ends, as with a short repl-timeout."""
+    """A DNS lookup that outlasts one connection attempt is used by the next attempt.
+
+    Each attempt times out before its lookup ends, as with a short repl-timeout.
+    """
     monkeypatch.setattr("pyredis.net.driver.LATE_ANSWER_S", 60)
     gate = threading.Semaphore(0)
     resolver(monkeypatch, ["127.0.0.1"], gate)
@@ -415,7 +418,7 @@ def authority() -> trustme.CA:
 
 @pytest.fixture
 def tls_bench(bench: Bench, authority: trustme.CA, tmp_path: Path) -> Bench:
-    """A driver configured like a node with tls-replication and its own certificate."""
+    """A link driver on its own event loop, set up with tls-replication and a certificate."""
     node = authority.issue_cert("node.example")
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     node.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")

@@ -335,7 +335,7 @@ def test_port_in_use_stops_the_server() -> None:
 
 @pytest.mark.pure
 def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A socket pair simulates a client on another machine."""
+    """Protected mode rejects a client on another machine, which a socket pair simulates."""
     import asyncio
 
     from pyredis.net import server as net
@@ -367,7 +367,7 @@ def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_asyncio_poller_serves_clients() -> None:
-    """This is the fallback for platforms without epoll, on a plain asyncio loop."""
+    """Clients are served on a plain asyncio loop, the fallback for platforms without epoll."""
     import asyncio
 
     from pyredis.net import poller

@@ -190,7 +190,7 @@ def test_asyncio_clients_close_without_waiting(tls_node: TLSNode, certificates: 
 def test_server_sends_close_notify_before_closing_tcp(
     certificates: Path, trusting: ssl.SSLContext
 ) -> None:
-    """Without a close_notify, reading would raise, because the data might be truncated."""
+    """The server ends TLS with close_notify; otherwise the client would suspect truncated data."""
     node = TLSNode(certificates, "--tls-auth-clients", "no")
     try:
         leaving, killed, left = (node.tls_client(trusting) for _ in range(3))

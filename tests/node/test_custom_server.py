@@ -51,7 +51,7 @@ class Caller:
 
 
 class Listener(Node):
-    """The server that hosts two such machines."""
+    """A server with two state machines, each of which sends a request and records the reply."""
 
     def __init__(self, engine: Engine, host: str) -> None:
         super().__init__(engine)

@@ -38,7 +38,7 @@ APPLICATION_RIGHTS: Final = "~app:* +@read +@write +@connection +cluster|slots +
 
 
 class Settings:
-    """The directives and client options for a set of setting names."""
+    """The directives and client options that enable a combination of features under test."""
 
     def __init__(self, names: Iterable[str], folder: Path) -> None:
         self.names = frozenset(names)
@@ -55,7 +55,7 @@ class Settings:
         return name in self.names
 
     def listener(self, port: int) -> Iterator[str]:
-        """Directives for every kind of server."""
+        """The configuration directives that apply to every kind of server."""
         if self.password:
             yield f"requirepass {SECRET}"
         if "TLS" in self:

@@ -43,7 +43,7 @@ KINDS: Final[dict[str, Callable[[], EngineClient]]] = {
 
 
 def requests(entry: Entry, rng: Random) -> Iterator[list[bytes]]:
-    """The shortest request with two kinds of filler, and two drawn from the command's synopsis."""
+    """Yield test requests for a command: two with the fewest arguments, and two random ones."""
     words = entry.spec.name.encode().split()
     for filler in (b"1", NAME.encode()):
         yield [*words, *[filler] * (entry.arity_min - len(words))]

@@ -28,7 +28,7 @@ OPERATIONS: Final[dict[type[Deployment], tuple[str, ...]]] = {
 
 
 class Application:
-    """Writes keys in all shards, and remembers them."""
+    """A client that writes keys in all shards, and remembers them for later checks."""
 
     def __init__(self, deployment: Deployment) -> None:
         self.deployment = deployment

@@ -72,7 +72,10 @@ STREAMS = {
 
 @pytest.mark.parametrize("commands", STREAMS.values(), ids=STREAMS.keys())
 def test_stream_round_trips(twin: Twin, commands: list[str]) -> None:
-    """This holds in pyredis and in Redis, for any deletions and counter values."""
+    """A stream rewritten as commands is restored exactly, by pyredis and by Redis.
+
+    This holds for any deletions and counter values.
+    """
     client = twin.ours
     for command in commands:
         client(*command.split())

@@ -81,7 +81,7 @@ def test_history_files_are_deleted_as_soon_as_allowed() -> None:
 
 
 def kept_history() -> SimServer:
-    """Return a server that has not deleted its history files."""
+    """Return a server that has not deleted the AOF files that a rewrite made obsolete."""
     server = SimServer(SimDisk(), aof_disable_auto_gc="yes")
     server("SET", "a", 1)
     rewrite(server)

@@ -46,7 +46,7 @@ def test_rewrite_preserves_the_data() -> None:
 
 
 def test_a_crash_at_any_point_of_a_rewrite_loses_nothing() -> None:
-    """The process crashes at each disk operation in turn."""
+    """No data are lost, at whichever disk operation of an AOF rewrite the process crashes."""
     for cut in range(40):
         server = SimServer(SimDisk())
         server("RPUSH", "a", 1)

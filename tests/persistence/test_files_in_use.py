@@ -83,7 +83,7 @@ def test_directory_can_change_during_a_background_save(
 
 
 def movable(old: Path, new: Path, monkeypatch: pytest.MonkeyPatch) -> SimServer:
-    """A server in the old directory; CONFIG SET dir moves it to the new one."""
+    """A server with two directories, so that CONFIG SET dir can move it from one to the other."""
     old.mkdir()
     new.mkdir()
     monkeypatch.chdir(old)
@@ -181,7 +181,10 @@ def test_forced_shutdown_with_unwritten_changes_exits_with_an_error() -> None:
 
 
 def test_shutdown_is_refused_before_the_first_base_is_started() -> None:
-    """The rewrite is waiting for another child, so the files on disk do not hold the data yet."""
+    """SHUTDOWN is refused while the first AOF rewrite still waits for another child process.
+
+    The files on disk do not hold the data yet.
+    """
     server = SimServer(SimDisk(), appendonly="no")
     server("SET", "a", "1")
     server("BGSAVE")

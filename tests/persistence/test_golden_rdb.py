@@ -35,7 +35,7 @@ PENDING = "01" + ID + TIME + "01"
 
 
 def stream(version: int) -> str:
-    """Return the body of the stream in format version 1 to 5."""
+    """Return the RDB encoding of a sample stream, in one of the format versions 1 to 5."""
     entry_ids = "0500" + "0600" + "02" if version > 1 else ""
     entries_read = "01" if version > 1 else ""
     active = TIME if version > 2 else ""

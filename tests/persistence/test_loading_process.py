@@ -53,7 +53,7 @@ def loading(client: WireClient) -> dict[str, str]:
 
 
 def both(folder: Path) -> Iterator[tuple[RealRedis | Node, WireClient]]:
-    """Yield each server in turn, while it is loading."""
+    """Yield redis-server and pyredis in turn, each while it is loading its data."""
     with real(folder, *SLOWLY) as theirs:
         yield theirs, theirs.client()
     with running(folder, *SLOWLY, wait=False) as ours:

@@ -98,7 +98,7 @@ def test_manifest_follows_the_steps_of_a_rewrite() -> None:
 
 
 def test_names_in_the_history_are_not_reused() -> None:
-    """Otherwise a new incremental file would be deleted as history."""
+    """A new AOF file never gets the name of an obsolete one, or it would be deleted with it."""
     left = decode(b"file a.2.base.rdb seq 2 type b\nfile a.7.incr.aof seq 7 type h\n")
     assert left.with_increment("a").increments[-1].name == "a.8.incr.aof"
 

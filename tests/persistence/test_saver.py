@@ -643,7 +643,7 @@ def test_a_fork_that_fails_leaves_nothing_open(
 
 
 def test_rdb_file_of_redis_is_loaded(real_redis: RealRedis) -> None:
-    """The file is loaded into an in-process engine."""
+    """An in-process engine loads an RDB file that redis-server has written."""
     real = real_redis.client()
     real("FLUSHALL")
     real("MSET", "a", 1, "b", "two")

@@ -55,7 +55,7 @@ def test_only_the_first_argument_can_be_a_flag() -> None:
 
 
 def test_startup_text_is_logged_once() -> None:
-    """It is an ordinary log line, or several human-readable lines if the logo is enabled."""
+    """The startup message appears once: as a log line, or as a banner if the logo is enabled."""
     for logo, first in (("no", "Running mode=standalone, port="), ("yes", "Running in standalone")):
         with running("--save", "", "--always-show-logo", logo) as node:
             for text in (first, "Server initialized", "Ready to accept connections"):
@@ -76,7 +76,7 @@ def test_server_does_not_start_without_a_listener(options: list[str], tmp_path: 
 
 
 def test_missing_config_file_is_reported_in_the_log(tmp_path: Path) -> None:
-    """Test harnesses that start servers watch standard output."""
+    """A missing configuration file is reported on standard output, which test harnesses watch."""
     path = tmp_path / "redis.conf"
     for missing in (path, tmp_path / "included.conf"):
         end = run(str(path))
@@ -88,7 +88,7 @@ def test_missing_config_file_is_reported_in_the_log(tmp_path: Path) -> None:
 
 
 def test_empty_config_file_name_is_ignored() -> None:
-    """A shell script passes an empty name when its variable is unset."""
+    """An empty configuration file name, as from an unset shell variable, is ignored."""
     end = run("", "--port", "0")
     assert "Configured to not listen anywhere" in end.stdout
 
@@ -234,7 +234,7 @@ def test_signals_shut_down_gracefully(name: str) -> None:
 
 
 def test_signal_after_shutdown_does_nothing() -> None:
-    """At this point the process is waiting to restart."""
+    """A signal has no effect on a process that has shut down and is waiting to restart."""
     with running("--save", "") as node:
         node.client().send("DEBUG", "RESTART", 100_000)
         node.wait_for("bye bye")

@@ -17,7 +17,7 @@ def lower(byte: int, nocase: bool) -> int:
 
 
 def match_slowly(pattern: bytes, text: bytes, nocase: bool = False) -> bool:
-    """Match one byte at a time, with full backtracking."""
+    """Match a glob pattern by simple backtracking, as a reference for the real matcher."""
     if not pattern or not text:
         return not text and not pattern
     kind, rest, byte = pattern[:1], pattern[1:], text[0]

@@ -321,7 +321,10 @@ def test_rdb_del_sync_files_keeps_files_when_persistence_is_on() -> None:
 def test_snapshot_with_an_invalid_stream_database_is_accepted(
     stream_db: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The stream selects a database before its next command, so the snapshot is usable."""
+    """A replica accepts a snapshot whose ``repl-stream-db`` field is invalid.
+
+    The replication stream selects a database before its next command, so the snapshot is usable.
+    """
     original = Replication.aux_fields
     monkeypatch.setattr(
         Replication, "aux_fields", lambda role: {**original(role), "repl-stream-db": stream_db}

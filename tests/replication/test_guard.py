@@ -10,7 +10,7 @@ from tests.support.disks import MemoryDisk
 
 
 class Primary:
-    """A guard, and a stub of the node that it observes."""
+    """A ``StartupGuard`` under test, with a stub of the primary that it protects."""
 
     def __init__(self, disk: MemoryDisk, keys: int = 0, **settings: str) -> None:
         self.config = Config()

@@ -96,7 +96,10 @@ def test_refusal_of_a_partial_resync_states_its_reason() -> None:
 def test_partial_resync_requires_a_common_history(
     forked_at: int, more: int, lost: int, asked: int, which: str
 ) -> None:
-    """Compare with a model that stores both streams in full and tracks the bytes retained."""
+    """A partial resync is allowed only if the replica's stream is a prefix of the primary's.
+
+    The model stores both streams in full, and tracks the bytes that the backlog retains.
+    """
     origin = [("origin", number) for number in range(1, forked_at + 1)]
     ours = origin + [("ours", number) for number in range(forked_at + 1, forked_at + more + 1)]
     beyond = [("origin", number) for number in range(forked_at + 1, 200)]

@@ -50,7 +50,7 @@ def world() -> Iterator[World]:
 
 @pytest.fixture
 def pair(shared: World, kinds: tuple[str, str]) -> tuple[Server, Server]:
-    """Both servers, empty and not replicating; the first one is to be the primary."""
+    """A redis-server and a pyredis, empty and not replicating; the first is to be the primary."""
     by_kind = {each.kind: each for each in shared.servers}
     for each in shared.servers:
         each("REPLICAOF", "NO", "ONE")

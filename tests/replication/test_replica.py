@@ -613,7 +613,7 @@ EVENTS += ["stale", "back", "on"]
 @settings(max_examples=300)
 @given(st.lists(st.sampled_from([*EVENTS, *WORDS]), max_size=40))
 def test_invariants_hold_for_any_sequence_of_events(events: list[str | bytes]) -> None:
-    """At most one link exists, a closed link is never used, and a next step is always due."""
+    """After any events, a replica has at most one link, uses no closed one, and is never stuck."""
     machine, now_ms = Replica(StubServer()), START_MS
     link: int | None = None
     is_open = held = False

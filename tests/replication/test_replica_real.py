@@ -42,7 +42,10 @@ GETACK = b"$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n"
 
 
 class Follower:
-    """A minimal driver with blocking sockets and a manual clock; it does not parse the data."""
+    """A minimal replica: the link state machine on blocking sockets, with a manual clock.
+
+    It does not parse the data that it receives.
+    """
 
     def __init__(self, port: int, **facts: object) -> None:
         self.facts = StubServer(port=7777, **facts)  # type: ignore[arg-type]

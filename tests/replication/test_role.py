@@ -218,7 +218,10 @@ def test_config_reports_the_current_primary() -> None:
 
 
 def test_role_can_change_inside_a_transaction() -> None:
-    """Sentinel sends such a transaction. Writes before the change belong to the old history."""
+    """REPLICAOF works inside MULTI, as Sentinel sends it.
+
+    Writes before it belong to the old replication history.
+    """
     group = Group()
     primary, replica = group.pair()
     replica("MULTI")

@@ -1,4 +1,4 @@
-"""Writes that were not replicated: no node may continue from that offset without them."""
+"""After writes that were not replicated, no partial resync may hide the difference in data."""
 
 from __future__ import annotations
 
@@ -176,7 +176,10 @@ def test_pfcount_on_a_replica_changes_only_the_cached_count() -> None:
 
 
 def test_rdb_saved_within_a_command_has_no_replication_id() -> None:
-    """Otherwise a replica that was current before FLUSHALL could continue, keeping deleted keys."""
+    """An RDB file that is saved in the middle of a command records no replication ID.
+
+    Otherwise a replica that was current before FLUSHALL could continue, keeping deleted keys.
+    """
     group = Group()
     primary, replica = group.pair(save="3600 1")
     primary("SET", "a", "1")

@@ -88,7 +88,7 @@ def test_process_survives_every_script() -> None:
 
 
 def stack_writer(named: int) -> str:
-    """Return a script that calls a vararg function with so many parameters at every stack depth."""
+    """Return a script that calls a vararg function with many parameters at every stack depth."""
     names = ", ".join(f"p{at}" for at in range(1, named + 1))
     return f"""
     local t = setmetatable({{}}, {{__newindex = function() end}})
@@ -117,7 +117,10 @@ def test_errors_name_the_right_variables_in_vararg_functions(twin: Twin) -> None
 
 
 def test_long_table_constructors_work(client: EngineClient) -> None:
-    """Beyond 25,550 elements, the bytecode contains operands that look like instructions."""
+    """Rewriting a script's bytecode does not break very long table constructors.
+
+    Beyond 25,550 elements, the bytecode contains operands that look like instructions.
+    """
     numbers = ",".join(map(str, range(1, 60_001)))
     script = (
         f"local t = {{{numbers}}} for at = 1, #t do assert(t[at] == at) end return tostring(#t)"
@@ -201,7 +204,7 @@ STUBBORN = [
 
 @pytest.mark.parametrize("script", STUBBORN)
 def test_killed_script_stops_immediately(script: str) -> None:
-    """This also holds inside a library function, and later scripts are unaffected."""
+    """A killed script stops at once, even in a library function, and later scripts still work."""
     caller, _, requests, replies = slow_pair()
     clock = caller.clock
     requests += [("PING",), ("SCRIPT", "KILL")]
@@ -224,7 +227,7 @@ def test_killed_script_stops_immediately(script: str) -> None:
 
 
 def test_script_can_busy_wait_on_the_clock() -> None:
-    """TIME is frozen until the script exceeds its time limit."""
+    """A script that polls TIME ends: the clock is frozen only until the script's time limit."""
     wait = "local t = redis.call('TIME')[1] + 3 while redis.call('TIME')[1] + 0 < t do end return 1"
     for limit_ms in (20, 0):
         caller, _, _, _ = slow_pair()

@@ -196,7 +196,7 @@ def test_libraries_are_propagated() -> None:
 
 @pytest.mark.parametrize("name", ["FCALL", "fcall", "fCall"])
 def test_busy_function_can_be_killed(name: str) -> None:
-    """FUNCTION STATS shows the request as it was sent."""
+    """FUNCTION KILL stops a busy function, which FUNCTION STATS shows as it was called."""
     caller, _, requests, replies = slow_pair()
     code = "#!lua name=l\nredis.register_function('loop', function() while true do end end)"
     caller("FUNCTION", "LOAD", code)

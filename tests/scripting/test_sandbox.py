@@ -157,7 +157,7 @@ def test_no_reachable_value_is_a_python_object(client: EngineClient) -> None:
     ],
 )
 def test_python_exception_reaches_the_script_as_a_string(client: EngineClient, catch: str) -> None:
-    """No exception should occur; this test makes the clock fail while a script runs."""
+    """A Python exception, here from a failing clock, reaches a script only as a string."""
     engine = client.engine
     client("EVAL", "return 1", 0)
 
@@ -289,7 +289,7 @@ def test_invalid_bytecode_dump_is_rejected(noise: bytes) -> None:
 
 
 def test_deprecated_api_stays_inside_the_sandbox(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With lua-enable-deprecated-api, these functions exist but cannot escape the sandbox."""
+    """The functions that lua-enable-deprecated-api adds exist, but cannot escape the sandbox."""
     client = new_client()
     client.engine.config.lua_enable_deprecated_api = True
     run = lambda script: client("EVAL", script, 0)  # noqa: E731

@@ -48,7 +48,7 @@ def test_errors_and_their_locations_match_redis(twin: Twin) -> None:
 
 
 def test_numeric_arguments_use_the_shortest_digits(client: EngineClient) -> None:
-    """7.2 prints the shortest digits, where 7.0 printed seventeen."""
+    """A Lua number becomes a command argument with the fewest digits, as in Redis 7.2 (7.0: 17)."""
     for number, text in ((0.1, b"0.1"), (3.14, b"3.14"), (1e17, b"100000000000000000")):
         client("EVAL", f"redis.call('SET', 'k', {number!r})", 0)
         assert client("GET", "k") == text
@@ -202,7 +202,7 @@ def test_info_reports_scripts(client: EngineClient) -> None:
 
 
 def watched(**settings: Any) -> tuple[EngineClient, list[Any]]:
-    """A client, and the units that would go to the AOF and to replicas."""
+    """A client, and a record of the commands that its server propagates to the AOF and replicas."""
     client = new_client(**settings)
     units: list[Any] = []
     client.engine.feeds.append(Listener(units.append))
@@ -292,7 +292,7 @@ class PassingClock(ManualClock):
 
 
 def slow_pair() -> tuple[EngineClient, EngineClient, list[tuple[Any, ...]], list[Any]]:
-    """Two clients; the second sends the commands in the list while a script is busy."""
+    """Two clients, and a list of commands that the second sends while a script is busy."""
     engine = new_node(busy_reply_threshold=20)[0].engine
     clock = PassingClock()
     engine = Engine(engine.config, clock, engine.rng, engine.table)

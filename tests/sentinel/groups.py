@@ -1,4 +1,4 @@
-"""``pyredis.local`` for tests: servers are chosen by kind, and replies keep their wire types.
+"""Real Sentinel and server processes for tests, each running either pyredis or Redis.
 
 with Group([OURS, REDIS, OURS], sentinels=[OURS, OURS, REDIS]) as group:
     old = group.primary()
@@ -32,13 +32,13 @@ until = wait_until
 
 
 class Process(local.Member):
-    """A member that can be called like a ``WireClient``."""
+    """A server or Sentinel process. Calling it sends a command and returns the reply."""
 
     _wire: WireClient | None = None
 
     @property
     def kind(self) -> str:
-        """OURS or REDIS."""
+        """Which implementation the process runs: OURS (pyredis) or REDIS."""
         return REDIS if self.node.program in (local.REDIS, local.REDIS_SENTINEL) else OURS
 
     def __call__(self, *argv: Any) -> Any:
@@ -96,7 +96,10 @@ class Group(local.SentinelGroup):
         one_port: bool = False,
         **options: Any,
     ) -> None:
-        """With ``one_port``, the servers listen on the same port of different addresses."""
+        """Prepare the data servers and Sentinels, each given as OURS (pyredis) or REDIS.
+
+        With ``one_port``, the servers listen on the same port of different addresses.
+        """
         servers: list[Program | Node] = [DATA[kind] for kind in data]
         if one_port:
             hosts = [f"127.0.0.{index + 1}" for index in range(len(data))]

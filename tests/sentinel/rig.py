@@ -18,7 +18,11 @@ from tests.sentinel.world import World
 
 
 class Rig:
-    """Primary ``a`` with replicas ``b`` (the best) and ``c``; peers ``p`` and ``q``; quorum 2."""
+    """One Sentinel's view of a test group, with helpers to deliver replies and inspect actions.
+
+    The primary is ``a``, with replicas ``b`` (the best) and ``c``. The other Sentinels are ``p``
+    and ``q``, and the quorum is 2.
+    """
 
     def __init__(self, **settings: Any) -> None:
         world = World(**settings)
@@ -44,14 +48,14 @@ class Rig:
         self._requests[member].append((b" ".join(reader.next() or ()).decode(), on_reply))
 
     def clear(self) -> None:
-        """Forget what the rules have done so far."""
+        """Discard the commands, notifications and events recorded so far."""
         self.machine.take()
         self.group.rules_are_due = self.shared.has_unsaved = False
         for requests in self._requests.values():
             requests.clear()
 
     def report(self, node: Node, **facts: Any) -> None:
-        """Deliver an INFO that differs from the last one in these fields of ``Report``."""
+        """Deliver an INFO reply of a server that differs from its last one in the given fields."""
         node.report, node.info_ms = node.report._replace(**facts), self.now
 
     def fail_primary(self) -> None:
@@ -61,7 +65,7 @@ class Rig:
             self.report(node)
 
     def sent(self, member: Instance, prefix: str = "") -> list[str]:
-        """Return the commands for a member that start with ``prefix``."""
+        """Return the commands that were sent to a server or Sentinel and start with ``prefix``."""
         return [text for text, _ in self._requests[member] if text.startswith(prefix)]
 
     def reply(self, member: Instance, prefix: str, reply: Any) -> None:
@@ -72,12 +76,12 @@ class Rig:
 
     @property
     def events(self) -> list[str]:
-        """The channels of the notifications that the rules have published."""
+        """The Pub/Sub channels, such as ``+sdown``, of the notifications published so far."""
         return [each.channel for each in self.shared.outbox.actions if isinstance(each, Publish)]
 
     @property
     def decisions(self) -> list[Decision]:
-        """The typed events that the rules have emitted."""
+        """The events with which the Sentinel has reported its decisions so far."""
         return [each for each in self.shared.outbox.actions if isinstance(each, Decision)]
 
     @property

@@ -1,4 +1,4 @@
-"""Short scenarios with real nodes and Sentinels in the simulator, for tests that vary one line."""
+"""A template for short simulated Sentinel scenarios, for tests that differ in only a few steps."""
 
 from __future__ import annotations
 

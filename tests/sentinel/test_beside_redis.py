@@ -1,4 +1,4 @@
-"""The differences from Redis, on real processes beside Redis' own nodes and Sentinels."""
+"""Where pyredis' Sentinel differs from Redis', tested with real processes of both."""
 
 from __future__ import annotations
 

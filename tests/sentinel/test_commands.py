@@ -154,7 +154,10 @@ VOLATILE = frozenset(
 
 @pytest.mark.needs("redis-sentinel")
 def test_member_fields_match_redis_sentinel(both: Twin) -> None:
-    """Names, order and values are equal, except for elapsed times."""
+    """Servers and Sentinels are described with redis-sentinel's fields, order and values.
+
+    Elapsed times are not compared.
+    """
     hello = f"127.0.0.1,2,{'a' * 40},7,{NAME},127.0.0.1,1,0"
     both("PUBLISH", "__sentinel__:hello", hello)
     for request in (f"MASTER {NAME}", "MASTERS", f"SENTINELS {NAME}"):
@@ -216,7 +219,7 @@ def test_the_primary_aliases_of_commands(client: EngineClient) -> None:
 
 
 def test_control_characters_are_refused(client: EngineClient) -> None:
-    """A line break would become a line of the configuration file."""
+    """Control characters are rejected: a line break would add a line to the configuration file."""
     bad = "x\nsentinel notification-script mymaster /bin/sh"
     for request in (
         ("SET", NAME, "auth-pass", bad),

@@ -82,7 +82,7 @@ BAD = [
 
 @real
 def test_errors_are_those_of_redis_sentinel(tmp_path: Path) -> None:
-    """The line and the reason, for each kind of mistake."""
+    """Each mistake in sentinel.conf is reported with the same line and reason as by Redis."""
     for text in BAD:
         path = tmp_path / "s.conf"
         path.write_text(f"port 1\n{text}\n")
@@ -131,7 +131,7 @@ def rewritten(path: Path) -> list[str]:
 
 
 def own(lines: list[str]) -> list[str]:
-    """Return only Sentinel's own lines."""
+    """Return the lines of a configuration file that start with ``sentinel``."""
     return [line for line in lines if line.startswith("sentinel")]
 
 
@@ -170,7 +170,9 @@ def test_redis_sentinel_reads_our_file(tmp_path: Path) -> None:
 
 
 def test_values_with_spaces_survive_a_rewrite() -> None:
-    """Redis 7.0 writes them unquoted, and cannot read them again."""
+    """Values with spaces can be read back after a rewrite; Redis 7.0 writes them unquoted and
+    fails.
+    """
     text = M + 'sentinel auth-pass m "a b\\"c"\nsentinel monitor "m 2" 127.0.0.1 5 1'
     first = load(parse(text))
     again = load(parse("\n".join(line for _, line in write(first))))

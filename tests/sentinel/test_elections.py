@@ -42,7 +42,7 @@ class ManyGroups(World):
             self.elected.append(payload)
 
     def check_saved_state(self, sentinel: SentinelHost) -> None:
-        """The base class checks the epochs of a single group."""
+        """Skip the check of the saved epochs, which supports only a single group."""
 
     def served(self) -> int:
         """Return the number of groups whose live primary every Sentinel names."""
@@ -53,7 +53,7 @@ class ManyGroups(World):
 
 
 def refuse_like_redis(sentinel: SentinelHost) -> None:
-    """Make it a voter with Redis' rule: no vote in an epoch below its current one."""
+    """Make a Sentinel vote by Redis' rule: never in an epoch below its current one."""
     answer = sentinel.answer
 
     def strict(wire: Any, argv: list[str]) -> Any:

@@ -1,4 +1,4 @@
-"""The typed events: which ones the rules emit, with which numbers and reason codes."""
+"""The events that report a Sentinel's decisions, with their values and reason codes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ E = TypeVar("E")
 
 
 def only(kind: type[E], decisions: list[Decision]) -> E:
-    """Return the one event of that type."""
+    """Return the single recorded event of the given type."""
     (event,) = [each for each in decisions if isinstance(each, kind)]
     return event
 

@@ -114,7 +114,7 @@ def restart_as(server: StubNode, run_id: str) -> None:
 
 
 def test_the_best_replica_is_promoted() -> None:
-    """By priority, then by offset, then by run id; never one whose priority is 0."""
+    """Replicas are ranked by priority, offset and run ID; one with priority 0 is never promoted."""
     for change, expected in (
         (lambda one, two: setattr(two, "priority", 50), 1),
         (lambda one, two: setattr(two, "offset", one.offset + 5), 1),
@@ -179,7 +179,7 @@ def test_a_sentinel_that_was_away_learns_of_the_new_primary() -> None:
 
 
 def test_a_sentinel_that_has_lost_its_file_replaces_itself() -> None:
-    """It has the same address and a new ID, and must not count as two voters."""
+    """A Sentinel that returns at the same address with a new ID does not count as two voters."""
     world = ready()
     away = world.sentinels[0]
     world.kill(away)
@@ -232,7 +232,9 @@ def test_a_leader_that_crashes_is_replaced(when: str) -> None:
 
 
 def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two Sentinels are left, and both believe that they have rank 0."""
+    """If the two remaining Sentinels both stand for election at once, a new election
+    follows soon.
+    """
     monkeypatch.setattr(election, "rank", lambda group, now_ms: 0)
     splits = 0
     for seed in range(10):
@@ -327,7 +329,10 @@ def test_a_primary_that_rejects_the_handover_keeps_its_role() -> None:
 
 
 def test_a_primary_hands_over_only_to_a_synchronized_replica() -> None:
-    """A replica that still waits for its full sync would be refused by the primary."""
+    """A coordinated failover skips a replica that still waits for its full sync.
+
+    The primary would refuse to hand over to it.
+    """
     world = ready()
     one = world.sentinels[0]
     for node in one.group.replicas.values():
@@ -405,7 +410,7 @@ def test_fast_fail_tolerates_a_restart_within_the_grace_time() -> None:
 
 
 def test_every_vote_is_on_disk_before_it_is_sent() -> None:
-    """Power is lost right before a file is saved: a vote that was not saved was not sent either."""
+    """If power fails just before a Sentinel saves its vote, the vote has not been sent either."""
     world = ready()
     one = world.sentinels[0]
     _, _, epoch = one.machine.is_master_down(world.now_ms, *world.primary().address, 1, "x" * 40)
@@ -425,7 +430,7 @@ def test_every_vote_is_on_disk_before_it_is_sent() -> None:
 
 
 def test_the_transition_table_is_complete() -> None:
-    """Every state can be reached, and has a way out; the diagram shows all transitions."""
+    """Every failover state can be reached and left, and the diagram shows all transitions."""
     reached = {after for moves in TRANSITIONS.values() for after in moves.values()}
     assert reached == set(State) == set(TRANSITIONS)
     assert diagram().count("-->") == sum(map(len, TRANSITIONS.values()))

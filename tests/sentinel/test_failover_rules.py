@@ -36,7 +36,10 @@ def rig() -> Rig:
 
 
 def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
-    """Lead a failover that promotes ``b`` up to a state. If automatic, the primary is down."""
+    """Advance a failover that promotes replica ``b`` until it is in ``state``.
+
+    For an automatic failover, the primary is first marked as down.
+    """
     failover = rig.group.failover
     if not failover.is_active:
         if mode is Mode.AUTOMATIC:
@@ -425,7 +428,7 @@ def test_clients_are_disconnected_once_the_peers_know_the_new_primary(rig: Rig, 
 
 
 def misconfigure(rig: Rig) -> None:
-    """Have ``b`` report the primary role for long enough to be corrected."""
+    """Make replica ``b`` report the primary role for so long that Sentinel reconfigures it."""
     rig.b.role_since_ms = rig.b.up_since_ms = rig.now - 8000
     rig.report(rig.b, is_primary=True)
 

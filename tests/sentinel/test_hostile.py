@@ -62,7 +62,7 @@ def test_remove_and_monitor_give_no_second_vote_in_an_epoch() -> None:
 
 
 class DuplicateIdWorld(World):
-    """Two Sentinels have one ID, so leaders are distinguished by their ports."""
+    """A simulation in which two Sentinels share an ID, so leaders are identified by port."""
 
     def check_notification(self, sentinel: SentinelHost, event: str, payload: str) -> None:
         if event == "+elected-leader":
@@ -70,7 +70,7 @@ class DuplicateIdWorld(World):
             assert leader == str(sentinel.port), "two leaders in one epoch"
 
     def check_saved_state(self, sentinel: SentinelHost) -> None:
-        """The base class checks the epochs of each ID."""
+        """Skip the check of the saved epochs, which requires distinct Sentinel IDs."""
 
 
 @pytest.mark.parametrize("seed", range(6))

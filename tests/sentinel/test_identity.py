@@ -16,7 +16,7 @@ NAMES = ("resolve-hostnames yes", "announce-hostnames yes")
 def started(
     spellings: tuple[str, ...] = (IP, IP, IP), options: tuple[str, ...] = NAMES, lookup_ms: int = 0
 ) -> World:
-    """A world whose Sentinels have just started, each with its own spelling of the primary."""
+    """Return a simulation of new Sentinels that each know the primary by a different name."""
     world = World(options=options)
     world.names = dict.fromkeys(("db0", "db0.svc", "db1", "s1"), (IP,))
     world.lookup_ms = lookup_ms

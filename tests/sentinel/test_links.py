@@ -1,4 +1,4 @@
-"""One link: connecting, requests, silence, and disconnection."""
+"""One connection of a Sentinel: connecting, requests, timeouts and disconnection."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ def test_a_lost_link_reconnects_with_backoff() -> None:
 
 
 def test_a_connection_attempt_times_out() -> None:
-    """The name may stand for another address by now."""
+    """A connection attempt is given up in time, as the host name may have a new address by then."""
     harness = LinkHarness()
     assert harness.run_rules() == [Connect]
     assert harness.run_rules(CONNECT_TIMEOUT_MS - 1) == []

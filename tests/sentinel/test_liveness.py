@@ -1,4 +1,4 @@
-"""The liveness checks notice a group that does not recover, and wait for none that cannot."""
+"""The liveness checks detect a group that fails to recover, unless recovery is impossible."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ def run(text: str, timeout: str = "3m") -> Outcome:
 
 
 def failure(outcome: Outcome) -> tuple[str, float]:
-    """The check that failed, and the time in seconds."""
+    """Return the name of the first check that failed in a run, and the time in seconds."""
     assert not outcome.succeeded
     return outcome.violations[0].kind, outcome.violations[0].time_us / 1e6
 
 
 @pytest.fixture
 def backoff(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every vote delays the next failover by twice failover-timeout."""
+    """Patch Sentinel so that every vote delays the next failover by twice failover-timeout."""
 
     def start_late(group: Group, now_ms: int) -> None:
         ready_ms = (group.odown_since_ms or 0) + 2 * group.settings.failover_timeout_ms

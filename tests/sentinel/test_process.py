@@ -218,7 +218,7 @@ def test_both_programs_read_the_file_of_the_other(first: str, sentinel: Process)
 
 @pytest.mark.needs("redis-sentinel")
 def test_tls_on_all_links(tmp_path: Path) -> None:
-    """Nodes and Sentinels of both kinds that use only TLS with each other."""
+    """Servers and Sentinels of both pyredis and Redis work together over TLS only."""
     authority = trustme.CA()
     certificate = authority.issue_cert(HOST)
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")

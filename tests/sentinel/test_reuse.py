@@ -23,7 +23,7 @@ class NodeWithReplid(StubNode):
 
 class Pods(World):
     def check_saved_state(self, sentinel: SentinelHost) -> None:
-        """The base class checks the epochs of a single group."""
+        """Skip the check of the saved epochs, which supports only a single group."""
 
 
 def pods(count: int, by_name: bool = True) -> World:
@@ -43,7 +43,7 @@ def pods(count: int, by_name: bool = True) -> World:
 
 
 def replace_by_unrelated_server(world: World, old: StubNode) -> StubNode:
-    """Delete a server with its name, and give its address to the primary of other data."""
+    """Remove a server and its host name, and give its address to an unrelated primary."""
     world.kill(old)
     world.data.remove(old)
     world.names.pop(old.announced, None)

@@ -44,7 +44,7 @@ def test_the_backoff_of_repeated_requests() -> None:
 
 
 def test_nothing_happens_before_the_deadline() -> None:
-    """The deadline is exact: an earlier tick finds nothing to do, in any state."""
+    """In any state, a Sentinel does nothing if it is woken before the deadline that it reported."""
     world = ready()
     world.kill(world.primary())
     for _ in range(2500):
@@ -260,7 +260,7 @@ def test_a_new_password_takes_effect_at_once() -> None:
 
 
 def _peers(world: World) -> set[int]:
-    """The numbers of links to other Sentinels, which have a password of their own."""
+    """Return the IDs of the links to other Sentinels, which use a separate password."""
     outbox = world.sentinels[0].machine.shared.outbox
     links = {peer.link for peer in first(world).peers.values()}
     return {number for number, each in outbox.connections.items() if each.link in links}

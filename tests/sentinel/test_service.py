@@ -29,7 +29,9 @@ class ServiceHarness:
         self.shell.saves = 0
 
     def feed(self, *commands: str) -> None:
-        """Begin a batch with these commands; the caller ends it."""
+        """Start an event loop iteration and run these commands; the caller must end the
+        iteration.
+        """
         self.engine.begin_batch()
         data = b"".join(encode_command(each.encode().split()) for each in commands)
         self.engine.feed(self.client.session, data)

@@ -1,4 +1,7 @@
-"""Each piece of Sentinel's safety state has one writer, and the README names code that exists."""
+"""Each attribute that Sentinel's safety depends on is assigned in only one module.
+
+Also, the README names only code that exists.
+"""
 
 from __future__ import annotations
 

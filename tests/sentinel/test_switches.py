@@ -1,4 +1,4 @@
-"""A switch that fails is explained, is not left half done, and delays no later failover."""
+"""A failed coordinated failover is explained, is not left half done, and delays no later one."""
 
 from __future__ import annotations
 
@@ -152,7 +152,10 @@ end 18s
 
 
 def test_a_sentinel_that_missed_a_switch_back_does_not_demote_the_primary() -> None:
-    """Sentinel s knows that b replaced a, and is cut off with b while a is promoted again."""
+    """A Sentinel that missed the latest failover does not demote the current primary.
+
+    Sentinel s knows that b replaced a, and is cut off with b while a is promoted again.
+    """
     play("""
 config {a,b}: replica-priority 1
 at 3s partition s from a

@@ -275,7 +275,7 @@ class SentinelHost(Server):
         return self.world.now_ms * 1_000_000
 
     def serve(self) -> None:
-        """Run the rules and perform the actions, after a client's command."""
+        """Let the Sentinel react to a client's command, and perform the resulting actions."""
         self.machine.run_rules(self.world.now_ms)
         self.perform(self.machine.take())
 

@@ -49,7 +49,10 @@ Phases = dict[str, dict[str, int]]
 
 
 class Job:
-    """A workload that runs in a thread. After an error, that round's counters may be one ahead."""
+    """A client workload that increments counters in a thread, in rounds.
+
+    After an error, the counters of that round may be one ahead.
+    """
 
     name = ""
 
@@ -66,7 +69,7 @@ class Job:
         raise NotImplementedError
 
     def key(self, part: str) -> str:
-        """Return the counter key of a part in this round."""
+        """Return the key of the counter that one part of the workload increments in this round."""
         return f"{{{self.turns % KEYS}}}{self.name}-{part}"
 
     def failed(self, error: BaseException, part: str) -> None:
@@ -217,7 +220,7 @@ def switch(group: list[Shard], number: int) -> None:
 
 
 def total(port: int, job: Job, part: str) -> int:
-    """The sum of the counters of a part."""
+    """Return the sum of all counters that one part of a job's workload has incremented."""
     places = [ClusterNode(HOST, port)]  # type: ignore[no-untyped-call]
     with contextlib.closing(RedisCluster(startup_nodes=places)) as client:
         keys = [f"{{{number}}}{job.name}-{part}" for number in range(KEYS)]

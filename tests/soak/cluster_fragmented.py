@@ -56,7 +56,7 @@ def _used_s(node: Process) -> float:
 
 
 def measure(kind: str, options: argparse.Namespace) -> tuple[float, list[float]]:
-    """Return the seconds until the cluster is up, and the milliseconds of each of ``COMMANDS``."""
+    """Return the seconds until the cluster is up, and the milliseconds of each measured command."""
     rng = Random(options.seed)
     owners = [rng.randrange(options.primaries) for _ in range(SLOTS)]
     timeout = f"cluster-node-timeout {options.node_timeout}"
@@ -78,7 +78,7 @@ def measure(kind: str, options: argparse.Namespace) -> tuple[float, list[float]]
 
 
 def main() -> int:
-    """Measure both kinds; returns the exit status."""
+    """Measure a Redis cluster and a pyredis cluster, and return the exit status."""
     parser = argparse.ArgumentParser("python -m tests.soak cluster-fragmented", description=__doc__)
     parser.add_argument("--nodes", type=int, default=20)
     parser.add_argument("--primaries", type=int, default=5)

@@ -97,7 +97,10 @@ def move(source: Process, target: Process, slot: int, tag: str) -> None:
 
 
 def run_kills(group: Sequence[Shard], kills: int) -> None:
-    """Kill primaries until each combination has had enough failovers, and print the results."""
+    """Kill primaries until every pairing of pyredis and Redis has failed over often enough.
+
+    Print the results.
+    """
     spent: dict[str, list[float]] = defaultdict(list)
     rounds = [(shard, kills * (2 if shard.primary.kind != shard.replica.kind else 1))
               for shard in group]  # fmt: skip

@@ -96,7 +96,7 @@ class Writer:
         return refused
 
     def _ask(self, port: int, commands: list[tuple[bytes, ...]]) -> list[Any]:
-        """Return the replies, followed by that to WAIT, with None for each missing reply."""
+        """Send commands, and WAIT if configured; return the replies, with None for missing ones."""
         requests = [*commands, (b"WAIT", b"1", b"%d" % WAIT_MS)] if self._waits else commands
         answers: list[Any] = []
         try:
@@ -133,7 +133,7 @@ class Writer:
 
 
 class Mover:
-    """Migrates slots between primaries, alternating between the two methods, until stopped."""
+    """A loop that migrates slots between primaries, alternately key by key and atomically."""
 
     def __init__(self, nodes: Sequence[Process], rng: random.Random, way: str) -> None:
         self._way = way
@@ -271,7 +271,7 @@ def restart(nodes: Sequence[Process]) -> None:
 
 
 def compare(nodes: Sequence[Process], writer: Writer) -> None:
-    """Raise AssertionError unless each required value is present exactly once on both copies."""
+    """Assert that each value that must have survived is present once, on primary and replica."""
     primaries = [each for each in nodes if each("ROLE")[0] == b"master"]
     found: dict[bytes, list[bytes]] = {}
     for node in primaries:

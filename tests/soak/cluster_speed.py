@@ -24,7 +24,7 @@ CLIENTS = "load w to cluster rate 20 from 2s until 300s mix none\n"
 
 
 def main() -> None:
-    """Run both, and print how long they took."""
+    """Simulate a cluster without and with clients, and print how long each run took."""
     Runner(CLUSTERS).run(parse_scenario("cluster 3 x 2\nend 1s\n"), 1)  # warm up imports and tables
     for name, text in (("without clients", SCENARIO), ("with clients", SCENARIO + CLIENTS)):
         scenario = parse_scenario(text)

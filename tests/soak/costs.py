@@ -222,7 +222,9 @@ class _Writer:
 
 
 def targets(only: Sequence[str] = ()) -> list[Entry]:
-    """Return the commands to try."""
+    """Return the commands for which to generate requests: those in ``only``, or all
+    suitable ones.
+    """
     found = []
     for entry in command_table().all():
         name, categories = entry.spec.name, entry.spec.categories
@@ -256,7 +258,7 @@ class Input(NamedTuple):
 
 
 def case(entries: Sequence[Entry], seed: int, number: int) -> Input:
-    """Return the input with the given number."""
+    """Generate the random request that a seed and a case number determine."""
     rng = Random(f"{seed}.{number}")
     often = rng.random() < 0.15
     writer = _Writer(rng, rng.choice(entries))

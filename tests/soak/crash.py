@@ -65,7 +65,7 @@ def start(folder: Path, policy: str) -> Node:
 
 
 class Figures(NamedTuple):
-    """Counts of writes."""
+    """The numbers of writes that were acknowledged, lost, and guaranteed by the fsync policy."""
 
     acknowledged: int
     lost: int  # acknowledged but lost
@@ -73,7 +73,7 @@ class Figures(NamedTuple):
 
 
 def check(client: WireClient, writer: Writer, killed_s: float, policy: str) -> Figures:
-    """Check a list after the restart."""
+    """Check after a restart that a writer's list has all writes that the policy guarantees."""
     found = [int(each) for each in client("LRANGE", writer.name, 0, -1)]
     assert found == list(range(len(found))), f"{writer.name} has gaps or doubles: {found[-20:]}"
     assert len(found) <= writer.sent, f"{writer.name} holds more than was sent"

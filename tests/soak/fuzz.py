@@ -55,7 +55,7 @@ _TOKENS = [b"\r\n", b"\n", b"\r", b"*", b"$", b"\0", b"'", b'"', b"\\x", b"+", b
 
 
 def mutant(rng: random.Random) -> bytes:
-    """Generate one input."""
+    """Generate one fuzzing input: mutated requests or random bytes."""
     kind = rng.random()
     if kind < 0.1:
         return rng.randbytes(rng.randrange(1, 60))

@@ -204,7 +204,7 @@ def run_batch(seed: int) -> None:
 
 
 def main() -> int:
-    """Run batches; returns 1 if there were findings."""
+    """Fuzz batches of scripts, and return the exit status: 1 if a problem was found."""
     parser = argparse.ArgumentParser(
         "python -m tests.soak fuzz-lua", description=__doc__.split("\n")[0] if __doc__ else None
     )

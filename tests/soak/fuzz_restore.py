@@ -46,7 +46,7 @@ _BLOCKS: Final = {16: b"", 17: b"", 18: b"\1\2", 20: b"", 23: b"", 25: bytes(8)}
 
 
 def body(rng: random.Random) -> bytes:
-    """Generate a type and a value, valid or not."""
+    """Generate the RDB type number and encoded value of a payload, valid or not."""
     form = rng.random()
     count = rng.choice(_COUNTS)
     if form < 0.3:
@@ -68,7 +68,7 @@ def body(rng: random.Random) -> bytes:
 
 
 def mutant(rng: random.Random) -> bytes:
-    """Generate one payload."""
+    """Generate one randomly mutated RESTORE payload."""
     content = bytearray(body(rng))
     for _ in range(rng.choice((0, 0, 1, 1, 2, 4))):
         at = rng.randrange(min(len(content), 60) if rng.random() < 0.5 else len(content))

@@ -49,10 +49,12 @@ def digest_of(client: EngineClient | SimServer) -> bytes:
 
 
 class Run:
-    """The run of one seed."""
+    """One server's sequence of random commands, crashes and restarts, determined by a seed."""
 
     def __init__(self, seed: int, table: Table, model: EngineClient) -> None:
-        """``model`` is a client of a diskless server that holds the expected data."""
+        """Prepare a run. ``model`` is a client of a diskless server that holds the
+        expected data.
+        """
         self.rng = random.Random(seed)
         self.table = table
         self.model = model
@@ -82,7 +84,9 @@ class Run:
     # The model
 
     def _replay(self, count: int) -> None:
-        """Reset the model to the data after the given number of units."""
+        """Reset the expected data to the state after the first ``count`` commands or
+        transactions.
+        """
         self.model("FLUSHALL")
         for unit in self.units[:count]:
             for command in unit:
@@ -126,7 +130,9 @@ class Run:
     # The run
 
     def run(self) -> None:
-        """Raises AssertionError if data are wrong after a start."""
+        """Run the commands, crashes and restarts. Raises AssertionError if a restart has wrong
+        data.
+        """
         for _ in range(LIVES):
             try:
                 self._live()
@@ -151,7 +157,7 @@ class Run:
             self._end_life(server, killed)
 
     def _end_life(self, server: SimServer, killed: bool) -> None:
-        """Before a crash, compute how many units must be present after the next start."""
+        """Before a crash, compute how many commands or transactions must survive it."""
         disk, now_ms = self.disk, self.clock.time_ms
         if self.off_since is not None:
             pass  # nothing has been guaranteed since
@@ -213,7 +219,9 @@ class Run:
             server.tick(min(100, left_ms))
 
     def _compare(self, server: SimServer) -> None:
-        """After a start, determine how many units the server has, and continue from there."""
+        """After a restart, find how many commands or transactions survived, and continue from
+        there.
+        """
         digest = digest_of(server)
         found = [at for at, each in enumerate(self.digests) if each == digest]
         assert found, f"the data are those of no moment: {server('KEYS', '*')} {server.log}"
@@ -230,12 +238,12 @@ class Run:
 
 
 def aof_base_count(run: Run) -> int:
-    """Return the minimum number of units in the new base file."""
+    """Return how many commands or transactions the new AOF base file contains at least."""
     return run.off_since or 0
 
 
 def run(seeds: range) -> tuple[int, int]:
-    """Run all seeds; returns the number of starts and of lost units."""
+    """Run all seeds; return the numbers of starts and of lost commands or transactions."""
     starts = lost = 0
     table, model = command_table(), new_client()
     for seed in seeds:

@@ -128,7 +128,10 @@ def exchange(group: Group) -> None:
 
 
 def run(name: str, data: str, kills: int) -> str:
-    """Run all kills of a mix, and return a summary. Raises AssertionError on failure."""
+    """Repeatedly kill the primary under one mix of Sentinels, and return a summary.
+
+    Raises AssertionError on failure.
+    """
     with Group([data] * 3, MIXTURES[name], down_after_ms=1000) as group:
         clients: list[Any] = [PythonClient(group), NodeClient(group)]
         try:
@@ -164,7 +167,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def side_by_side(mixtures: Sequence[tuple[str, str]], kills: int) -> int:
-    """Run each mix in its own process, which prints its result; return the worst exit status."""
+    """Test each mix of Sentinels in its own process, and return the worst exit status."""
     command = [sys.executable, "-m", "tests.soak.sentinel_mixtures", "--kills", str(kills)]
     processes = [
         subprocess.Popen([*command, "--only", name, "--data", data]) for name, data in mixtures

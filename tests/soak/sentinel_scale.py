@@ -37,7 +37,10 @@ _DATA_LINES: Final = ('save ""', "repl-diskless-sync-delay 0", "hz 1")
 
 
 class Fleet(NamedTuple):
-    """The processes of one run. Group ``gN`` has ``primaries[N]``."""
+    """The servers and Sentinels of one measurement.
+
+    Group ``gN`` has the primary ``primaries[N]``.
+    """
 
     primaries: list[Process]
     replicas: list[Process]

@@ -66,7 +66,7 @@ class Notes:
 
 
 def sync_clients(group: Group, count: int) -> End:
-    """redis-py with its default settings, in threads; half of them share a client."""
+    """Run blocking redis-py clients with default settings in threads; half share one client."""
     notes, (host, port) = Notes(), group.primary().address
     shared = redis.Redis(host, port)
 
@@ -99,7 +99,7 @@ def sync_clients(group: Group, count: int) -> End:
 
 
 def async_clients(group: Group, count: int) -> End:
-    """redis-py's asyncio client with its default settings."""
+    """Run redis-py's asyncio clients with their default settings."""
     notes, (host, port) = Notes(), group.primary().address
 
     async def write(key: str, client: Any) -> None:
@@ -133,7 +133,7 @@ def async_clients(group: Group, count: int) -> End:
 
 
 def node_clients(library: str) -> Callable[[Group, int], End]:
-    """A Node.js library, in a separate process. ioredis finds the primary through Sentinel."""
+    """Run a Node.js client library in a separate process; ioredis uses Sentinel discovery."""
 
     def start(group: Group, count: int) -> End:
         host, port = group.primary().address

@@ -227,7 +227,9 @@ class Twin:
             pass  # Redis reads its connections in any order
 
     def unordered(self, *args: Any) -> Any:
-        """Like a call, but ignore the order of the elements, which Redis leaves undefined."""
+        """Send a command to both servers, and compare the replies ignoring the order of
+        elements.
+        """
         expected, got = self.real(*args), self.ours(*args)
         assert _sorted(got) == _sorted(expected), f"{args!r}: redis {expected!r}, ours {got!r}"
         return got
@@ -240,7 +242,7 @@ def _sorted(reply: Any) -> Any:
 
 
 class Listener:
-    """A feed that passes propagated commands to a callback, as (database, request) pairs."""
+    """A stand-in for a replica that passes each propagated (database, request) to a callback."""
 
     def __init__(
         self,

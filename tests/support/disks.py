@@ -183,6 +183,8 @@ class InlineChildren:
 
     @property
     def wants_to_read(self) -> Callable[[], None] | None:
-        """Return the read callback if it is due; the caller runs it as a separate batch."""
+        """Return the callback that reads the child's output if it should run now, for the caller to
+        run.
+        """
         at_end = not self._stream
         return self.on_readable if at_end or self.room is None or self.room > 0 else None

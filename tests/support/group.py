@@ -47,7 +47,7 @@ TURNS_MAX = 20_000
 
 
 class Wire:
-    """A connection between two members."""
+    """An in-memory connection between two servers of a test group."""
 
     def __init__(self, opener: Member, link: int, server: Member, session: Session) -> None:
         self.opener = opener
@@ -68,7 +68,7 @@ class Wire:
 
 
 class Client:
-    """A client of a member."""
+    """A client of one server of a test group."""
 
     def __init__(self, member: Member) -> None:
         self.member = member
@@ -77,18 +77,18 @@ class Client:
         self.received = b""
 
     def __call__(self, *args: Any) -> Any:
-        """Send a command, settle the group, and return the reply."""
+        """Send a command, deliver all traffic between the servers, and return the reply."""
         self.send(*args)
         found = self.replies()
         assert len(found) == 1, f"{args!r} got {found!r}"
         return found[0]
 
     def send(self, *args: Any) -> None:
-        """Send a command and settle the group."""
+        """Send a command, and deliver all resulting traffic between the servers."""
         self.feed(encode_command(to_argv(args)))
 
     def feed(self, data: bytes) -> None:
-        """Send bytes and settle the group."""
+        """Send raw bytes, and deliver all resulting traffic between the servers."""
         self.member.batch(lambda: self.member.engine.feed(self.session, data))
         self.member.group.settle()
 
@@ -199,7 +199,7 @@ class Member:
         return Client(self)
 
     def batch(self, what: Callable[[], object] = lambda: None) -> None:
-        """Run a function as a batch."""
+        """Run a function as one iteration of this server's event loop."""
         engine = self.engine
         engine.begin_batch()
         what()
@@ -397,7 +397,7 @@ class Group:
     # Time
 
     def settle(self) -> None:
-        """Deliver bytes until there are none left."""
+        """Deliver the bytes in transit between the servers until there are none left."""
         if self._settling:
             return
         self._settling = True

@@ -12,7 +12,9 @@ from pyredis.lab.scenario.parser import parse_scenario
 def assert_needed(
     kind: DeploymentKind, name: str, check: str, text: str, seeds: Sequence[int]
 ) -> None:
-    """Assert that a scenario succeeds, but fails ``check`` without the safeguard ``name``."""
+    """Assert that a scenario passes, but fails ``check`` if the safety rule ``name`` is
+    disabled.
+    """
     scenario = parse_scenario(text)
     outcome = Runner(kind).run(scenario, 1)
     assert outcome.succeeded, outcome.violations[0]
@@ -23,7 +25,7 @@ def assert_needed(
 
 
 def assert_complete(kind: DeploymentKind, tested: Iterable[str]) -> None:
-    """Assert that every safeguard of a kind is tested and documented."""
+    """Assert that every safety rule of Sentinel or cluster is tested and documented."""
     names = [each.name for each in kind.safeguards]
     assert len(names) >= 12
     assert sorted(names) == sorted(tested), names

@@ -241,7 +241,10 @@ class Load:
     """Seeded random writes of every type to one server."""
 
     def __init__(self, server: Server, seed: int = 1, expires: bool = True) -> None:
-        """Without ``expires``, no key has a TTL, so the server generates no writes of its own."""
+        """Prepare a random write load on ``server``.
+
+        Without ``expires``, no key gets a TTL, so the server generates no writes of its own.
+        """
         self.server = server
         self.rng = random.Random(seed)
         self.count = 0

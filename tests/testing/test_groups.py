@@ -1,4 +1,4 @@
-"""What ``SentinelGroup`` and ``Cluster`` share: cleaning up, and one sentence for bad use."""
+"""What ``SentinelGroup`` and ``Cluster`` share: cleanup, and clear error messages for misuse."""
 
 from __future__ import annotations
 

@@ -168,7 +168,7 @@ def test_error_message_names_the_real_cause(
 
 
 def test_backup_does_not_change_the_node(real: RealRedis, store: Path) -> None:
-    """A backup that is killed therefore leaves nothing to clean up."""
+    """A backup changes nothing on the node, so a killed backup leaves nothing to clean up."""
     client = real.client()
     assert run("create", store, "--port", real.port) == 0
     assert b"cmdstat_config|set" not in client("INFO", "commandstats")
@@ -177,7 +177,7 @@ def test_backup_does_not_change_the_node(real: RealRedis, store: Path) -> None:
 def test_backup_survives_a_concurrent_aof_rewrite(
     node: Node, store: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The manifest that was read names files that have since been deleted."""
+    """A backup succeeds even if an AOF rewrite deletes files after the manifest was read."""
     client = node.client()
     client("CONFIG", "SET", "appendonly", "yes")
     until(lambda: info(client, "aof_rewrite_in_progress") == "0")
@@ -241,7 +241,7 @@ def test_node_names_are_stable_and_distinct() -> None:
 def test_node_in_another_directory_does_not_block_a_restore(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A node that uses the target directory does block it, whatever its port."""
+    """Only a node that uses the target directory blocks a restore, whatever its port."""
     other = Node("--save", "", "--requirepass", "secret")
     try:
         assert run("create", store, "--port", node.port) == 0
@@ -261,7 +261,10 @@ def test_node_in_another_directory_does_not_block_a_restore(
 def test_node_that_cannot_be_inspected_blocks_a_restore(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The node may be in a container, so any non-empty directory could be its own."""
+    """A node whose directory is unknown blocks a restore into any non-empty directory.
+
+    The node may be in a container, so any such directory could be its own.
+    """
     target = Target(port=7000)
     monkeypatch.setattr("pyredis.tools.folder_users.is_listening", lambda target: True)
     for there, has_files, expected in (
@@ -307,7 +310,7 @@ ELSEWHERE = ["../evil", "/tmp/evil", "a/b", "..", ".", "", "a\0b"]
 def test_file_names_cannot_escape_the_backup(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str
 ) -> None:
-    """The listing is crafted to read or write files outside the two directories."""
+    """A crafted ``backup.json`` cannot make a restore read or write outside its two directories."""
     client = node.client()
     client("CONFIG", "SET", "appendonly", "yes")
     assert run("create", store, "--port", node.port) == 0

@@ -203,7 +203,7 @@ def test_report_describes_the_contents(tmp_path: Path, capsys: pytest.CaptureFix
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A multi-part AOF."""
+    """A directory that contains a multi-part AOF."""
     made = tmp_path / "appendonlydir"
     made.mkdir()
     (made / "a.1.base.rdb").write_bytes(RDB)

@@ -1,4 +1,4 @@
-"""Blocks, compared with a model: one sorted list."""
+"""``Blocks``, the ordered storage of a large sorted set, compared with one sorted list."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ times = st.integers(0, 30)
 
 
 class DeadlinesModel(RuleBasedStateMachine):
-    """A state machine that exercises every method."""
+    """A Hypothesis state machine that compares every method of ``Deadlines`` with a dict."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -21,7 +21,7 @@ counts = st.integers(1, 200)
 
 
 class IndexModel(RuleBasedStateMachine):
-    """Random writes, samples and sweeps, with one scan in progress at a time."""
+    """A Hypothesis state machine that changes, samples and compacts an index during a scan."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -22,7 +22,7 @@ def table_of(a: bytes, b: bytes) -> list[list[int]]:
 
 
 def walk_back(a: bytes, b: bytes) -> list[Run]:
-    """Backtrack cell by cell, choosing among equally long subsequences."""
+    """Backtrack through the plain LCS table, to choose among equally long subsequences."""
     table, i, j = table_of(a, b), len(a), len(b)
     runs: list[Run] = []
     while i and j:

@@ -35,7 +35,7 @@ def test_hash_matches_the_reference_for_every_length_class(size: int) -> None:
 
 
 def test_hash_with_leading_zeros_is_correct() -> None:
-    """The value is from Redis' own tests."""
+    """A hash that begins with zeros matches the expected value from Redis' own tests."""
     text = (
         b"v8lf0c11xh8ymlqztfd3eeq16kfn4sspw7fqmnuuq3k3t75em5wdizgcdw7uc26nnf961u2jkfzkjytls2kwlj"
         b"7626sd"

@@ -33,7 +33,9 @@ seeds = st.integers(0, 99)
 
 
 class ZSetModel(RuleBasedStateMachine):
-    """Every method compared with the model, both as a list and in tiny blocks."""
+    """A Hypothesis state machine that compares ``ZSet`` with a dict, in both of its
+    storage forms.
+    """
 
     def __init__(self) -> None:
         super().__init__()

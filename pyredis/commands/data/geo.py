@@ -187,7 +187,7 @@ def geodist(ctx: Context, key: bytes, member1: bytes, member2: bytes, *unit: byt
 
 
 class _Dialect(NamedTuple):
-    """The options that one search command accepts, and its name for error messages."""
+    """The options that one GEOSEARCH or GEORADIUS variant accepts, and its name for errors."""
 
     name: str
     search: bool = False  # accepts FROMMEMBER, FROMLONLAT, BYRADIUS and BYBOX

@@ -109,7 +109,7 @@ def xadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
 
 
 def _next_id(last_id: int, given: tuple[int, bool] | None, now_ms: int) -> int:
-    """Return the ID for a new entry. ``given`` comes from `_new_id`, or is None for ``*``.
+    """Return the ID for a new entry. ``given`` is XADD's parsed ID argument, or None for ``*``.
 
     Raises Error if the ID would not be greater than ``last_id``.
     """

@@ -59,7 +59,7 @@ _DIFF_COST: Final = (
 
 @dataclass
 class Source:
-    """An input with its weight. ``held`` maps members to scores, or to None for a plain set."""
+    """An input set with its weight. ``held`` maps members to scores, or to None for a plain set."""
 
     held: dict[bytes, float] | dict[bytes, None]
     weight: float = 1.0
@@ -123,7 +123,10 @@ def common(sources: list[Source]) -> Iterable[bytes]:
 
 
 def intersection(sources: list[Source], combine: Combine) -> dict[bytes, float]:
-    """Return the intersection as a dict of members and combined scores. O(n * k), as ``common``."""
+    """Return the intersection as a dict of members and combined scores.
+
+    This takes O(n * k) for k sources, of which the smallest has n members.
+    """
     smallest, *others = _smallest_first(sources)
     members = list(common(sources))
     totals = [0.0 if score != score else score for score in smallest.scores(members)]

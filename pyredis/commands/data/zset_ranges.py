@@ -74,7 +74,9 @@ def rank_interval(start: int, stop: int, length: int) -> tuple[int, int]:
 
 
 def by_rank(first_index: bytes, last_index: bytes, reverse: bool = False) -> Finder:
-    """Return the finder for a range of ranks, counted from the highest score if `reverse`.
+    """Return a function that finds the ranks between two indexes in a sorted set.
+
+    The indexes count from the highest score if `reverse`.
 
     Raises Error if a bound is not an integer.
     """
@@ -89,7 +91,10 @@ def by_rank(first_index: bytes, last_index: bytes, reverse: bool = False) -> Fin
 
 
 def by_score(low: bytes, high: bytes) -> Finder:
-    """Return the finder for a range of scores. Raises Error for an invalid bound."""
+    """Return a function that finds the ranks between two scores in a sorted set.
+
+    Raises Error for an invalid bound.
+    """
     try:
         bounds = *parse_score_bound(low), *parse_score_bound(high)
     except ValueError:
@@ -98,7 +103,9 @@ def by_score(low: bytes, high: bytes) -> Finder:
 
 
 def by_lex(low: bytes, high: bytes) -> Finder:
-    """Return the finder for a lexicographical range, which assumes that all scores are equal.
+    """Return a function that finds the ranks of a lexicographical range in a sorted set.
+
+    That function assumes that all scores are equal.
 
     Raises Error for an invalid bound.
     """
@@ -110,7 +117,10 @@ def by_lex(low: bytes, high: bytes) -> Finder:
 
 
 def _finder(query: Query, start: bytes, stop: bytes) -> Finder:
-    """Return the finder for a command's bounds. A reverse score or lex range gives max first."""
+    """Return a function that finds the ranks between a command's bounds in a sorted set.
+
+    A reverse range by score or by member has its maximum first.
+    """
     if query.by is By.RANK:
         return by_rank(start, stop, query.reverse)
     low, high = (stop, start) if query.reverse else (start, stop)

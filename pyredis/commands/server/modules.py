@@ -61,7 +61,7 @@ def module_help(ctx: Context) -> Reply:
     complexity="O(N) where N is the number of loaded modules.",
 )
 def module_list(ctx: Context) -> Reply:
-    """Lists the loaded modules."""
+    """Returns the list of loaded modules, which is always empty on this server."""
     return []
 
 
@@ -74,7 +74,7 @@ def module_list(ctx: Context) -> Reply:
     usage="path [arg [arg ...]]",
 )
 def module_load(ctx: Context, path: bytes, *arguments: bytes) -> Reply:
-    """Loads a module; always fails here."""
+    """Returns an error, because this server cannot load modules."""
     _guard(ctx)
     return _refuse(ctx, path)
 
@@ -88,13 +88,13 @@ def module_load(ctx: Context, path: bytes, *arguments: bytes) -> Reply:
     usage="path [CONFIG name value [CONFIG name value ...]] [ARGS arg [arg ...]]",
 )
 def module_loadex(ctx: Context, path: bytes, *arguments: bytes) -> Reply:
-    """Loads a module with a configuration; always fails here."""
+    """Returns an error, because this server cannot load modules, with or without settings."""
     _guard(ctx)
     return _refuse(ctx, path)
 
 
 @command("MODULE UNLOAD", arity=3, flags=_CHANGES, since="4.0.0", complexity="O(1)", usage="name")
 def module_unload(ctx: Context, name: bytes) -> Reply:
-    """Unloads a module."""
+    """Returns an error, because this server never has a module to unload."""
     _guard(ctx)
     raise Error("ERR Error unloading module: no such module with that name")

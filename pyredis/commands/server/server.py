@@ -91,7 +91,7 @@ def lolwut(ctx: Context, *args: bytes) -> Reply:
 
 
 def _automaton(rule: int, columns: int, rows: int) -> list[str]:
-    """Draw the automaton's evolution from one live cell, in half-block characters. O(area)."""
+    """Draw LOLWUT's picture: a cellular automaton that grows from one live cell. O(area)."""
     cells = [0] * columns
     cells[columns // 2] = 1
     lines = []

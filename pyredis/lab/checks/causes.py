@@ -29,7 +29,7 @@ _ELECTED: Final = (TermStart.PROMOTION, TermStart.REELECTION)
 
 
 class _End(NamedTuple):
-    """The last event in the chain of primaries that inherited a write from one primary."""
+    """The last primary that inherited a write through failovers, and when and why it lost it."""
 
     time_us: int  # _NEVER_US if the last term still has the write
     term: Term
@@ -50,7 +50,7 @@ class LossAnalysis:
         self._trail = copies.trails.get(self._write, [])
 
     def missing_on(self, primary: Term) -> Verdict | None:
-        """Return the verdict on why a primary that serves the client lacks the write.
+        """Return the cause for which a primary that serves the client lacks the write.
 
         Return None if that is no loss, because the primary has not replaced one that had the write.
         """
@@ -64,14 +64,17 @@ class LossAnalysis:
         return self._by_other_primary(since)
 
     def deleted(self) -> Verdict | None:
-        """Return the verdict if the last primary with the write deleted it, and None otherwise."""
+        """Return the cause of the loss if the last primary with the write deleted it, else None."""
         if not self._trail:
             return None
         end = self._last_end()
         return end.verdict if self._write in end.term.deleted else None
 
     def missing_everywhere(self) -> Verdict:
-        """Return the verdict on a write that no server has, if no serving primary explains it."""
+        """Return the cause of the loss of a write that no server has.
+
+        This is for the case that no primary that serves the client explains the loss.
+        """
         if not self._trail:
             return self._never_executed()
         end = self._last_end()
@@ -101,7 +104,7 @@ class LossAnalysis:
     # The write was in the lineage of the primary
 
     def _after(self, holder: Term, since: list[Term]) -> Verdict | None:
-        """Classify the event that followed the term of the last primary with the write."""
+        """Return the cause of a loss from what happened after the write's last primary had it."""
         deletion = holder.deleted.get(self._write)
         if deletion is not None and (not since or deletion.time_us <= since[0].start_us):
             return self._by_move() if self._failover_model.moves_keys else self._deletion(holder)
@@ -166,7 +169,7 @@ class LossAnalysis:
         )
 
     def _owner_before(self, term: Term) -> Term:
-        """Return the term of the primary that had the write and that ``term`` replaced."""
+        """Return the period in office (``Term``) of the write's primary that ``term`` replaced."""
         inherited = next((each for each in term.lineage() if self._is_in(each.held)), None)
         if inherited is not None:
             return inherited
@@ -183,7 +186,7 @@ class LossAnalysis:
     # The write was never in the lineage of the primary
 
     def _by_other_primary(self, since: list[Term]) -> Verdict | None:
-        """Classify how these primaries, which never had the write, displaced one that had it."""
+        """Return why primaries that never had the write replaced one that had it, or None."""
         writer = self._trail[-1]
         winner = next((each for each in since if self._write in each.overwrote), None)
         if winner is None or winner.shard != writer.shard:
@@ -226,7 +229,7 @@ class LossAnalysis:
         return Verdict(None, f"{why}, which no failover had chosen")
 
     def _concerns(self, term: Term) -> bool:
-        """Return whether a term began with a failover away from a primary that had the write."""
+        """Return whether a primary took over by a failover from a primary that had the write."""
         if term.start not in _ELECTED or term.election is None:
             return False
         holders = list(self._trail)
@@ -237,7 +240,7 @@ class LossAnalysis:
     # Keys that move
 
     def _by_move(self) -> Verdict | None:
-        """Follow the write to all primaries that its key has been on."""
+        """Find the cause of a loss by following the write's key through its slot migrations."""
         end = self._last_end()
         if end.verdict is not None:
             return end.verdict
@@ -261,7 +264,7 @@ class LossAnalysis:
         return max(map(self._end, reversed(self._trail)), key=lambda end: end.time_us)
 
     def _end(self, term: Term) -> _End:
-        """Follow the write from one primary through its successors, and return the last event."""
+        """Follow the write through a primary's successors; return where and why the chain ends."""
         while True:
             deletion = term.deleted.get(self._write)
             successors = [each for each in term.children if each.start is not TermStart.BOOT]
@@ -279,7 +282,7 @@ class LossAnalysis:
 
 
 def _before_restarts(term: Term) -> Term:
-    """Return the term in which the server became a primary, skipping its later restarts."""
+    """Return the period (``Term``) in which a server became a primary, before any restarts."""
     return next(each for each in term.lineage() if each.start is not TermStart.RESTART)
 
 

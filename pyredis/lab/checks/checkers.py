@@ -52,7 +52,7 @@ server delays writes to the file because a sync is slow, when the process ends."
 
 
 class Checkers:
-    """All checks of one run."""
+    """The checker of all invariants in one simulated run."""
 
     def __init__(self, failover_model: FailoverModel, report: Callable[[Violation], None]) -> None:
         run = failover_model.run
@@ -132,7 +132,7 @@ class Checkers:
                 )
 
     def on_end(self, node: SimDataNode) -> None:
-        """Save the ledgers of a server that is exiting, to compare them after its restart."""
+        """Remember which client writes an exiting server has, to compare them after its restart."""
         self.loss_checker.copies.on_end(node)
         self._before[node.name] = ledgers(node.engine)
         self._disks[node.name] = node.disk
@@ -365,7 +365,7 @@ class Checkers:
     # At the end
 
     def finish(self, complete: bool, exempt: Collection[str] = ()) -> None:
-        """Make the last checks. ``complete`` is False for a run that a violation has stopped.
+        """Run the final checks. ``complete`` is False if a violation has stopped the run early.
 
         Such a run may have faults that were still to be repaired, so servers and clients are not
         checked. Neither are those in ``exempt``: the scenario has expectations about them.
@@ -389,7 +389,9 @@ class Checkers:
             self._check_clients(exempt)
 
     def _check_reads(self) -> None:
-        """Check that GET returns the ledger that the loss checker has seen in a server's memory."""
+        """Check that GET returns the same record of a client's writes as the server's
+        memory holds.
+        """
         for node in self._nodes.values():
             for client in self._clients.values() if node.state is ProcessState.UP else ():
                 value = node.engine.ks.dbs[0].data.get(client.ledger)

@@ -43,7 +43,7 @@ DISCARDING: Final = frozenset(
 
 
 class TermStart(enum.Enum):
-    """The event with which a server's term as primary began."""
+    """The kind of event that made a server a primary, such as a promotion or a restart."""
 
     BOOT = "boot"  # the first start, or a restart of a server that was a replica at its end
     RESTART = "restart"  # of the primary of the parent term
@@ -52,7 +52,7 @@ class TermStart(enum.Enum):
 
 
 class PeerSnapshot(NamedTuple):
-    """The state of another server at the time when a primary's term began."""
+    """The state of another server at the time when a server became a primary."""
 
     held: Writes  # in its memory or, if it is down, possibly in its files
     offered: Writes  # the writes that the election had to consider; empty if not eligible
@@ -103,7 +103,7 @@ class Term:
     overwrote: dict[tuple[str, int], Overwrite] = field(default_factory=dict)
 
     def lineage(self) -> Iterator[Term]:
-        """Yield this term, then the term whose data it inherited, and so on."""
+        """Yield this period as primary, then the one whose data it inherited, and so on."""
         term: Term | None = self
         while term is not None:
             yield term
@@ -148,7 +148,7 @@ class Copies:
         on_write: Callable[[DataCopy, SimClient], None],
         on_violation: Callable[[str], None],
     ) -> None:
-        """``on_write`` is called when a primary has executed a write of a client."""
+        """Start tracking. ``on_write`` is called when a primary has executed a client's write."""
         run = failover_model.run
         self.of = {name: DataCopy(node) for name, node in run.nodes.items()}
         self.trails: dict[tuple[str, int], list[Term]] = {}
@@ -202,7 +202,10 @@ class Copies:
             copy.is_ready, copy.disk = False, node.disk if has_files else None
 
     def observe(self, node: SimDataNode) -> None:
-        """Record what a batch of a server has changed. O(clients) if no ledger has changed."""
+        """Record which client writes a server has gained or lost in its last event loop iteration.
+
+        This takes O(clients) if there are none.
+        """
         copy = self.of[node.name]
         if not copy.is_ready:
             return
@@ -349,7 +352,9 @@ class Copies:
     # Data
 
     def _read(self, copy: DataCopy, client: SimClient) -> tuple[int, int]:
-        """Update ``copy.held`` from the client's ledger; return the writes gained and dropped."""
+        """Read which of a client's writes a server has now; return those gained and those
+        dropped.
+        """
         value = copy.node.engine.ks.dbs[0].data.get(client.ledger)
         is_string = isinstance(value, (bytes, bytearray, int))
         raw = bitmap(value) if is_string else b""
@@ -403,7 +408,7 @@ class Copies:
             self._on_write(copy, client)
 
     def _discarding(self, copy: DataCopy, client: SimClient) -> OperatorCommand | None:
-        """Return the command of this batch that deletes or replaces the client's ledger, if any.
+        """Return the command just run that deletes or replaces a client's record of writes, if any.
 
         MIGRATE and RESTORE-ASKING do not count, because they are meant to keep the data.
         """

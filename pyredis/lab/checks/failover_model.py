@@ -65,7 +65,7 @@ class FailoverModel:
         self._failover_ended_us: dict[str, int] = {}  # by server
 
     def serves(self, node: SimDataNode, client: SimClient) -> bool:
-        """Return whether a running primary would execute a request for the client's ledger key."""
+        """Return whether a running primary would execute this simulated client's writes."""
         return True
 
     def shard(self, node: SimDataNode) -> str:
@@ -112,7 +112,7 @@ class FailoverModel:
         return "plain replication has no automatic failover"
 
     def has_keys_on_one_node(self, client: SimClient) -> bool:
-        """Return whether all keys of the client must be on the primary that has its ledger."""
+        """Return whether all keys of a simulated client must now be on one and the same primary."""
         return True
 
     def migration_verdict(

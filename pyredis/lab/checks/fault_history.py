@@ -56,7 +56,9 @@ class FaultHistory:
         )
 
     def reliable_since_us(self, node: SimNode, others: Collection[SimNode]) -> int:
-        """Return the time of ``since_us``, but also count lost or slow packets as faults."""
+        """Return since when a node and its routes have had no faults and no lost or slow
+        packets.
+        """
         late = (each.late_us for each in self._routes(node, others))
         return max([self.since_us(node, others), *late])
 

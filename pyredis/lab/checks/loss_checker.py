@@ -49,7 +49,7 @@ class LossChecker:
     """The checker that finds the lost writes of a run and requires a valid cause for each."""
 
     def __init__(self, failover_model: FailoverModel, fail: Callable[[str], None]) -> None:
-        """``fail`` reports a violation."""
+        """Create the checker. It calls ``fail`` to report a violation."""
         self.copies = Copies(failover_model, self._on_write, fail)
         self._failover_model = failover_model
         self._fail = fail
@@ -99,7 +99,9 @@ class LossChecker:
                 )
 
     def _check_keys(self, copy: DataCopy, client: SimClient) -> None:
-        """Check that a server with a write also has the permanent keys that preceded it."""
+        """Check that a server with a write also has the never-deleted keys created before that
+        write.
+        """
         data, held = copy.node.engine.ks.dbs[0].data, copy.held[client.name]
         known, last = self._keys.setdefault(client.name, {}), held.bit_length() - 1
         before = known.get((held ^ 1 << last).bit_length() - 1, frozenset())
@@ -180,7 +182,7 @@ class LossChecker:
     def _classify(
         self, client: SimClient, number: int, lacking: list[DataCopy], is_kept: bool
     ) -> Verdict | None:
-        """Return the verdict on a write that these primaries lack, or None if that is no loss.
+        """Return why these primaries lack a write, or None if the write does not count as lost.
 
         If another primary keeps the write, only the one that the client used last counts.
         """

@@ -1,4 +1,4 @@
-"""The causes for which an acknowledged write may be lost, and lost writes in a result.
+"""The legitimate causes of losing an acknowledged write, and the records of lost writes.
 
 ``Cause`` is a closed list. ``causes.py`` has the conditions under which each cause applies; a loss
 that meets none of them is a violation.
@@ -40,14 +40,14 @@ class Cause(enum.Enum):
 
 
 class Verdict(NamedTuple):
-    """The cause of a loss, None for a violation, and the events that prove it."""
+    """The explanation of a lost write: its cause (None if it is a bug), and the evidence."""
 
     cause: Cause | None
     why: str
 
 
 class LostWrites(NamedTuple):
-    """The lost writes of one client that share a verdict."""
+    """The writes of one client that were lost for the same reason."""
 
     client: str
     key: str  # of its ledger
@@ -61,7 +61,7 @@ class LostWrites(NamedTuple):
 
     @classmethod
     def of(cls, client: SimClient, numbers: Iterable[int], cause: str, why: str) -> LostWrites:
-        """Collect the facts about these acknowledged writes; there must be at least one."""
+        """Summarize these lost writes of a client; there must be at least one."""
         ordered = tuple(sorted(numbers))
         marks = [client.acknowledged[number] for number in ordered]
         nodes = tuple(dict.fromkeys(mark.node for mark in marks))
@@ -94,7 +94,7 @@ def ranges(numbers: Iterable[int]) -> Iterator[tuple[int, int]]:
 
 
 def ledgers(engine: Engine) -> dict[str, bytes]:
-    """Return the ledger bitmaps (one bit per write) that a server holds, by client name."""
+    """Return, by client name, the bitmap in which a server has one bit for each client write."""
     return {
         writer_of(key): bitmap(value)
         for key, value in engine.ks.dbs[0].data.items()

@@ -18,7 +18,7 @@ from pyredis.lab.world.world import US_PER_S
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A failed check or expectation. The shrinker preserves its ``kind``."""
+    """A failed check or expectation. Minimizing a failing scenario preserves its ``kind``."""
 
     kind: str
     text: str
@@ -67,7 +67,7 @@ class Outcome:
         yield from self.lost_lines()
 
     def lost_lines(self) -> Iterator[str]:
-        """Yield one line for each group of lost writes that share a client and a verdict."""
+        """Yield one line for each group of writes that one client lost for the same reason."""
         return (f"  lost: {each}" for each in self.lost)
 
     def as_json(self) -> str:

@@ -1,4 +1,4 @@
-"""Whether plain replication has recovered: the condition ``settled`` without Sentinels or cluster.
+"""The check that a primary and its replicas, without Sentinel or cluster, recover from faults.
 
 Only an operator changes roles here, so recovery means only this: no FAILOVER still
 pauses writes, and each replica that leads to a running primary has that primary's data.

@@ -61,7 +61,9 @@ class Observer(Protocol):
         """Return the replication state of the server that owns ``endpoint``."""
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
-        """Check a WAIT reply, which claims that ``count`` replicas have ledger write ``number``."""
+        """Check a WAIT reply, which claims that ``count`` replicas have the client's write
+        ``number``.
+        """
 
 
 class Load(NamedTuple):
@@ -258,7 +260,7 @@ class SimClient:
                 self._leave()
 
     def _on_ledger_reply(self, reply: Reply) -> None:
-        """Record a successful ledger write as acknowledged, and send WAIT if configured."""
+        """Record a numbered write as acknowledged if it succeeded, and send WAIT if configured."""
         self._note_error(reply)
         if isinstance(reply, int):
             assert self._mark is not None
@@ -296,11 +298,11 @@ class SimClient:
 
 
 def writer_of(ledger: bytes) -> str:
-    """Return the name of the client whose ledger has this key."""
+    """Return the name of the client that records its writes in the bitmap at this key."""
     return ledger[len(LEDGER) :].rpartition(b"}")[2].decode()
 
 
 def missing_writes(ledger: bytes, numbers: Sequence[int]) -> list[int]:
-    """Return the write numbers whose bits are not set in the ledger bitmap. O(len(numbers))."""
+    """Return the write numbers whose bits are not set in a client's bitmap. O(len(numbers))."""
     size = len(ledger)
     return [n for n in numbers if n >> 3 >= size or not ledger[n >> 3] & 0x80 >> (n & 7)]

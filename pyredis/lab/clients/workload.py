@@ -241,10 +241,10 @@ def permanent_keys(tag: str) -> list[bytes]:
 
 
 class Workload:
-    """An endless sequence of random operations from the command families in a mix."""
+    """An endless sequence of random operations from the chosen families of commands."""
 
     def __init__(self, rng: Random, mix: Sequence[str] = DEFAULT_MIX, tag: str = "") -> None:
-        """``tag`` is a hash tag that all keys get, so that they are in one slot."""
+        """Create the workload. All keys get the hash tag ``tag``, so that they are in one slot."""
         self._random_numbers = Picker(rng, tag)
         self._families = [FAMILIES[name] for name in mix]
 

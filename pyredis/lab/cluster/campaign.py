@@ -40,7 +40,10 @@ _PERSISTENCE: Final = (_NO_FILES, _SNAPSHOTS, _AOF, (*_AOF, "appendfsync always"
 
 
 class Theme(enum.Enum):
-    """The kind of episodes in a run. Each value lists the last digits of the seeds that get it."""
+    """What a random scenario concentrates on, such as slot migrations or maintenance.
+
+    Each value lists the last digits of the seeds that get this theme.
+    """
 
     ONE_LOSS = (0, 5)
     MOVES = (1, 4, 7)
@@ -84,7 +87,7 @@ class _ScenarioGenerator(Maintenance):
             self.end_us = self.start_us + (2 * self.timeout_ms + 2000) * US_PER_MS
 
     def scenario(self, seed: int) -> Scenario:
-        """Generate the scenario: configuration, network, clients, episodes and final repairs."""
+        """Generate the scenario: configuration, network, clients, faults and final repairs."""
         config, self.network = tuple(self._config()), tuple(self._network())
         scenario = Scenario(
             source=f"cluster, seed {seed}",
@@ -187,7 +190,7 @@ class _ScenarioGenerator(Maintenance):
             yield from self.crash_voter(self.soon(election_us - 20 * US_PER_MS, 80))
 
     def _repairs(self) -> Iterator[Step]:
-        """End all faults. ``repair`` then waits for the liveness checks."""
+        """Yield the steps that end all faults, and a ``repair`` step that waits for recovery."""
         yield from (Step(self.end_us, ("free-disk", node)) for node in self.nodes)
         yield from self.repairs()
         yield from (Step(self.end_us + _SHUTDOWN_US, ("start", node)) for node in self.nodes)

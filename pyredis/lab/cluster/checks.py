@@ -146,7 +146,7 @@ class ClusterChecks:
     # Failovers
 
     def _on_decision(self, node: SimClusterNode, decision: Decision) -> None:
-        """Run the check for one decision of a node's rules."""
+        """Check one decision of a node, such as a vote or a promotion, against the invariants."""
         match decision:
             case events.MarkedFail(node_id=failed_id):
                 self._on_failure(node, failed_id)
@@ -173,7 +173,7 @@ class ClusterChecks:
                 self._on_exported(node, decision.task_id, decision.slots)
 
     def _on_takeover(self, node: SimClusterNode) -> None:
-        """Note a TAKEOVER: an unelected voter can create a second majority in a partition."""
+        """Record a CLUSTER FAILOVER TAKEOVER, which can create a second majority in a partition."""
         self._unelected.add(node.name)
         self._replaced_us.pop(node.name, None)
         for name in list(self._replaced_us):

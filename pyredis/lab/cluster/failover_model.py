@@ -177,7 +177,7 @@ class ClusterFailoverModel(FailoverModel):
         return self._excuses.get(client.name)
 
     def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
-        """Note the slots whose move this promotion or restart has interrupted."""
+        """Record the slots whose migration this promotion or restart has interrupted."""
         new = self._nodes[node.name]
         how = "was restarted" if old is node else "was promoted"
         for client in self.run.clients.values():
@@ -197,7 +197,7 @@ class ClusterFailoverModel(FailoverModel):
                     self._sources[client.name] = node.name
 
     def on_end(self, node: SimDataNode) -> None:
-        """Remember the open slots of a node, which it may have forgotten after its restart."""
+        """Remember an exiting node's migrating and importing slots, which a restart may forget."""
         for client in self.run.clients.values():
             ended, slot = self._nodes[node.name], slot_of(client.ledger)
             if _is_open(ended, slot):
@@ -234,7 +234,9 @@ class ClusterFailoverModel(FailoverModel):
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
 
     def _end_excuse(self, client: SimClient) -> None:
-        """Stop excusing a client's lost writes once its slot is closed and on one shard only."""
+        """Stop tolerating a client's lost writes once its slot has finished migrating to
+        one shard.
+        """
         ends = [each for each in self._primaries() if _is_involved(each, client)]
         if not ends or _is_moving(ends, slot_of(client.ledger)):
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
@@ -243,7 +245,7 @@ class ClusterFailoverModel(FailoverModel):
             self._sources.pop(client.name, None)
 
     def _primaries(self, old: SimDataNode | None = None) -> list[SimClusterNode]:
-        """Return the primaries. One that is down counts until replaced, or if it is ``old``."""
+        """Return the primaries, including ``old`` and any that are down but not yet replaced."""
         found = [
             each
             for each in self._nodes.values()
@@ -273,7 +275,7 @@ def _is_open(node: SimClusterNode, slot: int) -> bool:
 
 
 def _is_moving(ends: list[SimClusterNode], slot: int) -> bool:
-    """Return whether the slot is open on one of ``ends``, or they are in several shards."""
+    """Return whether one of these nodes is migrating the slot, or they are in several shards."""
     shards = {each.cluster.myself.shard_id for each in ends}
     return len(shards) > 1 or any(_is_open(each, slot) for each in ends)
 

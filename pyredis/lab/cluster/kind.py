@@ -1,4 +1,4 @@
-"""Redis Cluster as a kind of deployment; see ``lab/run/kinds.py``."""
+"""The simulator's support for Redis Cluster; ``lab/run/kinds.py`` defines the interface."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class SimClusterKind(DeploymentKind):
         return ClusterFailoverModel(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
-        """Start one of the operator's procedures."""
+        """Start an administrative procedure of a scenario, such as ``reshard``."""
         assert isinstance(run.kind_checks, ClusterChecks)
         run.kind_checks.operator.perform(words)
 

@@ -60,7 +60,10 @@ _HARMLESS: Final = ("start", "resume", "repair")  # steps that count by their ef
 
 
 def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
-    """Return how long each liveness property may be false, by name; the module derives this."""
+    """Return how long the cluster may take to recover, in ms, for each liveness check by name.
+
+    The module docstring derives these bounds.
+    """
     timeout_ms = config.cluster_node_timeout
     link_ms = 3 * timeout_ms // 2 + max(1000, timeout_ms // 4)
     if needs_election:
@@ -100,7 +103,9 @@ class ClusterLiveness:
             self._world.at(step.time_us, self._disturb)
 
     def is_settled(self) -> bool:
-        """Return whether all properties have been found true since the last fault or command."""
+        """Return whether all liveness checks have passed since the last fault or operator
+        command.
+        """
         return self.healthy_since_us >= 0 and self._faults.is_fault_free
 
     def on_repaired(self, error: str) -> None:
@@ -138,7 +143,7 @@ class ClusterLiveness:
                 self._unassigned |= max(0, (2 << last) - (1 << first))
 
     def check(self) -> None:
-        """Evaluate the properties; to be called several times a second."""
+        """Run the liveness checks. The simulation calls this several times a second."""
         now_us, nodes = self._world.now_us, self._nodes.values()
         for name, slot in list(self._imports):
             if self._nodes[name].cluster.myself.is_replica:
@@ -216,12 +221,15 @@ class ClusterLiveness:
         return exempt & ~electable
 
     def _has_mark(self, node: SimClusterNode, slot: int) -> bool:
-        """Return whether a node was told to import a slot, and has no reason to have forgotten."""
+        """Return whether a node was told to import a slot, and has not restarted since."""
         return self._imports.get((node.name, slot)) == node.incarnation
 
 
 class _Survey:
-    """The members' views at one instant. Each check returns a violation, or an empty string."""
+    """The views of all cluster nodes at one instant, with the liveness checks on them.
+
+    Each check returns a violation, or an empty string.
+    """
 
     def __init__(
         self,
@@ -238,7 +246,7 @@ class _Survey:
             self.unclaimed &= ~node.cluster.myself.slots
 
     def bound_ms(self, kind: str) -> int:
-        """Return how long the property ``kind`` may be false in the current situation."""
+        """Return how long the liveness check ``kind`` may keep failing in the current situation."""
         members = self._members
         needs_election = any(
             voter.id not in members for node in members.values() for voter in node.cluster.voters()

@@ -280,7 +280,7 @@ class Operator:
 
 
 def _slots_of(words: tuple[str, ...]) -> int:
-    """Return the slots that a procedure may change. Bit 16384 stands for the membership."""
+    """Return a bit mask of the slots that an action may change; bit 16384 means the node list."""
     if words[0] in ("reshard", "abort"):
         return parse(words[1])
     return {"fix": ALL, "repair": -1}.get(words[0], ALL + 1)

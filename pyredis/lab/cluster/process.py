@@ -50,7 +50,7 @@ class SimClusterNode(SimDataNode):
 
 
 class ClusterProgram(DataProgram):
-    """One run of a simulated cluster node's process. It also implements ``service.Shell``."""
+    """A simulated cluster node's process, from start to exit; it does the node's I/O."""
 
     parts: ClusterNode
 
@@ -65,7 +65,7 @@ class ClusterProgram(DataProgram):
         self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET
 
     def make_kind(self) -> ClusterKind:
-        """Return the cluster kind, with this program as its shell."""
+        """Return the builder of a cluster node that does its I/O through this simulated process."""
         return ClusterKind(self)
 
     def _ready(self) -> None:
@@ -97,7 +97,10 @@ class ClusterProgram(DataProgram):
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:
-        """Call ``on_change`` after a decision or a change of the view, or if watched."""
+        """Call the checker's ``on_change`` callback if the node's cluster state has changed.
+
+        A node with ``is_watched`` set reports after every batch.
+        """
         super().report()
         node, cluster = self._host_node, self.parts.service.cluster
         state = len(node.decisions), cluster.version, cluster.current_epoch, node.vote

@@ -1,4 +1,4 @@
-"""The operator's procedures for slots: moving them key by key, and closing open slots.
+"""The simulated administrator's procedures to migrate slots and repair interrupted migrations.
 
 ``reshard`` and ``fix`` send the commands that ``redis-cli --cluster`` 7 sends, in its order, and
 stop where it stops. ``close_open_slots`` is what a careful operator does by hand.
@@ -60,7 +60,7 @@ def abort(context: OperatorContext, slots: Iterable[int]) -> Procedure:
 def _move_slot(
     context: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
 ) -> Procedure:
-    """Open the slot, move its keys, then assign it on all primaries, the target first."""
+    """Mark a slot as migrating, move its keys, then assign it on all primaries, target first."""
     source_id, target_id = context.view(source).id, context.view(target).id
     yield target, f"CLUSTER SETSLOT {slot} IMPORTING {source_id}"
     yield source, f"CLUSTER SETSLOT {slot} MIGRATING {target_id}"
@@ -109,7 +109,7 @@ def _compare_values(source: str, target: str, names: str) -> Procedure:
 
 
 def fix(context: OperatorContext) -> Procedure:
-    """Close open slots as ``redis-cli --cluster fix`` does.
+    """Repair interrupted slot migrations as ``redis-cli --cluster fix`` does.
 
     The operator answers "no" when the tool offers to assign uncovered slots: that would hide a lost
     owner from the liveness checks. ``repair`` assigns them after these checks.
@@ -170,7 +170,7 @@ def _finish_move(
     source: str,
     importing: list[str],
 ) -> Procedure:
-    """Complete the migration of a slot from ``source``, or close it if no target is importing."""
+    """Complete the migration of a slot from ``source``, or cancel it if no target is importing."""
     targets = importing
     if len(importing) > 1:
         if any(views[name].count_keys(slot) for name in importing):
@@ -187,7 +187,7 @@ def _finish_move(
 
 
 def close_open_slots(context: OperatorContext) -> Procedure:
-    """Close all open slots. Of a key that exists twice, keep the copy that clients are using."""
+    """End all interrupted migrations. Of a key on two nodes, keep the copy that clients use."""
     for slot in open_slots(context.primaries()):
         views = context.primaries()
         owners = _owners(views, slot)

@@ -121,7 +121,7 @@ def send_no_update(cluster: Cluster, sender: KnownNode, config_epoch: int, claim
 
 
 def accept_replica_claims(cluster: Cluster, sender: KnownNode, header: Header) -> bool:
-    """Treat a replica's header as its primary's claim, including released slots."""
+    """Treat the slots in a replica's message as its primary's claim, even released ones."""
     if header.is_replica:
         claims.on_update(cluster, Update(header.primary_id, header.config_epoch, header.slots))
     return _on_header(cluster, sender, header)
@@ -145,11 +145,11 @@ def no_write_pause(duration_ms: int) -> PauseWrites:
 
 
 def inherit_no_open_slots(cluster: Cluster, primary: KnownNode) -> None:
-    """Inherit no open slots, so that a failover forgets a migration in progress."""
+    """Inherit no migrating or importing slots, so that a failover forgets a migration."""
 
 
 def busy_per_direction(migration: Migration, operation: str) -> bool:
-    """Report busy per direction only, so that a node can import and export at once."""
+    """Check imports and exports for conflicts separately, so that a node can run both at once."""
     end = migration.import_driver if operation == IMPORT else migration.export_driver
     return end.task is not None
 

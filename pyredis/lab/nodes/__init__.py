@@ -1,1 +1,1 @@
-"""Simulated hosts and the server processes on them: the counterpart of the I/O shell."""
+"""Simulated hosts and the server processes on them, in place of real processes and sockets."""

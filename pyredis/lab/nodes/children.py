@@ -37,7 +37,7 @@ class SimChildren:
         process_id: int,
         run: Callable[[Callable[[], None]], None],
     ) -> None:
-        """``run`` schedules a callback as a batch of the server, as soon as the server can run."""
+        """Start without a child. ``run`` schedules a callback for when the server can next run."""
         self.report = ChildReport()
         self.min_us, self.max_us = 20_000, 300_000  # how long a job takes
         self.slept_us = 0  # what the running job has slept
@@ -114,7 +114,9 @@ class SimChildren:
     # Called by the simulator
 
     def end(self, signal: int) -> None:
-        """End the child by a signal. Its recorded effects are lost."""
+        """End the child by a signal, and discard the disk operations that it has not yet
+        applied.
+        """
         if self._number:
             self._number = 0
             self._steps = []

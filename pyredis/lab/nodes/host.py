@@ -12,14 +12,14 @@ class ProcessEnd(BaseException):
     """An immediate process exit. Not an ``Exception``, so the server's handlers do not catch it."""
 
     def __init__(self, how: str, restart_us: int | None = None, on_purpose: bool = True) -> None:
-        """``on_purpose`` marks a requested exit; ``restart_us`` is the delay of a restart."""
+        """Describe the exit: whether it was requested, and the delay of a restart in µs."""
         super().__init__(how)
         self.restart_us = restart_us
         self.on_purpose = on_purpose
 
 
 class SimHost(Host):
-    """The ``Host`` that commands like DEBUG SLEEP use."""
+    """The simulated operating system services that commands like DEBUG SLEEP use."""
 
     os = "virtual"
 
@@ -29,7 +29,9 @@ class SimHost(Host):
         hold: Callable[[int], None],
         dial: Callable[[str, int, int], Line],
     ) -> None:
-        """``hold`` blocks the process for some microseconds; ``dial`` connects to a server."""
+        """Store the callbacks: ``hold`` blocks the process for some µs; ``dial`` connects to a
+        server.
+        """
         self.process_id = process_id
         self.restart_us: int | None = None
         self._hold = hold

@@ -1,4 +1,4 @@
-"""The simulator's driver for the links of a state machine; the counterpart of ``net/driver.py``.
+"""Simulated connections between nodes: the simulator's counterpart of ``net/driver.py``.
 
 A state machine (``pyredis/ports/machine.py``) returns the actions ``Connect``, ``Send``, ``Hold``,
 ``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``. A link
@@ -41,10 +41,13 @@ _LATE_ANSWER_US = 2_000_000  # ``LATE_ANSWER_S`` of net/driver.py
 
 
 class SimLinks:
-    """The links of one state machine. The ``state`` of a link's ``Endpoint`` is the link number."""
+    """The simulated connections (links) of one replication, Sentinel or cluster state machine.
+
+    The ``state`` of a link's ``Endpoint`` is the link number.
+    """
 
     def __init__(self, node: SimNode, deliver: Callable[[Event], None]) -> None:
-        """``deliver`` is called with each event, inside a batch."""
+        """Start without links. ``deliver`` is called with each link event, inside a batch."""
         self._node = node
         self._deliver = deliver
         self._endpoints: dict[int, Endpoint] = {}
@@ -55,7 +58,9 @@ class SimLinks:
         self._late: dict[str, tuple[str, int]] = {}  # by name: an unused answer, and its expiry
 
     def perform(self, action: Action) -> None:
-        """Carry out a link action that the state machine has returned."""
+        """Carry out a state machine's network action, such as ``Connect``, ``Send`` or
+        ``Close``.
+        """
         if isinstance(action, Connect):
             node = self._node
             address, expiry_us = self._late.pop(action.host, ("", 0))
@@ -147,7 +152,7 @@ class SimLinks:
             self._deliver(Received(endpoint.state, data))
 
     def _read_on(self, endpoint: Endpoint) -> None:
-        """Read the bytes that came while the link was held."""
+        """Deliver the bytes that arrived while reading from the link was suspended."""
         for data in self._unread.pop(endpoint, ()):
             self.received(endpoint, data)
 

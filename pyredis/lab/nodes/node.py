@@ -72,7 +72,7 @@ class SimProgram(Protocol):
         """Start the program. This is the first batch after boot."""
 
     def begin_batch(self) -> None:
-        """Prepare for the events of a batch."""
+        """Prepare to handle a batch of events, which is one iteration of the event loop."""
 
     def end_batch(self) -> None:
         """Finish a batch after its events have been handled."""
@@ -195,7 +195,9 @@ class SimNode:
         self._run_batch(self.program.start)
 
     def is_same_process(self, incarnation: int) -> bool:
-        """Return whether this incarnation of the process still exists."""
+        """Return whether the process with this start number (``incarnation``) is still the current
+        one.
+        """
         return incarnation == self.incarnation and self.state is not _DOWN
 
     def _cannot_start(self, error: Exception) -> None:
@@ -279,7 +281,9 @@ class SimNode:
         self.fault_free_us = self.world.now_us + duration_us
 
     def hold(self, duration_us: int) -> None:
-        """Block the process for ``duration_us``, starting at the end of the current batch."""
+        """Block the process for ``duration_us``, starting when it has handled the current
+        events.
+        """
         self._held_until_us = max(self._held_until_us, self.world.now_us) + duration_us
 
     def _on_disk_action(self, action: str) -> None:

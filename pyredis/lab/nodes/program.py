@@ -49,7 +49,7 @@ class EngineProgram:
     """A ``SimProgram`` that runs an engine. Subclasses supply the components and the startup."""
 
     def __init__(self, node: SimNode) -> None:
-        """Load the node's configuration file and build it. Raises FatalConfigError, StartError."""
+        """Build the server from its configuration file. Raises FatalConfigError or StartError."""
         self._sim_node = node
         self._local: dict[str, Session] = {}
         self._unsent: dict[Endpoint, None] = {}  # endpoints with unsent bytes
@@ -110,7 +110,7 @@ class EngineProgram:
         raise NotImplementedError
 
     def make_kind(self) -> NodeKind[Parts]:
-        """Return the kind of server to build."""
+        """Return the builder of this kind of server: data node, Sentinel or cluster node."""
         raise NotImplementedError
 
     def ending(self) -> None:
@@ -122,7 +122,7 @@ class EngineProgram:
     # Links
 
     def _links_of(self, endpoint: Endpoint) -> SimLinks:
-        """Return the link driver that owns a connection; the first one for a closed connection."""
+        """Return the ``SimLinks`` object that owns a connection; the first one if it is closed."""
         for _, links in self._links[1:]:
             if links.holds(endpoint):
                 return links

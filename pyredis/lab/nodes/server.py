@@ -41,7 +41,7 @@ class SimDataNode(SimNode):
         number: int,
         directives: Iterable[str] = (),
     ) -> None:
-        """``directives`` are the lines of its configuration file."""
+        """Create the host. ``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
         self.on_history: Callable[[SimDataNode], None] | None = None  # new replid or full sync
         self.on_copy: Callable[[SimDataNode], None] | None = None  # a full sync has been received
@@ -85,7 +85,7 @@ class SimDataNode(SimNode):
 
 
 class DataProgram(EngineProgram):
-    """One incarnation of a simulated data server, from boot to exit."""
+    """A simulated data server's process, from start to exit."""
 
     parts: Parts
 
@@ -98,7 +98,7 @@ class DataProgram(EngineProgram):
         self.engine.on_data_replaced.append(self._on_copy)
 
     def make_kind(self) -> NodeKind[Parts]:
-        """Return the kind of a data server."""
+        """Return the builder of a data node outside a cluster."""
         return DataKind()
 
     def start(self) -> None:
@@ -159,7 +159,7 @@ class DataProgram(EngineProgram):
         self.children.abandon()
 
     def sleep(self, duration_us: int) -> None:
-        """Block the process or, if called from a child's job, lengthen that job."""
+        """Block the process or, if called in a simulated child process, delay that child's exit."""
         if self.children.working:
             self.children.slept_us += duration_us
         else:

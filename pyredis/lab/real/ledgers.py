@@ -1,4 +1,4 @@
-"""Detection of lost writes on real servers, by reading the clients' ledger bitmaps.
+"""Detection of lost writes on real servers, from bitmaps in which each write sets one bit.
 
 The servers' internal state is not visible, so no cause is given. A write is lost if none of the
 responsible primaries has it. They are the first non-empty set of these:

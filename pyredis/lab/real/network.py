@@ -1,4 +1,4 @@
-"""Real connections behind the interface of the simulated network. Part of the I/O shell.
+"""Real TCP connections behind the interface of the simulated network.
 
 All traffic between two hosts goes through a proxy (``proxy.py``). The simulator's ``Route``
 computes delay, loss and rate. There is no delay unless the scenario asks for one.
@@ -28,7 +28,10 @@ class RealNetwork:
         seed: int,
         note: Callable[..., None],
     ) -> None:
-        """``note`` adds a record to the trace."""
+        """Create a network without proxies.
+
+        It calls ``note`` to add a record to the run's trace.
+        """
         self.loop = loop
         self.addresses = addresses
         self.note = note

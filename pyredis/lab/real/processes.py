@@ -1,4 +1,4 @@
-"""A scenario's servers as real processes, and the lab's connections to them (I/O shell).
+"""A scenario's servers as real processes, and the lab's connections to them.
 
 No server outlives the lab. Each forms a process group with its children, which is killed as a
 whole; and the kernel kills the server if the lab dies first.
@@ -31,7 +31,7 @@ _PR_SET_PDEATHSIG: Final = 1
 
 
 class ServerProcess(Process):
-    """One real server, with a log pipe and with faults of its disk and its children."""
+    """A real server process whose log is captured, and whose disk and children can be failed."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""A TCP proxy in front of a server's port that can block, delay and reset connections (I/O shell).
+"""A TCP proxy in front of a server's port that can block, delay and reset connections.
 
 The proxy listens on the server's public address (``addresses.py``), and connects to the private one
 from the caller's address. So both ends see each other as if they were connected directly. While the

@@ -1,4 +1,4 @@
-"""One run of a scenario on real processes and sockets, in real time. Part of the I/O shell.
+"""One run of a scenario on real processes and sockets, in real time.
 
 Each server is a process: pyredis, or any program that takes redis-server's arguments. Clients,
 steps and conditions are those of the simulator, in the same order. Faults that cannot be injected
@@ -241,7 +241,10 @@ class RealRun(Servers):
         self.processes[name].install({CONFIG_FILE: self.configuration(name), **files})
 
     def _start_together(self, names: Sequence[str]) -> bool:
-        """Start these servers unless killed at 0s. Return whether no server is killed at 0s."""
+        """Start these servers, except any that the scenario kills at time 0.
+
+        Return whether the scenario kills no server at time 0.
+        """
         steps = (step.words for step in self.scenario.steps if not step.time_us)
         absent = {words[1] for words in steps if words[0] in ("kill", "power-off")}
         names = [name for name in names if name not in absent]
@@ -343,7 +346,10 @@ class RealRun(Servers):
     # Steps
 
     def _run_steps(self, steps: Sequence[Step]) -> None:
-        """Run the steps of one instant, batching consecutive starts or commands to ``a/me``."""
+        """Run the scenario steps that are due at the same time.
+
+        Consecutive starts run together, and so do consecutive commands on one connection.
+        """
 
         def batch(words: tuple[str, ...]) -> tuple[str, ...]:
             return words[: 2 if words[0] == "command" else 1]
@@ -477,7 +483,9 @@ class RealRun(Servers):
         return check_condition(each.words, self)
 
     def _decide(self, each: Expectation) -> None:
-        """Decide an expectation at its deadline, allowing for the grace period."""
+        """Record whether an expectation has passed or failed, at its deadline plus a
+        grace period.
+        """
         due_s, reason = self._loop.time(), self._failure_reason(each)
         if not reason:
             return

@@ -1,4 +1,4 @@
-"""Configuring, starting and querying the servers of a run on real processes (I/O shell).
+"""Configuring, starting and querying the servers of a run on real processes.
 
 This code is synchronous, like a script. The event loop, with the proxies and clients, runs whenever
 the code waits. So conditions are checked by the same plain functions as in the simulator.
@@ -31,7 +31,7 @@ _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
 
 
 class Servers:
-    """A scenario's real processes, and the part of ``RunQueries`` that is independent of steps."""
+    """A scenario's real server processes, and the queries that its conditions make of them."""
 
     def __init__(self, scenario: Scenario, network: RealNetwork) -> None:
         self.scenario = scenario

@@ -1,4 +1,4 @@
-"""Real time behind the interface of the simulator's ``World``. Part of the I/O shell.
+"""Real time behind the interface of the simulator's event scheduler, ``World``.
 
 In the simulator a server starts instantly. A process needs a second, and more on a busy host. So
 the scenario's clock can be stopped: later steps and the clients then wait, while the servers and

@@ -1,1 +1,1 @@
-"""Running scenarios: one simulation, campaigns over many seeds, and shrinking."""
+"""Running scenarios: one simulation, many random ones, and minimizing a failing one."""

@@ -79,7 +79,7 @@ def random_scenario(seed: int) -> Scenario:
 
 
 def _bound_us(config: Iterable[NodeDirective], count: int) -> int:
-    """Return the time limit for recovery: a dead link times out, then a chain syncs top down."""
+    """Return the time allowed for recovery: a link timeout, then a sync at each replica level."""
     timeouts = (each.text.split() for each in config if each.text.startswith("repl-timeout "))
     return max(int(words[1]) for words in timeouts) * US_PER_S + count * _SYNC_US
 

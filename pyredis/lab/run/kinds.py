@@ -48,7 +48,7 @@ class DeploymentKind:
     """The class of clients that discover their server through Sentinels or cluster nodes."""
 
     def random_scenario(self, seed: int) -> Scenario:
-        """Generate the campaign scenario of a seed."""
+        """Generate the random scenario for a seed."""
         return random_scenario(seed)
 
     def check_config(self, config: Config) -> None:
@@ -73,7 +73,7 @@ class DeploymentKind:
         return ReplicationChecks(run)
 
     def failover_model(self, run: Simulation) -> FailoverModel:
-        """Return the rules for replacing a primary, by which lost writes are classified."""
+        """Return the model of this deployment's failovers, which is used to explain lost writes."""
         return FailoverModel(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:

@@ -1,4 +1,4 @@
-"""The statistics of a campaign: in what share of the seeds each check applied and each cause arose.
+"""Statistics over many random runs: how often each check applied, and why writes were lost.
 
 A check *applies* in a run if it had something to compare. A campaign in which a check hardly ever
 applies says nothing about that check, so it fails.
@@ -28,7 +28,7 @@ class Row(NamedTuple):
 
 
 class CampaignReport:
-    """The accumulated statistics of a campaign."""
+    """The accumulated statistics of a campaign, which is a series of random runs."""
 
     def __init__(self) -> None:
         self.seeds = self.failed = 0
@@ -51,7 +51,9 @@ class CampaignReport:
 
     @property
     def rare_checks(self) -> list[str]:
-        """The checks that applied in too few seeds; none in a small campaign."""
+        """The names of the checks that applied in too few runs; empty if there were only a few
+        runs.
+        """
         if self.seeds < MIN_SEEDS:
             return []
         return [name for name, seeds in self._applied.items() if seeds < MIN_SHARE * self.seeds]

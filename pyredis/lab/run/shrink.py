@@ -284,5 +284,7 @@ def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ..
 
 
 def _names(text: str, name: str) -> bool:
-    """Return whether text names a node, as in ``a``, ``a/connection``, ``{a}``, ``{a.port}``."""
+    """Return whether text refers to a node, as ``a``, ``a/connection`` or ``{a.port}``
+    refer to a.
+    """
     return text.split("/")[0] == name or re.search(rf"\{{{name}(\.[\w-]+)?\}}", text) is not None

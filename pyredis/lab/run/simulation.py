@@ -83,7 +83,7 @@ class RunObserver(Protocol):
 
 
 class Simulation:
-    """A run of a scenario with one seed. It implements ``RunQueries``, which conditions query."""
+    """One simulated run of a scenario with one seed."""
 
     def __init__(
         self,
@@ -521,7 +521,7 @@ class Simulation:
         return history.replid, history.offset
 
     def count(self, what: str, name: str = "") -> int | str:
-        """Return the counter ``what``; ``name`` selects one client or one check.
+        """Return a counter such as "lost-writes"; ``name`` restricts it to one client or one check.
 
         Counters of lost writes return an explanatory string if no write was acknowledged.
         """

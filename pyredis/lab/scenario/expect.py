@@ -27,7 +27,7 @@ class RunQueries(GroupQueries, Protocol):
         """Return a node's replication ID and offset, or None if the node does not reply."""
 
     def count(self, what: str, name: str = "") -> int | str:
-        """Return the counter ``what``, or a string that explains why there is nothing to count.
+        """Return a counter such as "lost-writes", or a string that says why it is unavailable.
 
         ``name`` selects one client or one check. "outage" is the longest one, in microseconds.
         """

@@ -92,9 +92,9 @@ def _named_primary(run: GroupQueries, node: str, of: tuple[str, ...]) -> str:
 
 
 def disagreement(run: GroupQueries, group: str) -> str:
-    """Return why the condition ``agree`` fails for a group, or "" if it holds.
+    """Return how the Sentinels disagree about a group, or "" if they agree.
 
-    It holds if all Sentinels name one server, that server is a primary, and all running replicas
+    They agree if all Sentinels name one server, that server is a primary, and all running replicas
     are connected to it.
     """
     primary, problem = describe(run, "primary", group)

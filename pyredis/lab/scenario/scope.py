@@ -29,7 +29,7 @@ class Scope:
     """The declarations that precede the current line of a scenario file."""
 
     def __init__(self, source: str) -> None:
-        """``source`` names the file in errors."""
+        """Start without declarations. ``source`` is the file name for error messages."""
         self.source = source
         self.line = 0  # counted from 1; 0 for an error about the whole file
         self.nodes: list[str] = []

@@ -14,7 +14,7 @@ from pyredis.protocol.nodes import SLOTS, read_line
 
 
 class ReportedNode(NamedTuple):
-    """A line of CLUSTER NODES."""
+    """One node, as a line of CLUSTER NODES describes it."""
 
     name: str
     flags: tuple[str, ...]
@@ -58,10 +58,10 @@ def _is_ok(reply: Reply) -> bool:
 
 
 def disagreement(run: GroupQueries, nodes: list[str]) -> str:
-    """Return why the condition ``agree`` fails for a cluster, or "" if it holds.
+    """Return how the nodes of a cluster disagree about it, or "" if they agree.
 
-    It holds if all running nodes report ``cluster_state:ok`` and have the same view of each other,
-    and all running replicas are connected.
+    They agree if all running nodes report ``cluster_state:ok`` and have the same view of each
+    other, and all running replicas are connected.
     """
     running = list(filter(run.is_up, nodes))
     known: dict[str, tuple[str, ReportedNode]] = {}

@@ -227,7 +227,10 @@ class _ScenarioGenerator(Deployment):
         return self.cut_off(self.primary, time_us)
 
     def _outage(self, time_us: int) -> Iterator[Step]:
-        """Fail the primary together with its zone. It returns at a random time, often last."""
+        """Fail the primary, a replica and some Sentinels at once, as in a data center outage.
+
+        The primary returns at a random time, often last.
+        """
         yield Step(time_us, (self.one_of("kill", "power-off"), self.primary))
         steps = list(self._zone(time_us))
         yield from steps

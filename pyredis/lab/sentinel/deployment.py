@@ -72,7 +72,9 @@ class Deployment(FaultGenerator):
         return self.rng.randrange(of) < times
 
     def spelled(self, server: str) -> str:
-        """Return a placeholder for a host's name or address, in this deployment's style."""
+        """Return a placeholder such as ``{a.ip}`` for a host, as a name or address chosen at
+        random.
+        """
         return str(self.one_of(*_SPELLINGS[self.naming]) % server)
 
     def announced(self, server: str) -> str:

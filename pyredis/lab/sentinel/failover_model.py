@@ -35,7 +35,7 @@ _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is
 
 
 class _Selection(NamedTuple):
-    """A ``ReplicaSelected`` event, with the names and times of the simulation."""
+    """A Sentinel's choice of the replica to promote, with the simulation's names and times."""
 
     time_us: int
     begun_us: int  # when the failover started
@@ -46,7 +46,7 @@ class _Selection(NamedTuple):
 
 
 class SentinelFailoverModel(FailoverModel):
-    """The ``FailoverModel`` model for groups that Sentinels monitor."""
+    """The rules that explain Sentinel's promotions to the checker of lost writes."""
 
     run: Simulation
     is_automatic = True

@@ -1,4 +1,4 @@
-"""Sentinel as a kind of deployment; see ``lab/run/kinds.py``."""
+"""The simulator's support for Sentinel; ``lab/run/kinds.py`` defines the interface."""
 
 from __future__ import annotations
 

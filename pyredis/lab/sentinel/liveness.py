@@ -122,7 +122,7 @@ class GroupLiveness:
     # Events of the Sentinels
 
     def on_event(self, node: SimSentinelNode, event: GroupEvent) -> None:
-        """Record a Sentinel's typed event."""
+        """Record a decision that a Sentinel has reported."""
         record = self._record(event.group)
         if isinstance(event, ReplicaPromoted):
             self._time_failover(record, record.healthy_us, is_replaced=True)
@@ -165,7 +165,9 @@ class GroupLiveness:
     # failover-time
 
     def _note_health(self, view: _View) -> None:
-        """Record a healthy group, or schedule the ``failover-time`` check after a failure."""
+        """Record that a group is healthy or, after a failure, schedule the check of
+        failover time.
+        """
         record = view.record
         old = record.primary
         if old is not None and old.state is not ProcessState.UP:
@@ -193,7 +195,9 @@ class GroupLiveness:
         return all(any(node in ready for node in self._known(each)) for each in groups)
 
     def _time_failover(self, record: _Record, healthy_us: int, is_replaced: bool) -> None:
-        """Check ``failover-time``, if the loss of the primary was the only recent fault."""
+        """Check that a failover was fast enough, if the primary's loss was the only
+        recent fault.
+        """
         old, now_us = record.primary, self._world.now_us
         if old is None or record.healthy_us != healthy_us:
             return
@@ -232,7 +236,7 @@ class GroupLiveness:
     # liveness and agreement
 
     def _check_recovery(self, running: _View, is_last: bool = False) -> None:
-        """Check ``liveness`` and ``agreement`` for a group once their time limits have passed.
+        """Check that a group has a writable primary and its members agree, once that is due.
 
         At the end of a run (``is_last``), a group that has recovered early also counts as checked.
         """
@@ -294,7 +298,9 @@ class GroupLiveness:
         return any(each >= max(0, oldest_us) for each in current_us)
 
     def _are_proven_dead(self, view: _View, missing: list[SimDataNode], since_us: int) -> bool:
-        """Whether all other servers refuse connections. Only then is an empty one promoted."""
+        """Return whether all missing servers refuse connections, so an empty one may be
+        promoted.
+        """
         return all(
             len(self._known(group)) == len(group.nodes())  # else an address belongs to no host
             and all(
@@ -421,7 +427,10 @@ def _failover_limit_us(view: _View) -> int:
 
 
 def _bound_us(check: str, group: Group) -> int:
-    """Return the time limit of ``liveness`` or ``agreement``; the module docstring derives it."""
+    """Return the time in µs within which a group must pass the ``liveness`` or ``agreement`` check.
+
+    The module docstring derives these limits.
+    """
     settings, periods = group.settings, group.shared.periods
     bound_ms = 3 * periods.info_ms + settings.down_after_ms
     bound_ms += min(periods.election_ms, settings.failover_timeout_ms)

@@ -57,7 +57,7 @@ class SimSentinelNode(SimNode):
 
 
 class SentinelProgram(EngineProgram):
-    """One Sentinel process, from start to exit; also its ``Shell`` and ``Environment``."""
+    """A simulated Sentinel process, from start to exit; it does the Sentinel's I/O."""
 
     parts: Parts
 
@@ -71,7 +71,7 @@ class SentinelProgram(EngineProgram):
         self.service.observers.append(self._record)
 
     def make_kind(self) -> SentinelKind:
-        """Return the Sentinel kind, with this program as its shell."""
+        """Return the builder of a Sentinel that does its I/O through this simulated process."""
         return SentinelKind(self)
 
     def start(self) -> None:

@@ -20,5 +20,5 @@ class SimFiles(MemoryFiles):
         super().__init__(NodeDisk(lambda action: self.on_action(action)))
 
     def power_cut(self, rng: Rng) -> None:
-        """Lose a random part of the unsynced changes."""
+        """Simulate a power cut: lose a random part of the changes that were not synced."""
         self.disk.power_cut(rng)

@@ -243,7 +243,9 @@ class Endpoint:
     # Sending
 
     def send(self, data: bytes) -> None:
-        """Send bytes. What does not fit into the window waits, counted in ``unsent_bytes``."""
+        """Send bytes. Those that exceed the TCP window are queued, and counted in
+        ``unsent_bytes``.
+        """
         if not self.open:
             return
         if self.on_send is not None:
@@ -258,7 +260,7 @@ class Endpoint:
             self._transmit(data)
 
     def _fill(self) -> None:
-        """Send as much of the queue as fits into the window."""
+        """Send as much of the queued data as fits into the TCP window."""
         window = self.network.settings.window_bytes
         while self._queue and self.flight_bytes < window:
             data = self._queue[0]

@@ -40,7 +40,9 @@ class Trace:
     def __init__(
         self, keep: bool = False, on_record: Callable[[Record], None] | None = None
     ) -> None:
-        """``keep``: keep all records. ``on_record`` is called with each record."""
+        """Start an empty trace, which stores its records if ``keep`` and passes each to
+        ``on_record``.
+        """
         self._keep = keep
         self.observers = [] if on_record is None else [on_record]  # called with each record
         self._fresh: list[Record] = []

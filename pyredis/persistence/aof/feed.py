@@ -64,7 +64,7 @@ class AofFeed:
         on_lost: Callable[[], None],
         on_error_change: Callable[[], None],
     ) -> None:
-        """Create a feed without a file.
+        """Create the writer without a file; ``open`` gives it one.
 
         ``on_lost`` is called when a write or fsync fails under ``appendfsync always``; no reply may
         be sent after that. ``on_error_change`` is called whenever ``error`` changes.

@@ -75,7 +75,7 @@ class AofFiles:
     def store(self, changed: Manifest) -> None:
         """Persist ``changed`` and make it the current manifest.
 
-        On ManifestError the previous manifest stays current. On its subclass ManifestInDoubt the
+        On ManifestError the previous manifest stays current. On its subclass ManifestSyncError the
         new one is current, but a power failure may restore the previous one.
         """
         folder = self.folder

@@ -304,7 +304,9 @@ class _FileReplay:
         return not over
 
     def _hot(self, data: bytes) -> int:
-        """Run the leading simple commands of ``data`` on the hot path; return the bytes used."""
+        """Run the leading simple commands of ``data`` on the engine's fast path; return the bytes
+        used.
+        """
         engine, session = self._engine, self._session
         errors = engine.stats.total_errors
         before = _failures(engine) if errors else {}

@@ -290,7 +290,7 @@ class AofManager:
         self.update_gate()
 
     def _update_feed(self) -> None:
-        """Register the feed with the engine if it has an open file; otherwise unregister it."""
+        """Subscribe the AOF writer to propagated commands if it has a file; else unsubscribe it."""
         feeds, wanted = self.engine.feeds, self.feed.file is not None
         if (self.feed in feeds) != wanted:
             if wanted:
@@ -306,7 +306,7 @@ class AofManager:
         self._update_feed()
 
     def on_rewritten(self, base: str) -> None:
-        """Finish a rewrite whose base file is named ``base``: update sizes, leave *waiting*."""
+        """Finish a rewrite whose base file is ``base``: update the sizes, and turn a new AOF on."""
         folder = self.files.folder
         if folder is not None and not self.off:
             with contextlib.suppress(OSError):  # the size only affects automatic rewrites
@@ -382,7 +382,7 @@ class AofManager:
         return self.feed.error if not self.off else ""
 
     def update_gate(self) -> None:
-        """Enable the ``reject_writes`` check exactly while the AOF cannot be written."""
+        """Reject write commands with MISCONF exactly while the AOF cannot be written."""
         self.engine.set_gate(GateOrder.AOF, self.reject_writes, bool(self.write_error))
 
     def reject_writes(

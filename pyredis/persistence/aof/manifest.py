@@ -139,7 +139,7 @@ class Manifest:
     def store(self, disk: Disk, filename: str) -> None:
         """Atomically replace the manifest file on disk with this manifest.
 
-        Raises ManifestError if the previous manifest remains in place. Raises ManifestInDoubt if
+        Raises ManifestError if the previous manifest remains in place. Raises ManifestSyncError if
         only the final directory fsync failed: this manifest is then in place, but a power failure
         could leave either one.
         """

@@ -124,7 +124,7 @@ class AofRewriter:
         self.failures += 1
 
     def _open_increment(self, folder: Disk) -> None:
-        """Switch the feed to a new incremental file. Raises AofError or ManifestError."""
+        """Continue the AOF in a new incremental file. Raises AofError or ManifestError."""
         manager, files = self._manager, self._files
         if manager.off:
             return

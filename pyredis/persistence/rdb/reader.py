@@ -219,7 +219,7 @@ class Reader:
                 self._find_duplicate(source.data, start, held)
 
     def _fill_run(self, source: Source) -> None:
-        """Run the inner loop of ``_keys``, storing the number of keys read in ``_filled``."""
+        """Read consecutive keys in a tight loop, and store how many were read in ``_filled``."""
         run, expires, limits = self._run, self._expires, self._limits
         data, pos, count = source.data, source.pos, 0
         size = len(data)
@@ -426,7 +426,10 @@ def _module_aux(source: Source) -> int:
 
 
 def _skip_unknown_module(source: Source) -> int:
-    """Skip a module value and return its module ID; if its type is known, stay and return 0."""
+    """Skip a value of an unknown module type, and return its module ID.
+
+    If the type is known, consume nothing and return 0.
+    """
     start = source.pos
     module_id = source.length()
     if find_module_type(module_id) is not None:

@@ -257,6 +257,9 @@ def _sees_in_sync(sentinel: Node, replica: Node) -> bool:
 
 
 def _set_priority(node: Node, priority: str | bytes) -> None:
-    """Set ``replica-priority``, also in the file: a Sentinel may have had that rewritten."""
+    """Set a node's ``replica-priority`` at run time and in its configuration file.
+
+    The file is included because a Sentinel may have made the node rewrite it.
+    """
     call(node, "CONFIG", "SET", "replica-priority", priority)
     call(node, "CONFIG", "REWRITE")

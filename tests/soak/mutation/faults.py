@@ -58,7 +58,7 @@ Span = tuple[int, int | None, int, int | None]
 
 
 class Fault(NamedTuple):
-    """The replacement of one expression."""
+    """One mutation: the replacement of an expression in the source code."""
 
     path: str
     span: Span  # first and last line, first and last column
@@ -71,7 +71,7 @@ class Fault(NamedTuple):
 
 
 def find(path: str, source: str) -> list[Fault]:
-    """Return every fault that the operators can plant in a module."""
+    """Return every mutation that can be applied to a module."""
     return [
         Fault(path, _span(node), ast.unparse(node), new)
         for function in _functions(ast.parse(source))
@@ -81,7 +81,10 @@ def find(path: str, source: str) -> list[Fault]:
 
 
 def named(root: Path) -> list[Fault]:
-    """Return the faults of ``NAMED``. Raises ValueError if the code of one has changed."""
+    """Return the hand-picked mutations in ``NAMED``.
+
+    Raises ValueError if their code has changed.
+    """
     faults = []
     for path, name, old, new in NAMED:
         [node] = [
@@ -96,19 +99,19 @@ def named(root: Path) -> list[Fault]:
 
 
 def population(root: Path) -> list[Fault]:
-    """Return all faults in the rules, the named ones first."""
+    """Return all mutations of the Sentinel and cluster rules, the hand-picked ones first."""
     found = [fault for path in PATHS for fault in find(path, (root / path).read_text())]
     return list(dict.fromkeys([*named(root), *found]))
 
 
 def draw(faults: list[Fault], seed: int, count: int) -> list[Fault]:
-    """Return the named faults of a population, and a uniform sample of the others."""
+    """Return the hand-picked mutations, and a uniform random sample of the others."""
     fixed = len(NAMED)
     return faults[:fixed] + sorted(Random(seed).sample(faults[fixed:], count - fixed))
 
 
 def plant(source: str, fault: Fault) -> ast.Module:
-    """Return the module with one fault."""
+    """Return a module's code with one mutation applied."""
 
     class Planter(ast.NodeTransformer):
         def visit(self, node: ast.AST) -> Any:
@@ -121,7 +124,9 @@ def plant(source: str, fault: Fault) -> ast.Module:
 
 
 def instrument(source: str, faults: Iterable[tuple[int, Fault]]) -> ast.Module:
-    """Return the module with a call of ``PROBE(number, harmless, value=None)`` for each fault.
+    """Return a module's syntax tree with probes that show which mutations a test can detect.
+
+    Each mutation gets a call of ``PROBE(number, harmless, value=None)``.
 
     The probe must return ``value``. A dropped condition makes no difference while the truth of
     ``value`` is ``harmless``. Any other fault always can; its probe gets None for both.

@@ -1,4 +1,4 @@
-"""A pytest plugin that runs the collected tests against one fault after another.
+"""A pytest plugin for mutation testing: it runs the tests against one mutation after another.
 
 The baseline runs each test once on instrumented rules, and records its CPU time and the faults
 that it triggers. A trial then plants one fault in a forked process, by replacing the code objects
@@ -32,7 +32,7 @@ REAL_WORLD = {"subprocess.Popen", "os.fork", "socket.bind", "socket.connect"}
 
 
 class Measurement(NamedTuple):
-    """One test in the baseline."""
+    """The result of one test on unmodified code, and the mutations that it could detect."""
 
     test: str
     outcome: str  # "passed", "failed" or "skipped"
@@ -41,7 +41,9 @@ class Measurement(NamedTuple):
 
 
 class Trials:
-    """Prints one line for each fault in ``drawn``, and counts those that are caught."""
+    """The plugin that tries each mutation in ``drawn``, prints the result and counts
+    those caught.
+    """
 
     def __init__(self, faults: list[Fault], drawn: list[Fault], limit: float, cache: Path) -> None:
         self.caught = 0
@@ -79,7 +81,7 @@ class Trials:
         return True
 
     def _baseline(self) -> list[Measurement]:
-        """Measure the tests that the cache does not have yet."""
+        """Run each test on unmodified code, unless its result is cached, and return all results."""
         with self._cache.open("a+", buffering=1) as file:
             file.seek(0)
             known = {row[0]: Measurement(*row) for row in map(json.loads, file)}
