@@ -59,7 +59,7 @@ def trials_of(shards: Sequence[Sequence[Program]], timeout_ms: int, trials: int)
 
 
 def fill(shard: Shard) -> None:
-    """Write KEYS keys to a shard."""
+    """Write ``KEYS`` keys to a shard."""
     for first in range(0, KEYS, 1000):
         pairs = [
             word

@@ -79,7 +79,7 @@ CASES = (
 
 
 def trial(group: SentinelGroup, old: Member, fault: Callable[[Member], None]) -> float:
-    """Return the milliseconds from the fault to the first acknowledged write elsewhere."""
+    """Return the ms from a primary's failure to the first write that a new primary acknowledges."""
     sentinels = [each.connect() for each in group.sentinels]
     try:
         started_s = time.perf_counter()

@@ -48,7 +48,10 @@ def random_numbers(seed: int = 1) -> Iterator[int]:
 def batches(
     command: Sequence[bytes], pipeline: int, size: int, numbers: Iterable[int] | None = None
 ) -> list[bytes]:
-    """Return `size` encoded batches of `pipeline` commands, with `numbers` or random numbers."""
+    """Return `size` encoded pipelines of `pipeline` commands each.
+
+    Their arguments use `numbers`, or else random numbers.
+    """
     source = iter(random_numbers() if numbers is None else numbers)
 
     def one() -> bytes:

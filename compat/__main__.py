@@ -125,7 +125,7 @@ class Run:
         return time.monotonic() - self.started >= (options.seconds or 60)
 
     def one(self, steps: list[Step], small: bool, origin: str, wire: bool) -> None:
-        """Run a sequence; shrink and print it when it fails."""
+        """Run one command sequence; if it shows a difference, minimize and print it."""
         self.judge.followers = [self.reference]
         if wire and self.node is not None:
             self.judge.followers.append(self.node)

@@ -149,7 +149,7 @@ def serving(kind: str, program: local.Program) -> Iterator[str]:
 def reference_outcomes(
     suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool
 ) -> Outcomes:
-    """Return the outcomes on redis-server. Full runs are cached per server version."""
+    """Return the results of redis-py's tests on redis-server; full runs are cached by version."""
     command = reference_command()
     banner = subprocess.run([*command, "--version"], capture_output=True, text=True, check=True)
     found = re.search(r"v=(\S+)", banner.stdout)

@@ -15,7 +15,7 @@ CEILING_MS = Bound("<=", 300.0)
 
 
 def first_pong_ms(target: Target, core: int) -> float:
-    """Return the milliseconds one start took; the process is stopped afterwards."""
+    """Start a server, and return the milliseconds until it answers PING; then stop it."""
     start = time.perf_counter()
     with Server(target, core):
         return (time.perf_counter() - start) * 1000

@@ -302,7 +302,7 @@ def _without_rules(reply: Any) -> Any:
 def sent(
     argv: list[bytes], data: dict[bytes, Any], queued: bool, version: Version = OLDEST
 ) -> bool:
-    """Return False for the few requests that would make a reference of this version diverge.
+    """Return whether to send a request: False if this Redis version is known to diverge on it.
 
     For example, 7.2 added WITHSCORE to ZRANK and ZREVRANK. 7.0 rejects it as an arity error, which
     aborts a transaction and precedes the ACL check. Also since 7.2, XREADGROUP, XCLAIM and
@@ -339,7 +339,7 @@ def sent(
 
 
 def serves(argv: list[bytes], waiting: Container[bytes]) -> bool:
-    """Return whether a request may overwrite a key, with another type, that a client blocks on.
+    """Return whether a request may change the type of a key on which a client is blocked.
 
     No released version of Redis serves the blocked client in that case.
     """
@@ -353,7 +353,7 @@ _STORING: Final = frozenset(
 
 
 def _trims_nothing(argv: list[bytes]) -> bool:
-    """Detect ``~`` with DELREF or ACKED, where 8.2.3 keeps whole nodes that pyredis removes."""
+    """Detect trimming with ``~`` and DELREF or ACKED, where Redis 8.2.3 keeps more than pyredis."""
     return b"~" in argv and not {b"DELREF", b"ACKED"}.isdisjoint(map(bytes.upper, argv))
 
 

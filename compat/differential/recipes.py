@@ -270,7 +270,10 @@ def _fixed(name: str) -> Recipe:
 
 
 def _one(words: bytes, pool: Iterable[bytes]) -> Draw:
-    """Return a generator of ``words`` plus one argument from the pool, omitted if empty."""
+    """Return a generator of requests that consist of ``words`` and one random argument.
+
+    An empty argument is omitted.
+    """
     choices = list(pool)
 
     def draw(rng: Random) -> Argv:

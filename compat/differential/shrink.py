@@ -91,7 +91,7 @@ def _simplify(current: Callable[[], list[Step]], still: Fails) -> None:
 
 
 def _free(step: Step) -> range:
-    """Return the indexes of a step's commands that may be changed: none if it has several."""
+    """Return the indexes of a step's commands that may be simplified: none if it has several."""
     return range(len(step.commands) if len(step.commands) == 1 else 0)
 
 

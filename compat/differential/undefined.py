@@ -216,7 +216,7 @@ def _shape(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _random(argv: list[bytes], expected: Any, got: Any) -> bool:
-    """Compare random elements: equal in shape, and distinct if the count is positive."""
+    """Compare two replies of random elements: same shape, and no repeats for a positive count."""
     if not _shape(argv, expected, got):
         return False
     elements = items(got)

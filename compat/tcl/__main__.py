@@ -61,7 +61,10 @@ class Check:
         return results
 
     def file(self, file: str) -> tuple[Comparison, list[str]]:
-        """Compare one file and print its line. Also returns the failures of earlier attempts."""
+        """Run one test file on both servers, and print a line with the comparison.
+
+        The result includes the failures of earlier attempts.
+        """
         reference = self.reference(file)
         notes = [
             f"fails on redis-server: {name}: {message}"

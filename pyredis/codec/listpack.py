@@ -199,7 +199,7 @@ def _reader(as_strings: bool) -> Read[Entry]:
 
 
 def _decoder(as_strings: bool) -> Callable[..., Any]:
-    """Build a listpack decoder: ``decode`` if ``as_strings``, else ``decode_entries``."""
+    """Build a function that decodes a listpack; with ``as_strings``, integers become strings."""
     read = _reader(as_strings)
 
     def decode(data: bytes, layout: Layout | None = None) -> Sequence[Entry]:

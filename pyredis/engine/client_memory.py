@@ -34,7 +34,7 @@ _SHARE_MIN: Final = 5  # minimum number of clients measured per cron run
 
 
 def bucket(size_bytes: int) -> int:
-    """Return the bucket (a power-of-two exponent) by which client sizes are compared."""
+    """Return a client's size class for eviction: the power-of-two exponent of its size."""
     return max(_BUCKET_MIN, min(size_bytes.bit_length(), _BUCKET_MAX))
 
 

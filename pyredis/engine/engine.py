@@ -649,7 +649,7 @@ class Engine(Hooks):
         self.ks.work_pending = True
 
     def update_observers(self) -> None:
-        """Recompute whether key changes and commands have consumers and so must be recorded."""
+        """Recompute whether anything, such as WATCH or a replica, needs changes to be recorded."""
         ks = self.ks
         ks.has_feeds = bool(self.feeds)
         ks.unit.mark = ks.dirty

@@ -13,7 +13,7 @@ _NEVER_NS = 1 << 62
 
 
 def apply_settings(engine: Engine) -> None:
-    """Apply these settings now, and again after each CONFIG SET that touches them."""
+    """Apply the settings that the engine depends on, now and after each CONFIG SET of them."""
     config = engine.config
 
     def slow() -> None:

@@ -35,7 +35,7 @@ class SlowCall:
 
 
 class Stats:
-    """Counters since the start or since CONFIG RESETSTAT."""
+    """The server's counters for INFO, since its start or since CONFIG RESETSTAT."""
 
     def __init__(self, log: Callable[[str, str], None]) -> None:
         self._log = log

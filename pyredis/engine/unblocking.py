@@ -34,12 +34,12 @@ class Unblocker:
     # the other clients are served first, and nothing is read from this one until it resumes.
 
     def end_time_slice(self, session: Session) -> None:
-        """Defer the rest of a client's input to the next batch."""
+        """Defer the rest of a client's pipeline to the next event loop iteration, for fairness."""
         session.is_preempted = True
         self.preempted.append(session)
 
     def resume_time_slices(self) -> None:
-        """Resume the clients whose time slice ended in the previous batch."""
+        """Resume the pipelines that were deferred in the previous event loop iteration."""
         waiting, self.preempted = self.preempted, []
         for session in waiting:
             session.is_preempted = False

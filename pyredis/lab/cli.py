@@ -310,7 +310,7 @@ def _read(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenario]:
 
 
 def _prepare(options: argparse.Namespace, *settings: str) -> tuple[Scenario, Runner]:
-    """Return the validated scenario of the command line, with more settings, and its runner."""
+    """Return the scenario that the command line names, with extra settings, and its runner."""
     scenario = _read(options.file, [*options.set, *settings])[1]
     runner = _runner(scenario.kind, options.without)
     check_config(scenario, scenario.servers, runner.kind)
@@ -468,7 +468,7 @@ def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -
 
 
 def _load_story(path: Path) -> Story:
-    """Read a story file. Raises LabError."""
+    """Read the file in which a run's events were saved (a story). Raises LabError."""
     try:
         return loads(path.read_bytes())
     except OSError as error:
@@ -478,7 +478,7 @@ def _load_story(path: Path) -> Story:
 
 
 def _explain(options: argparse.Namespace) -> int:
-    """Implement ``explain``: print all milestones of a run, or the state of its nodes at a time."""
+    """Run ``pyredis lab explain``: print a run's main events, or its nodes' state at a time."""
     if options.file.endswith(".json"):
         if options.seed is not None or options.without or options.set:
             raise LabError("--seed, --set and --without apply to a scenario, not to a story")
@@ -497,7 +497,10 @@ def _explain(options: argparse.Namespace) -> int:
 
 
 def _compare(options: argparse.Namespace) -> int:
-    """Implement ``compare``: print a table and a chart. It fails if a run violates an invariant."""
+    """Run ``pyredis lab compare``: print the outages and lost writes for several settings.
+
+    It fails if a run violates an invariant.
+    """
     name, _, values = options.vary.partition("=")
     variants = {f"{name}={each}": _prepare(options, f"{name}={each}") for each in values.split(",")}
     if not all(scenario.loads for scenario, _ in variants.values()):

@@ -26,7 +26,7 @@ _CHART_WIDTH: Final = 60
 
 
 class Measurement(NamedTuple):
-    """What the clients of one run have experienced."""
+    """The outage and the lost writes that the clients of one run have experienced."""
 
     seed: int
     outage_us: int  # the longest of any client
@@ -61,7 +61,7 @@ def _measure(runner: Runner, scenario: Scenario, seed: int) -> Measurement:
 
 
 def statistics(runs: Sequence[Measurement]) -> tuple[object, ...]:
-    """Return the cells of a table row with the columns ``HEADERS``."""
+    """Summarize the runs of one setting as the cells of a table row (see ``HEADERS``)."""
     lengths = sorted(run.outage_us for run in runs)
     return (
         *map(duration, (lengths[0], lengths[(len(lengths) - 1) // 2], lengths[-1])),

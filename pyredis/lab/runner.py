@@ -47,7 +47,9 @@ class Runner(NamedTuple):
     def simulation(
         self, scenario: Scenario, seed: int, trace: Trace | None = None
     ) -> Iterator[Simulation]:
-        """Provide a simulation that has not begun. The safeguards are disabled in the block."""
+        """Provide a new simulation for a ``with`` block, in which the chosen safety rules
+        are off.
+        """
         kind = KINDS[scenario.kind]
         with without(each for each in kind.safeguards if each.name in self.disabled):
             yield Simulation(scenario, seed, trace, kind)

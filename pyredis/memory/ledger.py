@@ -67,7 +67,7 @@ class Ledger:
     __slots__ = ("_ks", "bytes", "dirty", "hard", "pending", "sizes", "soft", "touched")
 
     def __init__(self, ks: Keyspace) -> None:
-        """Create an empty ledger."""
+        """Start counting at zero bytes."""
         self._ks = ks
         self.bytes = 0
         self.soft = self.hard = NO_LIMIT
@@ -147,7 +147,7 @@ class Ledger:
         return self.sizes.pop(key, 0)
 
     def measure_changed(self, data: dict[bytes, Value]) -> None:
-        """Measure the values marked dirty again and update the total."""
+        """Measure again the values that were modified in place, and update the total."""
         dirty, sizes = self.dirty, self.sizes
         for key in dirty:
             value = data.get(key)
@@ -161,7 +161,7 @@ class Ledger:
         dirty.clear()
 
     def begin(self, data: dict[bytes, Value]) -> None:
-        """Reset the ledger and start the initial scan of ``data``."""
+        """Reset the total, and start measuring the keys that are already in ``data``."""
         self.bytes = 0
         self.sizes = {}
         self.dirty = set()
@@ -307,7 +307,10 @@ class MemoryAccounting:
                 ledger.hard += hard_bytes
 
     def exceeds_soft_limit(self) -> bool:
-        """Return whether any database exceeds its soft limit. O(databases + changed keys)."""
+        """Return whether a database has grown enough for ``maxmemory`` to be checked again.
+
+        This takes O(databases + changed keys).
+        """
         found = False
         for db in self._active:
             ledger = db.ledger

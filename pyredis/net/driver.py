@@ -169,7 +169,7 @@ class Driver:
         return 0 if link is None else link.unsent_bytes
 
     def has_caught_up(self) -> bool:
-        """Return whether all links with input have had a turn since this last returned True.
+        """Return whether every link with input has been read since this last returned True.
 
         Ready links are served in order, so new input that keeps arriving does not matter.
         """
@@ -211,7 +211,7 @@ class Driver:
             self._poller.remove(link.fd)
 
     def _on_ready(self, ready: Ready) -> bool:
-        """Serve the ready links. Return False: small batches let clients run in between."""
+        """Serve the ready links. Return False, to ask the poller not to wait for larger batches."""
         self._is_drained = len(ready) < SMALL_BATCH
         self._unserved -= len(ready)
         for link, events in [(self._watched.get(fd), events) for fd, events in ready]:

@@ -35,7 +35,7 @@ class Rate:
 
     @property
     def per_second(self) -> float:
-        """The mean of the last samples, 0.0 before the first."""
+        """The counter's increase per second, averaged over recent samples; 0.0 without any."""
         return sum(self._rates) / len(self._rates) if self._rates else 0.0
 
 

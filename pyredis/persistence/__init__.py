@@ -1,6 +1,6 @@
 """Persistence: RDB snapshots and the append-only file (AOF), both in Redis' file formats.
 
-``rdb/`` reads and writes RDB data, using ``pyredis.codec`` and the records in
+``rdb/`` reads and writes RDB data, using ``pyredis.codec`` and the classes in
 ``pyredis.datatypes``. Suggested reading order: ``values`` (one value of any type), ``dialects``
 (type numbers that differ between Redis and its forks), ``payload`` (DUMP and RESTORE), ``format``,
 ``writer`` and ``reader`` (a whole file), and ``dataset`` (loaded data, staged until the file is

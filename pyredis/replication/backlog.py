@@ -44,7 +44,7 @@ class Backlog:
         self._trim()
 
     def pin(self, offset: int | None) -> None:
-        """Keep all bytes from ``offset`` on, regardless of the size. None removes the pin."""
+        """Keep all bytes from ``offset`` on, even beyond the backlog's size. None ends that."""
         if offset != self._pinned:
             self._pinned = offset
             self._trim()

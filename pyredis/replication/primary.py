@@ -253,7 +253,7 @@ class Primary:
         self._pin()
 
     def _pin(self) -> None:
-        """Pin the bytes buffered for synchronizing replicas in the backlog, which shares them."""
+        """Keep the backlog from dropping the bytes that synchronizing replicas still need."""
         if self.backlog is not None:
             most = max((each.buffered_bytes for each in self._buffering), default=None)
             self.backlog.pin(None if most is None else self.history.offset + 1 - most)

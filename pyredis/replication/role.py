@@ -652,7 +652,7 @@ class Replication(StateMachineComponent):
         return SavedHistory(stream_db, history.replid, history.offset).aux()
 
     def _is_ahead_of_history(self) -> bool:
-        """Return whether the dataset differs from what the replication offset stands for.
+        """Return whether the dataset has changes that the replication offset does not cover.
 
         A replica may have local writes or skipped commands. A primary may be in the middle of a
         command or transaction that is not yet propagated.

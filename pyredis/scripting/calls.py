@@ -182,7 +182,7 @@ def make_call(
         return entry, None
 
     def converted(reply: Any) -> Any:
-        """Convert a command's reply to the value, or the tagged values, that Lua receives."""
+        """Convert a command's reply to what Lua receives: one value, or a type tag and values."""
         if scripting.kill_error:
             return END, 0
         if type(reply) is Block:

@@ -108,7 +108,7 @@ def nested(reply: Reply, resp3: bool) -> Any:
 
 
 def size_bytes(value: Any) -> int:
-    """Estimate the Lua memory needed for a result of `nested`, in bytes. O(size)."""
+    """Estimate the Lua memory, in bytes, for a reply that ``nested`` has converted. O(size)."""
     kind = type(value)
     if kind is bytes:
         return 40 + len(value)

@@ -49,12 +49,15 @@ def _compiled_chunks() -> dict[bytes, bytes]:
 
 @lru_cache(maxsize=256)
 def _adapted_small(dump: bytes) -> bytes:
-    """Return ``adapted(dump)``. The servers of one process tend to compile the same scripts."""
+    """Return the rewritten bytecode of a small script, cached for all servers in the process."""
     return adapted(dump)
 
 
 class Sandbox:
-    """A Lua state with the Redis libraries. ``offer`` returns the functions that Lua may call."""
+    """An isolated Lua interpreter with the Redis libraries.
+
+    ``offer`` returns the Python functions that Lua may call.
+    """
 
     def __init__(
         self,
@@ -97,7 +100,7 @@ class Sandbox:
         vars(self).clear()
 
     def fits(self, bytes_wanted: int) -> bool:
-        """Return whether Lua can allocate this many bytes without using the reserve."""
+        """Return whether Lua can allocate this many bytes and keep its safety margin of memory."""
         return self.used_bytes() + bytes_wanted < MEMORY_MAX_BYTES - RESERVE_BYTES
 
     def _has_room(self, bytes_wanted: int) -> bool:
@@ -108,7 +111,7 @@ class Sandbox:
         return self.fits(bytes_wanted)
 
     def wait(self, value: Any, bytes_wanted: int, items: int = 0) -> tuple[int, int, int]:
-        """Hold a large value until Lua has freed memory for it and fetches it.
+        """Keep a large reply on the Python side until Lua has freed memory and fetches it.
 
         Return (WAITING, kilobytes needed, items) for Lua. If ``items`` is nonzero, the value is a
         list of that many strings, to be fetched in slices.
@@ -117,7 +120,10 @@ class Sandbox:
         return WAITING, bytes_wanted // 1024 + 1, items
 
     def _adapt(self, dump: bytes) -> bytes | tuple[None, int]:
-        """Return the rewritten chunk, (None, line) if it is rejected, or (None, 0) if killed."""
+        """Rewrite compiled Lua code to be safe to run (see ``bytecode.py``), and return it.
+
+        Return (None, line) if the code is rejected, or (None, 0) if the script was killed.
+        """
         try:
             if len(dump) <= _CACHED_DUMP_MAX_BYTES:
                 return _adapted_small(dump)

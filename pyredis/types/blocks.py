@@ -257,7 +257,7 @@ class Blocks:
         return self.tree
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the internal data structures are consistent. For tests."""
         lengths = [len(block) for block in self.members]
         assert lengths == [len(block) for block in self.scores]
         assert sum(lengths) == self.size

@@ -89,7 +89,7 @@ class Deadlines(Generic[Name]):
         heapify(self._heap)
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the internal data structures are consistent. For tests."""
         heap = self._heap
         assert all(heap[(at - 1) // 2] <= heap[at] for at in range(1, len(heap)))
         assert {(when_ms, name) for name, when_ms in self.when.items()} <= set(heap)

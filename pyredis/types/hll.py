@@ -278,7 +278,7 @@ def _set_promoted(value: bytearray, index: int, rank: int) -> bool:
 
 
 def _run(rank: int, length: int) -> bytes:
-    """Return the opcode for the remainder of a run that was split, or b"" if `length` is 0."""
+    """Return the sparse opcode for the rest of a split run of registers; b"" if it is empty."""
     if not length:
         return b""
     if rank:

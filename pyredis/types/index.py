@@ -63,8 +63,9 @@ SWEEP = 4
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class KeyIndex:
-    """The scan and sampling index of one collection, which must report every key it adds or
-    removes.
+    """An index for scanning and sampling a collection's keys.
+
+    The collection must report every key that it adds or removes.
     """
 
     __slots__ = ("hashes", "order", "stale", "sweep_position")
@@ -97,7 +98,7 @@ class KeyIndex:
             self.compact(SWEEP)
 
     def spread(self, rng: Random, count: int) -> list[int]:
-        """Return evenly spaced positions, of which about `count` or more hold live keys.
+        """Return evenly spaced positions in the index, about `count` or more with undeleted keys.
 
         The positions start at a random one and wrap around, so every key is equally likely to be
         included. If at most `count` keys are live, return all positions. O(count), mostly in C.

@@ -74,7 +74,7 @@ class Keyed:
         return self.index.scan(cursor, count)
 
     def index_for_sampling(self) -> KeyIndex | None:
-        """Return the index, building it if needed, or None if the collection is small enough."""
+        """Return the index for random sampling, built on demand; None for a small collection."""
         if self.index is None and not (self._small() and len(self._keys()) <= _FEW):
             self.index = KeyIndex(self._keys())
         return self.index

@@ -69,7 +69,7 @@ class Pending:
     __slots__ = ("_count", "_ids", "_nacks")
 
     def __init__(self) -> None:
-        """Create an empty list."""
+        """Create an empty pending entries list."""
         self._ids: list[list[int]] = []  # the blocks, none of them empty
         self._nacks: list[list[Nack]] = []  # parallel to _ids
         self._count = 0
@@ -143,7 +143,7 @@ class Pending:
         return block, bisect_left(self._ids[block], entry_id)
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the internal data structures are consistent. For tests."""
         assert all(self._ids)
         assert [*map(len, self._ids)] == [*map(len, self._nacks)]
         assert max(map(len, self._ids), default=0) <= 2 * _BLOCK

@@ -517,7 +517,7 @@ class Stream:
     # Interface common to all value types
 
     def _check(self) -> None:
-        """Assert every invariant."""
+        """Assert that the internal data structures are consistent. For tests."""
         previous = -1
         for node in self.nodes:
             assert previous < node.first_id

@@ -182,7 +182,7 @@ def _long(data: bytes | bytearray) -> int:
 
 
 def _add(sums: list[int], stripes: bytes | bytearray, count: int, windows: int) -> None:
-    """Add `count` stripes to the accumulators, without reducing them to 64 bits."""
+    """Add `count` 64-byte input stripes to the hash accumulators, without reducing to 64 bits."""
     lanes = _LANES[count].unpack(stripes)
     keys = int.from_bytes(stripes, "little") ^ windows
     halves = _HALVES[count].unpack(keys.to_bytes(len(stripes), "little"))

@@ -135,7 +135,7 @@ def test_a_shard_survives_until_its_last_replica() -> None:
 
 
 def owned(member: StubNode) -> list[tuple[int, bool]]:
-    """Return ``[(0, True)]`` if the member owns slot 0."""
+    """Return ``[(0, True)]`` if the node is a primary that owns slot 0, and ``[]`` otherwise."""
     return [(0, True)] if member.is_primary and member.cluster.myself.slots & 1 else []
 
 

@@ -1,4 +1,4 @@
-"""Faults between the write pause of an atomic slot migration and the claim of its target."""
+"""Faults late in an atomic slot migration: after writes pause, before the target takes over."""
 
 from __future__ import annotations
 

@@ -242,7 +242,9 @@ def test_clients_see_each_key_in_one_shard_and_no_events(monkeypatch: pytest.Mon
 
 
 def following() -> tuple[Any, EngineClient, EngineClient]:
-    """Return a node without slots 0-9999, a client, and a client that acts as its primary."""
+    """Return a node without slots 0-9999, a client of it, and a client that poses as its
+    primary.
+    """
     node, clock = serving()
     node.service.cluster.assign((1 << 10000) - 1, add_known_node(node, "a"))
     client, primary = EngineClient(node, clock), EngineClient(node, clock)

@@ -1,4 +1,4 @@
-"""Both state machines of a migration on a faulty network: one owner remains, with every write.
+"""A slot migration's source and target on a faulty network: one owner remains, with all writes.
 
 The data is a single counter, which each command sets. ``Source`` and ``Target`` are minimal
 drivers: they pause writes, receive claims and detect failures.
@@ -164,7 +164,7 @@ class Target:
 
 
 class World:
-    """Two nodes, the link between them, and the claims in transit on the bus."""
+    """Two simulated nodes, their migration link, and the slot claims in transit between them."""
 
     def __init__(self) -> None:
         self.now_ms = 1_000_000
@@ -205,7 +205,7 @@ class World:
             self.source.request(argv)
 
     def deliver_claims(self) -> None:
-        """Deliver the claims on the bus, unless the target is stalled."""
+        """Deliver the cluster bus messages that claim slots, unless the target is stalled."""
         while self.claims and not self.is_stalled:
             source, target = self.source, self.target
             if self.claims.popleft() is target and target.claimed > source.claimed:

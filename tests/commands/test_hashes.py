@@ -136,7 +136,7 @@ def test_encoding_depends_on_the_content() -> None:
 
 
 def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
-    """Return a list that collects the commands propagated from now on."""
+    """Return a list that collects the commands propagated to replicas from now on."""
     argvs: list[tuple[bytes, ...]] = []
     client.engine.feeds.append(Listener(lambda unit: argvs.extend(argv for _, argv in unit)))
     client.engine.update_observers()

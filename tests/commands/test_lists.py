@@ -377,7 +377,7 @@ def test_random_list_commands_match_redis(twin: Twin) -> None:
 
 
 def observed(client: EngineClient) -> tuple[list[Any], list[Any]]:
-    """Record events and propagated commands from now on."""
+    """Start recording a server's keyspace events and propagated commands."""
     events: list[Any] = []
     commands: list[Any] = []
     engine = client.engine

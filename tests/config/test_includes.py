@@ -62,7 +62,7 @@ class Server:
         self.acl.users[user.name] = user
 
     def facts(self) -> object:
-        """Return everything that must be the same after a restart."""
+        """Return the server's settings and users, which must be the same after a restart."""
         return self.config.get(["*"]), self.acl.file_text(), sorted(self.config.renamed_commands)
 
 

@@ -1,4 +1,4 @@
-"""The cost of a batch, in executed lines, does not grow with the number of uninvolved clients."""
+"""Clients that take no part in an event loop iteration do not add to the lines it executes."""
 
 from __future__ import annotations
 

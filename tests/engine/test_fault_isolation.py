@@ -132,7 +132,7 @@ class World:
         return self.wrong(each, jobs)
 
     def wrong(self, each: dict[str, EngineClient], jobs: int) -> list[str]:
-        """Return the problems: more than one client with missing replies, or leftover state."""
+        """Return the problems found: more than one client lacks replies, or state is left over."""
         engine = self.engine
         got = {name: client.take() for name, client in each.items()}
         hurt = [

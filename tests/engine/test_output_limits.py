@@ -15,7 +15,7 @@ def subscriber() -> tuple[EngineClient, EngineClient]:
 
 
 def publish(client: EngineClient, listener: EngineClient, reads: bool) -> None:
-    """Publish a message above the soft limit, then flush what the subscriber reads."""
+    """Publish a message above the soft output limit, and let the subscriber read its output."""
     client("PUBLISH", "news", "x" * 2000)
     sent = len(listener.take())
     listener.session.unsent_bytes = 0 if reads else listener.session.unsent_bytes + sent

@@ -1,4 +1,6 @@
-"""Settings, hosts, ``primary``, ``outage`` and client timeouts; ``lab compare`` and ``lab new``."""
+"""Scenario features for experiments (``set``, ``host``, ``outage``), ``lab compare`` and ``lab
+new``.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ RESTART = "nodes a\nload w to a\nat 2s kill a\nat 3s start a\nend 6s\n"
 
 
 def run(text: str) -> Outcome:
-    """Run a scenario, which must also survive being printed and parsed again."""
+    """Run a scenario, and check that it is unchanged by printing and parsing it again."""
     scenario = parse_scenario(text)
     assert render(parse_scenario(render(scenario))) == render(scenario)
     return Runner().run(parse_scenario(render(scenario)), 1)

@@ -18,7 +18,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 
 class Program:
-    """An endpoint owner that records the data and events of its connections."""
+    """A fake program that records the data and events of its simulated connections."""
 
     def __init__(self, reads: bool = True) -> None:
         self.reads = reads

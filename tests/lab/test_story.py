@@ -1,4 +1,4 @@
-"""The story of a run: its content, its summary, its file format, and ``lab explain``."""
+"""The recorded events of a run (its story): content, summary, file format and ``lab explain``."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def find(story: Story, **keys: Any) -> list[Event]:
 
 
 def phases(story: Story) -> dict[str, int]:
-    """Return the lengths of the phases of the only outage, which they must cover."""
+    """Return the length of each phase of a run's only outage; assert that they cover all of it."""
     (outage,) = story["outages"]
     found = outage["phases"]
     assert [outage["from"], *(each["until"] for each in found)] == [

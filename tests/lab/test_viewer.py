@@ -58,7 +58,7 @@ def browser() -> Iterator[Any]:
 
 @pytest.fixture
 def show(browser: Any, tmp_path: Path) -> Iterator[Open]:
-    """A function that opens the page of some stories from a file."""
+    """A function that writes the HTML page for some recorded runs and opens it in the browser."""
     page = browser.new_page(viewport={"width": 1280, "height": 720})
     path = tmp_path / "page.html"
     errors: list[object] = []
@@ -84,7 +84,7 @@ def card(page: Any, name: str) -> Any:
 
 
 def now(page: Any) -> list[float]:
-    """Return the time of each timeline, in seconds."""
+    """Return the current playback position of each timeline on the page, in seconds."""
     return [float(each.get_attribute("aria-valuenow")) for each in page.get_by_role("slider").all()]
 
 

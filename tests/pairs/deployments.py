@@ -292,7 +292,7 @@ class SentinelGroup(Deployment):
 
 
 class Cluster(Deployment):
-    """Three primaries. The first has a replica, and is one end of every move of slots."""
+    """A cluster of three primaries. The first has a replica, and takes part in every migration."""
 
     RANGES: Final = ((0, 5460), (5461, 10922), (10923, 16383))
 

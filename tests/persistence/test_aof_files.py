@@ -114,7 +114,7 @@ def test_missing_history_file_is_removed_from_the_manifest() -> None:
 
 
 def test_no_crash_leaves_an_obsolete_file_permanently() -> None:
-    """The process crashes at each disk operation in turn while it deletes its history files."""
+    """Obsolete AOF files are deleted in the end, wherever a crash interrupts their deletion."""
     for cut in range(20):
         server = kept_history()
         server.disk.kill()

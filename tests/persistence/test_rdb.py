@@ -44,7 +44,7 @@ LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)
 
 
 def file(*records: bytes, version: int = 10) -> bytes:
-    """Return a complete file with these records and a checksum."""
+    """Return a complete RDB file with these encoded records and a checksum."""
     body = b"REDIS%04d" % version + b"".join(records) + b"\xff"
     return body + (crc64(body).to_bytes(8, "little") if version >= 5 else b"")
 

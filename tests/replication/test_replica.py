@@ -119,7 +119,9 @@ class Harness:
         return out
 
     def record(self, outcomes: list[Outcome]) -> None:
-        """Record effects: sent commands become tuples; snapshot and stream chunks are joined."""
+        """Record the state machine's outputs: commands as tuples, and data chunks joined
+        together.
+        """
         for each in outcomes:
             if isinstance(each, Log):
                 self.logs.append(each.text)

@@ -1,4 +1,4 @@
-"""Groups in which random faults have found a defect, reduced to minimal scenarios."""
+"""Regression tests for Sentinel bugs that random simulations have found, as minimal scenarios."""
 
 from __future__ import annotations
 
@@ -175,7 +175,10 @@ def test_the_campaign_includes_operator_commands() -> None:
 
 
 def test_a_promoted_server_that_no_replica_followed_is_a_second_primary() -> None:
-    """The leader dies before it records the switch; a later failover demotes the restarted b."""
+    """The leading Sentinel dies after promoting b but before announcing it, leaving two primaries.
+
+    A later failover demotes the restarted b.
+    """
     scenario = parse_scenario("""\
 nodes a b c
 config c: replicaof {a}

@@ -84,7 +84,7 @@ class Server:
 
 
 class Connection:
-    """A connection: a Sentinel at one end, a server at the other. Data arrives in order."""
+    """A simulated connection from a Sentinel to a server. Data arrives in order."""
 
     def __init__(self, client: SentinelHost, number: int, server: Server) -> None:
         self.client, self.number, self.server = client, number, server

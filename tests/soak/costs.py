@@ -110,7 +110,7 @@ def populate() -> Iterator[Argv]:
 
 
 def _run(rng: Random, size: int) -> bytes:
-    """Return the given number of bytes with little variety."""
+    """Return a string of the given length that consists of only a few distinct bytes."""
     unit = rng.choice((b"a", b"1", b"0", b" ", b"\\", b"ab", b"\0", b"\xff", b"-", b"9", b"1,"))
     return (unit * (size // len(unit) + 1))[:size] + rng.choice((b"", b"", b"x", b"1"))
 
@@ -357,7 +357,7 @@ class Side:
 
 
 class Finding(NamedTuple):
-    """How long a case blocked each server."""
+    """How long one generated request blocked redis-server, and how long pyredis."""
 
     ours_s: float
     real_s: float

@@ -60,7 +60,7 @@ class Writer(threading.Thread):
 
 
 def start(folder: Path, policy: str) -> Node:
-    """Start a server on the folder, and wait until it is ready."""
+    """Start a server that keeps its files in ``folder``, and wait until it is ready."""
     return Node("--dir", str(folder), "--save", "", "--appendonly", "yes", "--appendfsync", policy)
 
 

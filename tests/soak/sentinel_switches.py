@@ -186,7 +186,9 @@ def switch(group: Group, keys: Sequence[str]) -> None:
 
 
 def run(name: str, switches: int, count: int) -> tuple[Result, dict[str, int]]:
-    """Return what these clients observed, and which acknowledged writes were lost."""
+    """Run failovers under client load; return the clients' errors and latencies, and lost
+    writes.
+    """
     with Group([OURS] * 3, [OURS] * 3, down_after_ms=5000, one_port=True) as group:
         primary, keys = group.primary(), [f"key-{n}" for n in range(count)]
         end = CLIENTS[name](group, count)

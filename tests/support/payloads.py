@@ -18,7 +18,7 @@ def seal(content: bytes, version: int = 10) -> bytes:
 
 
 def file(*records: bytes, head: bytes = b"REDIS0010") -> bytes:
-    """Build a complete file with these records and a checksum."""
+    """Build a complete RDB file with these encoded records and a checksum."""
     body = head + b"".join(records) + b"\xff"
     return body + crc64(body).to_bytes(8, "little")
 
@@ -85,7 +85,7 @@ def stream(
 
 
 def expanding(head: bytes, unit: bytes, count: int, tail: bytes = b"") -> bytes:
-    """Encode head + unit * count + tail as a very small compressed string."""
+    """Encode ``head + unit * count + tail`` as a tiny LZF string that expands enormously."""
     packed = bytearray(_literals(head + unit))
     left = len(unit) * (count - 1)
     back = len(unit) - 1

@@ -111,7 +111,7 @@ class Term:
 
 
 class DataCopy:
-    """The client writes that one server holds, with its role and replication state."""
+    """The set of client writes that one server has, with its role and replication state."""
 
     def __init__(self, node: SimDataNode) -> None:
         self.node = node
@@ -440,7 +440,7 @@ class Copies:
             )
 
     def _note_full_sync(self, copy: DataCopy) -> None:
-        """Record the writes that a completed full sync has not brought back."""
+        """Record the writes that a replica had before a full sync and lacks after it."""
         gone = {name: writes & ~copy.held[name] for name, writes in copy.flushed.items()}
         flushed, copy.flushed = copy.flushed, {}
         if copy.term is None or not any(gone.values()):
@@ -461,7 +461,7 @@ class Copies:
 
 
 def _is_in_full_sync(copy: DataCopy, position: _Position) -> bool:
-    """Return whether a full sync can explain why a replica has dropped data in this batch."""
+    """Return whether a full sync can explain why a replica has just dropped data."""
     node, (role, replid, _, link_up) = copy.node, position
     if role == "master":
         return False

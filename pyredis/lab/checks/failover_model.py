@@ -69,7 +69,7 @@ class FailoverModel:
         return True
 
     def shard(self, node: SimDataNode) -> str:
-        """Return the server's shard ID. A primary succeeds only primaries of the same shard."""
+        """Return the ID of the server's shard; a primary can be replaced only within its shard."""
         return ""
 
     def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
@@ -129,7 +129,10 @@ class FailoverModel:
         """Hook called when a promotion or restart makes a server a primary with ``old``'s data."""
 
     def on_batch(self, node: SimDataNode) -> None:
-        """Record when a FAILOVER command ends. Called after each batch of a data server."""
+        """Record when a FAILOVER command ends.
+
+        Called after each event loop iteration of a server.
+        """
         if node.parts.replication.failover.active:
             self._in_failover.add(node.name)
         elif node.name in self._in_failover:

@@ -63,7 +63,9 @@ class FaultHistory:
         return max([self.since_us(node, others), *late])
 
     def reached(self, node: SimNode, others: Iterable[SimNode]) -> list[SimNode]:
-        """Return those of ``others`` that are running and have open routes to and from ``node``."""
+        """Return the nodes in ``others`` that are running and can exchange packets with
+        ``node``.
+        """
         return [
             each
             for each in others

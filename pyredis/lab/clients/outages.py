@@ -17,7 +17,7 @@ _CONNECTING: Final = 1  # a client's first operation only opens its connection
 
 
 class Gap(NamedTuple):
-    """An outage of one client."""
+    """A period in which one client got no write acknowledged."""
 
     start_us: int
     end_us: int
@@ -44,7 +44,9 @@ def longest_outage_us(clients: Iterable[SimClient], now_us: int) -> int:
 
 
 def _operation_us(load: Load, after_us: int, count: int) -> int:
-    """Return when the ``count``-th operation after ``after_us`` is due; idle times have none."""
+    """Return when a client's ``count``-th operation after ``after_us`` is due, skipping
+    idle times.
+    """
     interval_us, elapsed_us = load.interval_us, after_us - load.start_us
     for _ in range(count):
         elapsed_us += interval_us - elapsed_us % interval_us

@@ -93,7 +93,7 @@ class ClusterChecks:
     # Decisions and view changes
 
     def _on_change(self, node: SimClusterNode) -> None:
-        """Run the checks for a node that has made a decision or changed its view in this batch."""
+        """Run the checks on a node that has just made a decision or changed its cluster view."""
         known = self._decisions_read.get(node.name, 0)
         self._decisions_read[node.name] = len(node.decisions)
         for _, decision in node.decisions[known:]:
@@ -325,7 +325,7 @@ class ClusterChecks:
         self._imported[task_id] = node, self._world.now_us - _output_delay_us(node)
 
     def _on_exported(self, node: SimClusterNode, task_id: str, ranges: str) -> None:
-        """Check that a migration's source has lost the slots if its target has claimed them."""
+        """Check that a migration's source has given up the slots that its target has claimed."""
         if task_id not in self._imported:
             return
         target, since_us = self._imported.pop(task_id)
@@ -436,7 +436,7 @@ class ClusterChecks:
 
 
 def _output_delay_us(node: SimClusterNode) -> int:
-    """Return the time since a node's last batch ran; a pause may have delayed its output."""
+    """Return by how much a pause of a node may have delayed the sending of its last output."""
     return node.clock.monotonic_us() - node.engine.monotonic_ms * US_PER_MS
 
 

@@ -159,14 +159,14 @@ class ClusterFailoverModel(FailoverModel):
     # Slot migrations
 
     def has_keys_on_one_node(self, client: SimClient) -> bool:
-        """Return whether the client's slot is stable, and was never separated from its keys."""
+        """Return whether a client's slot is not migrating, and its owner has all of its keys."""
         ends = [each for each in self._primaries() if _is_involved(each, client)]
         return client.name not in self._separated and not _is_moving(ends, slot_of(client.ledger))
 
     def migration_verdict(
         self, client: SimClient, deleter: SimDataNode | None, is_sent: bool = False
     ) -> Verdict | None:
-        """Return why the client's slot may now be separated from its keys; None if it may not."""
+        """Return why a client's keys may be on a node that does not own their slot, or None."""
         if deleter is not None and not _has_key(deleter, client):
             node, slot = self._nodes[deleter.name], slot_of(client.ledger)
             if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
@@ -206,7 +206,7 @@ class ClusterFailoverModel(FailoverModel):
                 self._exporting_at_end.add((node.name, client.name))
 
     def on_command(self, command: OperatorCommand) -> None:
-        """Note the slots that an operator's command has separated from their keys."""
+        """Record the slots that an operator's command has reassigned without moving their keys."""
         words, node = command.words, self._nodes[command.node]
         if words[0] != "CLUSTER" or not _ASSIGNING.intersection(words[1:2]):
             return

@@ -25,7 +25,9 @@ class ClusterFaults(FaultGenerator):
         return not self.rng.randrange(times)
 
     def soon(self, time_us: int, *longest_ms: int) -> int:
-        """Return a random time after ``time_us``, within a limit drawn from ``longest_ms``."""
+        """Return a random time after ``time_us``, with a maximum delay chosen from
+        ``longest_ms``.
+        """
         return time_us + self.rng.randrange(self.one_of(*longest_ms) * US_PER_MS)
 
     def likely_primary(self) -> str:

@@ -118,7 +118,9 @@ class ClusterLiveness:
         self._disturbed_us, self.healthy_since_us = self._world.now_us, -1
 
     def _on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
-        """Record which slots and nodes an operator's command, about to run, exempts from checks."""
+        """Record the slots and nodes that an operator's command exempts from the liveness
+        checks.
+        """
         verb, *args = [word.upper() for word in argv[1:]] or [b""]
         if argv[0].upper() != b"CLUSTER" or verb in (b"INFO", b"NODES", b"MYID"):
             return
@@ -258,7 +260,7 @@ class _Survey:
         )
 
     def ownership(self) -> str:
-        """Check ``one-owner``: each slot has one owner, on which all nodes agree."""
+        """Check that each slot has one owner, on which all nodes agree (``one-owner``)."""
         if missing := self.unclaimed & ~self._exempt:
             return f"no node claims the slots {describe(missing)}"
         for owner in self._primaries:
@@ -277,7 +279,7 @@ class _Survey:
         return ""
 
     def service(self) -> str:
-        """Check ``served``: every node is in the state ok, and no primary pauses writes."""
+        """Check that every node is in the state ok, and no primary pauses writes (``served``)."""
         for node in self._members.values():
             cluster, voters = node.cluster, node.cluster.voters()
             present = sum(voter.id in self._members for voter in voters)
@@ -291,7 +293,9 @@ class _Survey:
         return ""
 
     def agreement(self) -> str:
-        """Check ``agreement``: roles, health, config epochs and replication links are in order."""
+        """Check that all nodes agree on roles, health and config epochs, and replicas are
+        linked.
+        """
         if len({n.cluster.myself.config_epoch for n in self._primaries}) < len(self._primaries):
             return "two primaries have the same config epoch"
         for node in self._members.values():

@@ -78,7 +78,7 @@ class SimProgram(Protocol):
         """Finish a batch after its events have been handled."""
 
     def emit(self) -> None:
-        """Send the output of the batch. Called after ``end_batch``, when all syncs are done."""
+        """Send the output of one event loop iteration, once all of its disk syncs are done."""
 
     def cron(self) -> None:
         """Do the periodic work."""
@@ -340,7 +340,7 @@ class SimNode:
             self._inbox.append((call, *args))
 
     def _run_batch(self, call: Callable[..., None], *args: Any) -> None:
-        """Run ``call(*args)`` as one batch, and send the output unless the process is blocked."""
+        """Run ``call(*args)`` as one event loop iteration; send the output unless blocked."""
         program = self.program
         self._in_batch = True
         try:
@@ -366,7 +366,7 @@ class SimNode:
             self._in_batch = False
 
     def _run_inbox(self) -> None:
-        """Handle all queued events as one batch."""
+        """Handle all queued events in one event loop iteration."""
         if self._is_held or self.state is not _UP:
             return
         inbox, self._inbox = self._inbox, []

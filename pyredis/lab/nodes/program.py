@@ -299,7 +299,7 @@ def _reraise(session: Session) -> None:
 
 
 def _nothing() -> None:
-    """Do nothing. Scheduling this forces an empty batch, whose end runs the timers that are due."""
+    """Do nothing. Scheduling this forces an event loop iteration, which runs the due timers."""
 
 
 def _is_idle(session: Session, monotonic_ms: int, timeout_ms: int) -> bool:

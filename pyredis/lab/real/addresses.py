@@ -69,7 +69,9 @@ class RealAddresses:
         return self._hosts.get(word)
 
     def as_simulated(self, reply: Reply) -> Reply:
-        """Rewrite real addresses in a reply, and ports that follow them, to the simulator's."""
+        """Replace the real addresses and ports in a reply with those that the simulator
+        would use.
+        """
         if isinstance(reply, bytes):
             return self._pattern.sub(self._replace, reply.decode("latin-1")).encode("latin-1")
         if isinstance(reply, str) and self._pattern.search(reply):

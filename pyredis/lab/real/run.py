@@ -522,7 +522,9 @@ class RealRun(Servers):
     # The ``Observer`` interface, used by clients
 
     def mark(self, endpoint: Any) -> ReplyPosition:
-        """Return the replying server and the time; its replication state is not visible."""
+        """Return the name of the replying server and the time; a real server's offset is
+        unknown.
+        """
         return ReplyPosition(endpoint.host.name, self.world.now_us, "", 0)
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:

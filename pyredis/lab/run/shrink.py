@@ -218,7 +218,7 @@ class Shrinker:
 
 
 def _units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
-    """Yield each step as a tuple, together with the step that repairs it if there is one."""
+    """Yield the steps to remove together: a fault with its repair, or a single step."""
     left = list(steps)
     while left:
         first = left.pop(0)

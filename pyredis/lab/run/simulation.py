@@ -70,13 +70,13 @@ _EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive whil
 
 
 class RunObserver(Protocol):
-    """An observer of what the scenario does to a run. It must not change the run."""
+    """Callbacks for the steps that a scenario performs in a run. They must not change the run."""
 
     def on_step(self, step: Step) -> None:
         """Handle a step that is about to be carried out."""
 
     def after_step(self) -> None:
-        """Handle the end of that step."""
+        """Handle the completion of a scenario step."""
 
     def on_operator_command(self, words: tuple[str, ...], node: str, command: str) -> None:
         """Handle a command that the procedure for the action ``words`` sends to a node."""

@@ -24,7 +24,10 @@ _ACTIONS_ON_HOST: Final = (*_ACTIONS_ON_NODE, "clock", "drift", "slow-disk", "sl
 
 
 def parse_actions(scope: Scope, words: Words) -> list[tuple[str, ...]]:
-    """Parse an action; one on a ``host`` becomes one for each server. Raises ScenarioError."""
+    """Parse an action into a list: one on a whole ``host`` becomes one for each of its servers.
+
+    Raises ScenarioError.
+    """
     verb = words.next("an action")
     if verb not in _ACTIONS_ON_HOST or words.peek() not in scope.colocated:
         return [_action(scope, verb, words)]
@@ -87,7 +90,10 @@ def _action(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
 
 
 def _primary(scope: Scope, words: Words) -> tuple[str, ...]:
-    """Parse what follows ``primary``: ``of GROUP``, ``of slot N``, or nothing if there is one."""
+    """Parse what follows the word ``primary``: ``of GROUP``, ``of slot N``, or nothing.
+
+    Nothing needs to follow if there is only one primary.
+    """
     if scope.is_cluster:
         words.require("of")
         words.require("slot")

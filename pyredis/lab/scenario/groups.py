@@ -45,7 +45,7 @@ def monitored(lines: Iterable[str]) -> list[str]:
 
 
 def describe(run: GroupQueries, kind: str, group: str) -> tuple[str, str]:
-    """Ask all running Sentinels for a group's "primary" or "config-epoch", as ``kind`` says.
+    """Ask all running Sentinels for a group's primary or config epoch, as selected by ``kind``.
 
     Return ``(value, "")`` if they agree, and ``("", reason)`` otherwise.
     """
@@ -78,7 +78,7 @@ def resolve_target(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]
 
 
 def _named_primary(run: GroupQueries, node: str, of: tuple[str, ...]) -> str:
-    """Return the primary that a node names for ``(GROUP,)``, ``("slot", N)`` or itself; or ""."""
+    """Return the primary that a node reports for a group, a slot or itself; "" if none."""
     if len(of) == 1:
         fields = _fields(run.ask(node, ["SENTINEL", "MASTER", of[0]]))
         return run.node_at(fields["ip"], fields["port"]) if fields else ""

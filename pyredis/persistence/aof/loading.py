@@ -1,7 +1,7 @@
 """Incremental loading of the AOF, by replaying the commands in its files.
 
 The commands run in an internal session that bypasses access checks and whose replies are discarded.
-Simple commands take the engine's hot path; the rest are parsed one at a time by ``syntax.take``. If
+Simple commands take the engine's hot path; the rest are parsed one at a time by ``parse_item``. If
 a file begins with RDB data, that is staged and installed like any RDB file, and the commands after
 it are then replayed.
 

@@ -56,7 +56,10 @@ no partial value behind.
 
 
 def decoding(decoders: Mapping[int, Decoder], names: Mapping[int, str]) -> Decode:
-    """Build a ``Decode`` function from per-type decoders. ``names`` describes unsupported types."""
+    """Build a function that decodes an RDB value by its type number, from per-type decoders.
+
+    ``names`` describes the unsupported types.
+    """
 
     def decode(kind: int, source: Source, limits: Limits) -> Value | None:
         decoder = decoders.get(kind)

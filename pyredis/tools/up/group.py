@@ -133,7 +133,7 @@ class Group:
         self.is_ready = not new and all(map(self._is_served, self.layout.servers))
 
     def _is_served(self, node: Node) -> bool:
-        """Return False only if the node reports that its cluster is down."""
+        """Return whether a node serves clients: True unless it reports that its cluster is down."""
         seen = self._watch.seen[node.name]
         return not isinstance(seen, ServerStatus) or seen.member is None or seen.member.is_served
 
