@@ -1,4 +1,4 @@
-"""A client whose replies keep their wire types, for comparing servers and for tests.
+"""A client that preserves the RESP type of each reply, for comparing servers and for tests.
 
 It decodes with the independent parser of ``replies.py``, never with that of ``pyredis.client``.
 

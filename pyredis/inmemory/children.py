@@ -36,7 +36,7 @@ class InlineChildren:
         return self._process_id
 
     def start_stream(self, title: str, job: StreamJob) -> int:
-        """Run ``job`` like ``start``, and keep its whole output for ``read_stream``."""
+        """Run ``job`` to its end, and keep its whole output for ``read_stream``."""
         self.close_stream()
         pieces: list[bytes] = []
         number = self.start(title, lambda process_id, keys: job(process_id, keys, pieces.append))

@@ -150,7 +150,7 @@ class Database:
         return value
 
     def write(self, key: bytes) -> Value | None:
-        """Look up a key for writing: like ``read``, but without counting a hit or miss.
+        """Look up a key for writing, without counting a hit or miss; None if missing or expired.
 
         On a writable replica an expired key is deleted, not only hidden.
         """
@@ -168,7 +168,7 @@ class Database:
         return value
 
     def read_no_touch(self, key: bytes) -> Value | None:
-        """Look up a key like ``read``, but without updating its LRU or LFU data."""
+        """Look up a key for reading, without updating its LRU or LFU data."""
         ks = self.ks
         value = self.peek(key)
         if value is None:
@@ -188,21 +188,21 @@ class Database:
         return value
 
     def read_as(self, key: bytes, kind: type[T]) -> T | None:
-        """Look up a key like ``read``, raising WRONGTYPE if its value is not a ``kind``."""
+        """Look up a key for reading. Raises WRONGTYPE if its value is not of the class ``kind``."""
         value = self.read(key)
         if value is None or type(value) is kind:
             return value
         raise Error(WRONGTYPE)
 
     def write_as(self, key: bytes, kind: type[T]) -> T | None:
-        """Look up a key like ``write``, raising WRONGTYPE if its value is not a ``kind``."""
+        """Look up a key for writing. Raises WRONGTYPE if its value is not of the class ``kind``."""
         value = self.write(key)
         if value is None or type(value) is kind:
             return value
         raise Error(WRONGTYPE)
 
     def write_or_create(self, key: bytes, kind: type[T]) -> T:
-        """Look up a key like ``write_as``, creating an empty value if the key is missing.
+        """Look up a key for writing, creating an empty value if it is missing. Raises WRONGTYPE.
 
         The caller must add an element before anything can fail, so that no empty value is left
         behind.
@@ -214,11 +214,11 @@ class Database:
         return value
 
     def read_string(self, key: bytes) -> bytes | bytearray | None:
-        """Look up a string like ``read_as``, returning an integer in its decimal form."""
+        """Look up a string for reading; an integer is returned as digits. Raises WRONGTYPE."""
         return _as_bytes(self.read(key))
 
     def write_string(self, key: bytes) -> bytes | bytearray | None:
-        """Look up a string like ``write_as``, returning an integer in its decimal form."""
+        """Look up a string for writing; an integer is returned as digits. Raises WRONGTYPE."""
         return _as_bytes(self.write(key))
 
     def read_bulk(self, keys: list[bytes]) -> list[bytes | None] | None:
@@ -297,7 +297,7 @@ class Database:
         ks.dirty += 1
 
     def store_all(self, keys: Sequence[bytes], values: Sequence[bytes], event: str) -> None:
-        """Call ``store`` for each key and its value, in order. O(n)."""
+        """Set each key to its value as SET does, in order. O(n)."""
         if not self.store_bulk(keys, values):
             for key, value in zip(keys, values, strict=True):
                 self.store(key, value, event)

@@ -50,7 +50,7 @@ class Shutdown:
         return self.end_ms is not None
 
     def request_by_signal(self, wanted: ShutdownOptions) -> None:
-        """Start a shutdown like ``request``, but only log a failure. A paused cron defers it."""
+        """Start a shutdown for a signal, only logging a failure. DEBUG PAUSE-CRON defers it."""
         if self._engine.switches.cron_paused:
             self._deferred = wanted
             return

@@ -111,7 +111,7 @@ def parse_double(text: bytes) -> float:
 
 
 def parse_doubles(texts: Sequence[bytes]) -> list[float]:
-    """Parse each text like ``parse_double``, with a fast path for plain decimal numbers."""
+    """Parse several doubles as Redis does, with a fast path for plain decimal numbers."""
     found: list[float] = []
     for start in range(0, len(texts), _BATCH):
         found += _parse_some(texts[start : start + _BATCH])

@@ -78,7 +78,7 @@ class Backlog:
 
     @property
     def _wanted(self) -> int:
-        """The number of bytes to retain: ``size``, or more if bytes are pinned."""
+        """The number of bytes to retain: ``size``, or more while a syncing replica needs them."""
         if self._pinned is None:
             return self.size
         return max(self.size, self.first + self.length - self._pinned)

@@ -240,7 +240,7 @@ class Scripting:
         read_only: bool,
         argv: tuple[bytes, ...],
     ) -> Reply:
-        """Run a library function and return its reply. Errors are handled as in ``evaluate``."""
+        """Run a library function (FCALL) and return its reply. Errors are handled as for EVAL."""
         flags = function.flags
         self._check_flags(ctx.session, flags, read_only)
         run = ScriptRun(

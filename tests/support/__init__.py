@@ -118,7 +118,7 @@ def new_client(**settings: Any) -> EngineClient:
 
 
 class ServerProcess:
-    """A ``local.Server`` that accepts DEBUG, with clients whose replies keep their wire types."""
+    """A server process for tests, with DEBUG enabled. Its clients preserve RESP reply types."""
 
     def __init__(self, program: local.Program, *options: str, **popen_options: Any) -> None:
         files = 1 if options and not options[0].startswith("-") else 0
