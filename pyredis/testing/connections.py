@@ -10,7 +10,7 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from pyredis.testing.fake_server import FakeServer, Version
@@ -37,8 +37,8 @@ class _Connection:
         """Return the node to connect to, or None to use a real socket."""
         raise NotImplementedError
 
-    def _explain_eof(self) -> None:
-        """Raise a more specific error than "connection closed", if there is one."""
+    def _check_reachable(self) -> None:
+        """Raise the library's ConnectionError if the test has made the server unreachable."""
 
     @staticmethod
     def _open_channel(node: InProcessNode) -> Channel:
@@ -56,7 +56,7 @@ class SyncTransport(_Connection):
         node = self._node()
         if node is None:
             return super()._connect()  # type: ignore[misc]
-        return MemorySocket(self._open_channel(node), self._explain_eof, self.socket_timeout)
+        return MemorySocket(self._open_channel(node), self._check_reachable, self.socket_timeout)
 
     def connect(self, *args: Any, **kwargs: Any) -> None:
         """Connect if necessary. A pool calls this before every command."""
@@ -93,7 +93,7 @@ class AsyncTransport(_Connection):
         if node is None:
             await super()._connect()  # type: ignore[misc]
         else:
-            stream = MemoryStream(self._open_channel(node), self._explain_eof, self.yields)
+            stream = MemoryStream(self._open_channel(node), self._check_reachable, self.yields)
             self._reader = self._writer = stream
 
     async def can_read_destructive(self) -> bool:
@@ -191,18 +191,18 @@ class ToFakeServer(_Connection):
         path = options.get("path")
         options.setdefault("socket_timeout", None)  # as in fakeredis, a BLPOP may take any time
         known = _init_parameters(type(self).__mro__)
+        _set_default_driver_info(options, known, self.library_error)
         super().__init__(*args, **{name: options[name] for name in options if name in known})
         if path is not None:
             self.path = path
         if server is None:
-            server = FakeServer.at(path or (self.host, self.port), version, server_type)
-            if not connected:
-                server.connected = False
+            server = FakeServer.at(path or f"{self.host}:{self.port}", version, server_type)
+            server.connected = connected  # as in fakeredis, so an outage ends with its client
         self.server = server
         self._credentials = self.username, self.password, self.credential_provider
 
     def _node(self) -> InProcessNode:
-        self._explain_eof()
+        self._check_reachable()
         node = self.server.started_node()
         if any(self._credentials):
             # Programs pass their production credentials in tests, and fakeredis accepts them. So
@@ -213,7 +213,7 @@ class ToFakeServer(_Connection):
             self.username, self.password, self.credential_provider = credentials
         return node
 
-    def _explain_eof(self) -> None:
+    def _check_reachable(self) -> None:
         if not self.server.connected:
             raise self.library_error(_EMULATED_ERROR)
 
@@ -224,7 +224,7 @@ class FakeClient:
     if TYPE_CHECKING:
         connection_pool: Any
 
-    library_client: ClassVar[type]
+    library_client: ClassVar[Any]
     library_pool: ClassVar[Any]
     fake_connection: ClassVar[type]
 
@@ -244,14 +244,17 @@ class FakeClient:
         All clients in the process with the same host and port, or path, share one.
 
         All arguments of the library's client are accepted, also by position, and unknown ones are
-        ignored. Unlike there, ``socket_timeout`` and ``retry`` default to None. See ``FakeServer``
-        for ``version``, ``server_type`` and ``connected``. ``lua_modules`` is not needed: cjson,
-        cmsgpack, struct and bit are always available, and as in Redis no others can be loaded.
+        ignored. Unlike there, ``socket_timeout`` and ``retry`` default to None, and
+        ``connection_class`` and ``connection_pool_class`` can be given. ``version``,
+        ``server_type`` and ``connected`` apply only without ``server``; see ``FakeServer``.
+        ``lua_modules`` is not needed: cjson, cmsgpack, struct and bit are always available, and as
+        in Redis no others can be loaded.
         """
         names = client_parameters(self.library_client)
         if len(args) > len(names) or not options.keys().isdisjoint(names[: len(args)]):
             super().__init__(*args, **options)  # raises the usual TypeError
         connection_class = options.get("connection_class", self.fake_connection)
+        pool_class = options.get("connection_pool_class")
         options = {
             **dict(zip(names, args, strict=False)),
             **{name: options[name] for name in options if name in names},
@@ -273,14 +276,21 @@ class FakeClient:
             options.setdefault("maint_notifications_config", _no_maintenance_notifications())
         extra = {"server": server, "version": version, "server_type": server_type}
         if not connected:
-            address = options.get("unix_socket_path") or (
-                options.get("host"),
-                int(options.get("port", 6379)),
-            )
-            (server or FakeServer.at(address, version, server_type)).connected = False
+            extra["connected"] = False
+        single = options.pop("single_connection_client", False)
         initialize(self, self.library_client, connection_class, options, extra)
+        pool = self.connection_pool
+        if pool_class is not None:
+            settings = {"max_connections": pool.max_connections, **pool.connection_kwargs}
+            pool = pool_class(connection_class=connection_class, **settings)
         # The pool keeps it alive. In ``connection_kwargs``, it would prevent pickling those.
-        self.connection_pool.own_fake_server = own_server
+        pool.own_fake_server = own_server
+        # In ``class Fake(FakeRedis, MyRedis)``, the next constructor is that of the program.
+        is_extended = super().__init__.__func__ is not self.library_client.__init__  # type: ignore[attr-defined]
+        if single or is_extended or pool_class is not None:
+            options |= {"connection_pool": pool, "single_connection_client": single}
+            super().__init__(**options)
+            self.auto_close_connection_pool = True
 
     @classmethod
     def from_url(cls, url: str, **options: Any) -> Self:
@@ -288,10 +298,10 @@ class FakeClient:
         single = options.pop("single_connection_client", False)
         closes_pool = options.pop("auto_close_connection_pool", None)
         connection_class = options.pop("connection_class", cls.fake_connection)
-        pool = cls.library_pool.from_url(url, **options)
+        pool = options.pop("connection_pool_class", cls.library_pool).from_url(url, **options)
         pool.connection_class = connection_class
         client = cls(connection_pool=pool, single_connection_client=single)
-        client.auto_close_connection_pool = closes_pool is not False  # type: ignore[attr-defined]
+        client.auto_close_connection_pool = closes_pool is not False
         return client
 
 
@@ -306,7 +316,8 @@ def initialize(
 
     The library builds the pool, so ``connection_kwargs`` has the entries that programs expect.
     """
-    options = {**_default_driver_info(library_client, options), **options}
+    options = dict(options)
+    _set_default_driver_info(options, client_parameters(library_client), library_client)
     single = options.pop("single_connection_client", False)
     library_client.__init__(client, **options)
     pool = client.connection_pool
@@ -319,13 +330,13 @@ def initialize(
         client.auto_close_connection_pool = True
 
 
-def _default_driver_info(library_client: type, options: dict[str, Any]) -> dict[str, Any]:
-    """Return the default ``driver_info`` option, which redis-py would read from the disk."""
-    if "driver_info" not in client_parameters(library_client):
-        return {}
-    if "lib_name" in options or "lib_version" in options:
-        return {}
-    return {"driver_info": _driver_info_factory(library_client.__module__.partition(".")[0])()}
+def _set_default_driver_info(
+    options: dict[str, Any], parameters: Collection[str], library_class: type
+) -> None:
+    """Add the default ``driver_info``, for which redis-py would read its version from the disk."""
+    names = ("driver_info", "lib_name", "lib_version")
+    if "driver_info" in parameters and options.keys().isdisjoint(names):
+        options["driver_info"] = _driver_info_factory(library_class.__module__.partition(".")[0])()
 
 
 def _no_maintenance_notifications() -> Any:

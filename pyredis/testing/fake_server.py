@@ -7,9 +7,10 @@ import socketserver
 import threading
 import weakref
 from collections.abc import Mapping
-from typing import Any, Final
+from pathlib import Path
+from typing import Any, ClassVar, Final
 
-from pyredis.testing.directives import config_text
+from pyredis.testing.directives import config_text, directive_name
 from pyredis.testing.disposal import dispose_with
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Fault
@@ -19,10 +20,7 @@ from pyredis.testing.runtime import Runtime
 
 Version = tuple[int, ...] | int | str
 
-_SHARED: Final[dict[object, FakeServer]] = {}
-"""The servers that clients have selected by address. They live as long as the process."""
-
-_ANONYMOUS: Final[weakref.WeakValueDictionary[object, FakeServer]] = weakref.WeakValueDictionary()
+_ANONYMOUS: Final[weakref.WeakValueDictionary[str, FakeServer]] = weakref.WeakValueDictionary()
 """The servers of clients without an address. Each lives as long as its clients."""
 
 
@@ -37,6 +35,9 @@ class FakeServer:
     always those of ``pyredis.REDIS_VERSION``.
     """
 
+    # The servers that clients have selected by address. Tests clear this by fakeredis' name for it.
+    _servers_map: ClassVar[dict[str, FakeServer]] = {}
+
     def __init__(
         self,
         version: Version = (7,),
@@ -49,12 +50,20 @@ class FakeServer:
         dispose_with(self, self._node)
         self._has_booted = False
         self._outage: Fault | None = None
+        for name, value in (config or {}).items():
+            if directive_name(name) == "aclfile":  # as in fakeredis, it need not exist
+                path = Path(os.fsdecode(value))
+                content = path.read_bytes() if path.exists() else b""
+                self._node.initial_files[os.fsdecode(value)] = content
         if config:
             self.started_node()  # report a mistake here, not at the first command
 
     @property
     def connected(self) -> bool:
-        """Set this to False to make all commands raise ``ConnectionError``. The data is kept."""
+        """Set this to False to make all commands raise ``ConnectionError``.
+
+        The data is kept, and so is an in-process connection that is not used in the meantime.
+        """
         return self._outage is None
 
     @connected.setter
@@ -65,7 +74,8 @@ class FakeServer:
                 self._outage = None
             elif not value and self._outage is None:
                 self._outage = self._node.faults.refuse_connections()
-                self._node.faults.drop_connections()
+                if self._node.port is not None:  # clients over TCP cannot see this attribute
+                    self._node.faults.drop_connections()
 
     def started_node(self) -> InProcessNode:
         """Return the node, which is booted by the first call."""
@@ -77,17 +87,27 @@ class FakeServer:
         return node
 
     @classmethod
-    def at(cls, address: object, version: Version, server_type: str) -> FakeServer:
-        """Return the process-wide server at a (host, port) or a path, creating it if necessary."""
-        key = address, _parsed(version)[0], server_type
-        found = _ANONYMOUS.get(address) or _SHARED.get(key)
-        return found or _SHARED.setdefault(key, cls(version, server_type))
+    def get_server(
+        cls, key: str, version: Version = (7,), server_type: str = "redis"
+    ) -> FakeServer:
+        """Return the process-wide server for ``key``, creating it if necessary.
+
+        The key of a client with an address looks like ``"localhost:6379:redis:v7"``.
+        """
+        servers = cls._servers_map
+        return servers.get(key) or servers.setdefault(key, cls(version, server_type))
+
+    @classmethod
+    def at(cls, address: str, version: Version, server_type: str) -> FakeServer:
+        """Return the server at ``"host:port"`` or at a path, creating it if necessary."""
+        key = f"{address}:{server_type}:v{_parsed(version)[0]}"
+        return _ANONYMOUS.get(address) or cls.get_server(key, version, server_type)
 
     @classmethod
     def anonymous(cls, port: int, version: Version, server_type: str) -> tuple[FakeServer, str]:
         """Return a new server, and a unique host name under which ``at`` finds it."""
         host = os.urandom(16).hex()
-        server = _ANONYMOUS[host, int(port)] = cls(version, server_type)
+        server = _ANONYMOUS[f"{host}:{port}"] = cls(version, server_type)
         return server, host
 
 

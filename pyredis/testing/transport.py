@@ -12,8 +12,8 @@ import errno
 import os
 import threading
 import time
-from collections.abc import Callable, Iterable
-from types import BuiltinFunctionType
+from collections.abc import Callable, Generator, Iterable
+from types import BuiltinFunctionType, coroutine
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
 
 class _Transport:
-    """What both substitutes share. ``on_eof`` may raise an error that explains a closed channel."""
+    """What both substitutes share. ``check_reachable`` raises while the server is unreachable."""
 
-    def __init__(self, channel: Channel, on_eof: Callable[[], None]) -> None:
+    def __init__(self, channel: Channel, check_reachable: Callable[[], None]) -> None:
         self._channel = channel
         self._runtime = channel.node.runtime
-        self._on_eof = on_eof
+        self._check_reachable = check_reachable
 
     def close(self) -> None:
         """Close the connection."""
@@ -42,8 +42,8 @@ class _Transport:
 
     def _send(self, data: bytes) -> None:
         channel, runtime = self._channel, self._runtime
+        self._check_reachable()
         if channel.eof:
-            self._on_eof()
             return  # as with TCP, the first write succeeds and the next read fails
         with runtime.lock:
             channel.write(data)
@@ -54,9 +54,9 @@ class MemorySocket(_Transport):
     """A blocking socket. Timeouts are in real seconds."""
 
     def __init__(
-        self, channel: Channel, on_eof: Callable[[], None], timeout_s: float | None
+        self, channel: Channel, check_reachable: Callable[[], None], timeout_s: float | None
     ) -> None:
-        super().__init__(channel, on_eof)
+        super().__init__(channel, check_reachable)
         self._timeout_s = timeout_s
 
     def sendall(self, data: bytes) -> None:
@@ -71,10 +71,7 @@ class MemorySocket(_Transport):
                 raise BlockingIOError(errno.EWOULDBLOCK, os.strerror(errno.EWOULDBLOCK))
             raise TimeoutError("timed out")
         with self._runtime.lock:
-            data = channel.take(size)
-        if not data:
-            self._on_eof()
-        return data
+            return channel.take(size)
 
     def recv_into(self, buffer: bytearray) -> int:
         """Read like ``recv`` into ``buffer``, and return the number of bytes."""
@@ -85,6 +82,8 @@ class MemorySocket(_Transport):
     def wait_readable(self, timeout_s: float | None) -> bool:
         """Wait until there is data or EOF, and return whether there is."""
         channel, runtime = self._channel, self._runtime
+        if not channel.output:
+            self._check_reachable()
         if timeout_s == 0 and not runtime.ready and not channel.node.is_due():
             return channel.is_readable()  # a pool asks this before every command
         with runtime.lock:
@@ -110,8 +109,8 @@ class MemoryStream(_Transport):
     lets other tasks run before its reply is read, as a round trip over a network does.
     """
 
-    def __init__(self, channel: Channel, on_eof: Callable[[], None], yields: bool) -> None:
-        super().__init__(channel, on_eof)
+    def __init__(self, channel: Channel, check_reachable: Callable[[], None], yields: bool) -> None:
+        super().__init__(channel, check_reachable)
         self._yields = yields
 
     @property
@@ -136,7 +135,7 @@ class MemoryStream(_Transport):
     async def drain(self) -> None:
         """Let other tasks run once, if this stream yields."""
         if self._yields:
-            await asyncio.sleep(0)
+            await _yield_once()
 
     def is_closing(self) -> bool:
         """Return whether the connection is closed."""
@@ -192,8 +191,8 @@ class MemoryStream(_Transport):
                 runtime.poll()
                 if channel.output and (is_enough is None or is_enough()):
                     return True
+                self._check_reachable()
                 if channel.eof:
-                    self._on_eof()
                     return False
                 alarm = _Alarm(runtime.idle_s())
                 channel.on_output = alarm.ring
@@ -225,6 +224,12 @@ class _Alarm:
     def _complete(self) -> None:
         if not self.future.done():
             self.future.set_result(None)
+
+
+@coroutine
+def _yield_once() -> Generator[None, None, None]:
+    """Do what ``asyncio.sleep(0)`` does. Tests often patch that function, and count its calls."""
+    yield
 
 
 def _split(address: str) -> tuple[str, int]:

@@ -147,6 +147,68 @@ def test_a_disconnected_server_keeps_its_data(single: bool) -> None:
         FakeRedis(connected=False).ping()
 
 
+def test_an_unused_connection_survives_an_outage() -> None:
+    server = FakeServer()
+    client = FakeRedis(server=server)
+    idle, active = client.pubsub(), client.pubsub()
+    for listener in (idle, active):
+        listener.subscribe("news")
+        listener.get_message()
+    server.connected = False
+    with pytest.raises(redis.ConnectionError, match=EMULATED):
+        active.get_message()
+    server.connected = True
+    client.publish("news", "hello")
+    assert idle.get_message()["data"] == b"hello"
+
+
+def test_a_disconnected_client_does_not_affect_later_ones() -> None:
+    with pytest.raises(redis.ConnectionError, match=EMULATED):
+        FakeRedis.from_url("redis://outage", connected=False).ping()
+    assert FakeRedis.from_url("redis://outage").ping()
+
+
+def test_shared_servers_can_be_looked_up_and_forgotten() -> None:
+    client = FakeRedis("lookup")
+    assert shares(client, FakeRedis(server=FakeServer.get_server("lookup:6379:redis:v7")))
+    FakeServer._servers_map.clear()
+    assert not shares(client, FakeRedis("lookup"))
+
+
+def test_the_constructor_of_a_second_base_class_runs() -> None:
+    class Counting(redis.Redis):
+        def __init__(self, **options: Any) -> None:
+            super().__init__(**options)
+            self.incr("clients")
+
+    class Fake(FakeRedis, Counting):
+        pass
+
+    assert Fake(decode_responses=True).get("clients") == "1"
+
+
+def test_the_class_of_the_pool_can_be_chosen() -> None:
+    options: dict[str, Any] = {"connection_pool_class": redis.BlockingConnectionPool}
+    options["max_connections"] = 2
+    for client in FakeRedis(**options), FakeRedis.from_url("redis://a", **options):
+        assert isinstance(client.connection_pool, redis.BlockingConnectionPool)
+        assert client.connection_pool.max_connections == 2
+        assert client.ping()
+
+
+@pytest.mark.skipif(redis.VERSION < (8,) or sys.version_info >= (3, 12), reason="nor in fakeredis")
+def test_async_commands_let_other_tasks_run() -> None:
+    async def sees_other_task() -> bool:
+        client = FakeAsyncRedis()
+        writer = asyncio.create_task(client.set("key", 1))
+        with mock.patch("asyncio.sleep", side_effect=AssertionError):
+            values = [await client.get("key") for _ in range(20)]
+        await writer
+        return b"1" in values
+
+    assert asyncio.run(sees_other_task())
+
+
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_any_password_is_accepted_until_one_is_configured(protocol: dict[str, int]) -> None:
     assert FakeRedis(username="app", password="production", **protocol).ping()
@@ -155,6 +217,20 @@ def test_any_password_is_accepted_until_one_is_configured(protocol: dict[str, in
     assert FakeRedis(server=server, password="right", **protocol).ping()
     with pytest.raises(redis.RedisError, match="invalid username-password"):
         FakeRedis(server=server, password="wrong", **protocol).ping()
+
+
+def test_users_are_read_from_the_acl_file(tmp_path: Any) -> None:
+    path = tmp_path / "users.acl"
+    assert FakeRedis(server=FakeServer(config={b"aclfile": bytes(path)})).acl_save()
+    path.write_text("user app on >secret ~* +@all\n")
+    server = FakeServer(config={b"aclfile": bytes(path)})
+    assert FakeRedis(server=server, username="app", password="secret").acl_whoami() == "app"
+
+
+def test_a_connection_does_not_read_the_version_of_the_client_again() -> None:
+    FakeRedis().ping()
+    with mock.patch("importlib.metadata.version", side_effect=AssertionError):
+        assert FakeRedis.from_url("redis://a").ping()
 
 
 def test_an_invalid_configuration_is_reported_at_once() -> None:
