@@ -17,16 +17,15 @@ import json
 import re
 import shutil
 import tempfile
-import tomllib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from compat.environments import (
-    ROOT,
     Outcomes,
     cache,
+    own_requirements,
     pytest_outcomes,
     python_environment,
     source_distribution,
@@ -83,6 +82,32 @@ PROJECTS: Final = (
             )
         ],
     ),
+    Project(
+        "hishel",
+        "2.0.0",
+        ["anyio", "anysqlite", "httpx", "inline-snapshot", "time-machine", "trio"],
+        [
+            *(f"tests/_core/_{kind}/test_redis_storage.py" for kind in ("sync", "async")),
+            *("tests/test_sync_httpx.py", "tests/test_async_httpx.py", "-k", "redis"),
+        ],
+        code="src",
+    ),
+    Project(
+        "django-tasks-scheduler",
+        "4.4.0",
+        ["pytest-django", "pyyaml", "time-machine", "beautifulsoup4"],
+        [
+            f"scheduler/tests/test_{name}"
+            for name in ("worker", "redis_models.py", "job_decorator.py", "queue_getters.py")
+        ],
+        environment={"FAKEREDIS": "True", "DJANGO_SETTINGS_MODULE": "compat.jobs.django_settings"},
+    ),
+    Project(
+        "cachy",
+        "0.3.0",
+        ["flexmock<0.11", "pytest<8"],
+        ["tests/stores/test_redis_store.py", "tests/test_tagged_cache.py"],
+    ),
 )
 
 
@@ -91,10 +116,9 @@ def outcomes(project: Project, converted: bool, tests: Sequence[str] = ()) -> Ou
 
     ``tests`` restricts the run; by default all selected tests run.
     """
-    ours = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     packages = [f"{project.name}=={project.version}", f"fakeredis[lua]=={project.fakeredis}"]
-    packages += ["pytest", "pytest-timeout"]
-    python = python_environment(f"dropin-{project.name}", [*packages, *project.requirements, *ours])
+    packages += ["pytest", "pytest-timeout", *project.requirements, *own_requirements()]
+    python = python_environment(f"dropin-{project.name}", packages)
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary, project.name)
         shutil.copytree(source_distribution(project.name, project.version), folder)

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -48,6 +49,11 @@ def cache() -> Path:
     folder = Path(base, "pyredis-compat")
     folder.mkdir(parents=True, exist_ok=True)
     return folder
+
+
+def own_requirements() -> list[str]:
+    """Return the packages that an environment needs to import pyredis from this repository."""
+    return list(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"])
 
 
 def python_environment(name: str, packages: Sequence[str]) -> Path:

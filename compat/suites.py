@@ -36,6 +36,7 @@ from compat.environments import (
     Outcomes,
     cache,
     new_server,
+    own_requirements,
     pytest_outcomes,
     python_environment,
     reference_command,
@@ -113,8 +114,8 @@ class Suite:
         """Download and install the suite unless cached. Raises subprocess.CalledProcessError."""
         version = metadata.version("redis")
         folder = source_distribution("redis", version)
-        python = python_environment("redis-py", [*REQUIREMENTS.split(), f"redis=={version}"])
-        return cls(folder, python, version)
+        packages = [*REQUIREMENTS.split(), f"redis=={version}", *own_requirements()]
+        return cls(folder, python_environment("redis-py", packages), version)
 
     def outcomes(self, url: str, protocol: str, tests: Sequence[str]) -> Outcomes:
         """Run pytest with the arguments ``tests`` against a server and return the outcomes."""
