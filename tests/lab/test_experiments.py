@@ -1,9 +1,8 @@
-"""Scenario features for experiments (``set``, ``host``, ``outage``), ``lab compare`` and ``lab
-new``.
-"""
+"""Settings, hosts, ``primary``, ``outage`` and client options; ``lab compare`` and ``lab new``."""
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.story.recorder import record
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
 GROUP = f"{PAIR}sentinels s\nmonitor m a quorum 1 down-after 500ms\nload x to m\n"
@@ -61,6 +61,43 @@ def test_primary_is_resolved_when_the_step_runs(text: str) -> None:
     assert not run(f"{text}\nend 2100ms").violations
 
 
+def test_release_delivers_held_bytes_at_once_in_one_direction() -> None:
+    text = f"""{PAIR}at 1s partition a from b
+at 1s a/me: SET k v
+at 3s release a -> b
+expect at 2999ms b: GET k == (nil)
+expect at 3010ms b: GET k == v
+at 3s a/me: WAIT 1 500 -> acknowledged
+expect reply acknowledged == 0
+end 4s"""
+    assert not run(text).violations
+
+
+def test_a_cache_shields_its_database_until_it_fails() -> None:
+    text = """nodes a
+load w to a rate 100 cache 5 ttl 1h database 40ms
+expect at 3s database-queries >= 5
+expect at 3s database-queries < 12
+at 3s kill a
+at 5s start a
+expect database-queries of w > 105
+end 6s"""
+    assert not run(text).violations
+    line = record(parse_scenario(text), 1).story["summary"][-1]
+    # For 2 s, 50 queries a second reach a database that answers 25.
+    assert re.fullmatch(r"Cache of w: hits \d+, .* bypassed 10\d; .* took [23]\.\d s, at .*", line)
+
+
+def test_a_cache_client_follows_its_slot() -> None:
+    text = """cluster 3 x 1
+load w to slot 0 rate 50 from 2s cache 3 ttl 1h database 1ms
+at 3s reshard 0-0 to b1
+expect database-queries < 12
+expect owner 0 == b1
+end 4s"""
+    assert not run(text).violations
+
+
 def test_a_step_without_a_primary_is_reported() -> None:
     outcome = run(f"{PAIR}at 1s kill primary\nat 2s kill primary\nend 3s")
     assert outcome.remarks == ["at 2s kill primary: no effect, because no such primary runs"]
@@ -93,6 +130,7 @@ def test_set_overrides_earlier_statements() -> None:
         ("set node-timeout 2s", "a cluster for 'node-timeout'"),
         ("set rate 5", "a client for 'rate'"),
         ("host h: a a", "a node that is not on a host yet"),
+        ("load w to a cache 9 ttl 1s database 1ms mix lists", "either 'cache' or 'mix'"),
         ("host a: b", "an unused name"),
         ("host h: a\nat 1s kill h now", "the end of the line"),
         ("expect outage == 1s", "one of < <= > >="),

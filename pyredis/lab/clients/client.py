@@ -19,6 +19,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from pyredis.client.replies import Failure, Push, Reply, ReplyReader
+from pyredis.lab.clients.cache import CacheSettings, CacheUser
 from pyredis.lab.clients.workload import Operation, Workload
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -82,6 +83,7 @@ class Load(NamedTuple):
     slot: int | None = None  # in a cluster: the hash slot of its keys
     timeout_us: int = TIMEOUT_US
     retry_us: int = 0  # the pause before it connects again after a failure
+    cache: CacheSettings | None = None  # lookups in a cache take the place of the mix
 
     @property
     def uses_discovery(self) -> bool:
@@ -120,6 +122,8 @@ class SimClient:
         tag = self.hash_tag()
         self.ledger = LEDGER + tag.encode() + load.name.encode()  # its key
         self._workload = Workload(self._rng, load.mix, tag) if load.mix else None
+        prefix = f"cache:{tag}{load.name}:"
+        self.cache = None if load.cache is None else CacheUser(load.cache, self._rng, prefix)
         self._host = network.host(load.name)
         self._endpoint: Endpoint | None = None
         self._ready = False  # connected, to a primary if it needs one
@@ -148,6 +152,8 @@ class SimClient:
             busy_us, period_us = load.busy_us
             if (now_us - load.start_us) % period_us >= busy_us:
                 return
+        if self.cache is not None and (self._awaited or not self._endpoint or not self._ready):
+            self.cache.skip(now_us)
         if self._awaited:
             if now_us > self._deadline_us:
                 self._leave()
@@ -159,7 +165,9 @@ class SimClient:
 
     def _operate(self) -> None:
         self.operations += 1
-        if self._workload is None or not self.operations & 1:
+        if self.cache is not None and self.operations & 1:
+            self._ask(self.cache.lookup(self._world.now_us), self._on_cache_reply)
+        elif self._workload is None or not self.operations & 1:
             self._number = self.attempted
             self.attempted += 1
             ledger = [b"SETBIT", self.ledger, b"%d" % self._number, b"1"]
@@ -272,6 +280,12 @@ class SimClient:
                 self.waits_asked += 1
                 self._ask([[b"WAIT", b"%d" % count, b"%d" % timeout_ms]], self._on_wait_reply)
                 self._deadline_us += timeout_ms * US_PER_MS
+
+    def _on_cache_reply(self, reply: Reply) -> None:
+        assert self.cache is not None
+        self._note_error(reply)
+        if not self._awaited:  # otherwise a redirection is being followed, and the GET is resent
+            self.cache.on_reply(self._world.now_us, reply)
 
     def _on_wait_reply(self, reply: Reply) -> None:
         self._note_error(reply)

@@ -218,7 +218,8 @@ class ClusterChecks:
             config.cluster_replica_validity_factor,
             config.repl_ping_replica_period * 1000,
         )
-        if factor and age_ms > (1 + factor) * config.cluster_node_timeout + ping_ms:
+        oldest_ms = (1 + factor) * config.cluster_node_timeout + ping_ms
+        if factor and (age_ms is None or age_ms > oldest_ms):
             self._fail("choice", f"{node.name} requests votes, but its data is too old")
 
     def _is_healthy(self, node: SimClusterNode, observer: SimClusterNode) -> bool:

@@ -321,7 +321,8 @@ def _is_electable(node: SimClusterNode) -> bool:
     config = node.engine.config
     factor, period_ms = config.cluster_replica_validity_factor, config.repl_ping_replica_period
     oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * period_ms
-    is_fresh = not factor or node.cluster.server.silence_ms() <= oldest_ms
+    age_ms = node.cluster.server.silence_ms()
+    is_fresh = not factor or (age_ms is not None and age_ms <= oldest_ms)
     return is_fresh and not config.cluster_replica_no_failover
 
 

@@ -37,7 +37,7 @@ from pyredis.lab.real.network import RealNetwork
 from pyredis.lab.real.processes import DirectConnection
 from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
 from pyredis.lab.real.world import RealWorld
-from pyredis.lab.scenario.expect import NO_CLIENT, NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.expect import NO_CACHE, NO_CLIENT, NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_target
 from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
@@ -54,6 +54,7 @@ _UNSUPPORTED: Final = {
     "slow-disk": "the disk cannot be slowed down",
     "cut-write": "the disk cannot lose power",
     "delay": "the proxies apply the same delay to all routes",
+    "release": "the proxies can only heal all routes at once",
     "new-address": "a process keeps the address that it listens on",
     **dict.fromkeys(
         ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
@@ -502,6 +503,9 @@ class RealRun(Servers):
         clients = [each for each in self._clients if name in ("", each.name)]
         if what == "outage":
             return longest_outage_us(clients, self.world.now_us) if clients else NO_CLIENT
+        if what == "database-queries":
+            users = [client.cache for client in clients if client.cache is not None]
+            return sum(user.queries for user in users) if users else NO_CACHE
         if what not in CLIENT_COUNTERS:
             return self.count_syncs(self.scenario.nodes)[what]
         acked = sum(len(client.acknowledged) for client in clients)

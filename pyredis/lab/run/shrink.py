@@ -274,7 +274,7 @@ def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ..
     left = []
     for step in steps:
         verb, *args = step.words
-        if verb in ("partition", "block", "delay"):
+        if verb in ("partition", "block", "delay", "release"):
             sides = [",".join(n for n in arg.split(",") if n not in gone) for arg in args[:2]]
             if all(sides):
                 left.append(replace(step, words=(verb, *sides, *args[2:])))

@@ -32,7 +32,7 @@ from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
-from pyredis.lab.scenario.expect import NO_CLIENT, NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.expect import NO_CACHE, NO_CLIENT, NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_target
 from pyredis.lab.scenario.model import (
@@ -309,6 +309,8 @@ class Simulation:
             self.network.block(args[0].split(","), args[1].split(","))
         elif verb == "delay":
             self.network.delay(args[0].split(","), args[1].split(","), int(args[2]))
+        elif verb == "release":
+            self.network.release(args[0].split(","), args[1].split(","))
         elif verb == "heal":
             self.network.heal()
         elif verb == "cut":
@@ -532,6 +534,9 @@ class Simulation:
         clients = [each for each in self.clients.values() if name in ("", each.name)]
         if what == "outage":
             return longest_outage_us(clients, self.world.now_us) if clients else NO_CLIENT
+        if what == "database-queries":
+            users = [client.cache for client in clients if client.cache is not None]
+            return sum(user.queries for user in users) if users else NO_CACHE
         if what not in CLIENT_COUNTERS:
             return self.nodes_count(what)
         acked = sum(len(client.acknowledged) for client in clients)

@@ -48,11 +48,12 @@ def _action(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
         return _command(scope, verb[:-1], words)
     if verb == "partition":
         return _partition(scope, words)
-    if verb == "delay":
+    if verb in ("delay", "release"):
         ones = scope.name_set(words.next("{nodes}"), scope.host)
         words.require("->")
         others = scope.name_set(words.next("{nodes}"), scope.host)
-        return verb, ",".join(ones), ",".join(others), str(words.positive_time())
+        lag = (str(words.positive_time()),) if verb == "delay" else ()
+        return verb, ",".join(ones), ",".join(others), *lag
     if verb == "heal":
         return ("heal",)
     if verb == "cut":
@@ -85,7 +86,7 @@ def _action(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
     if verb in OPERATIONS and scope.is_cluster:
         return _operation(scope, verb, words)
     known = ", ".join(("NODE: COMMAND", "partition", "delay", "heal", "cut", *_ACTIONS_ON_NODE))
-    rest = "cut-write, clock, drift, slow-disk, slow-resolver, network"
+    rest = "release, cut-write, clock, drift, slow-disk, slow-resolver, network"
     scope.fail(f"an action ({known}, {rest})", verb)
 
 

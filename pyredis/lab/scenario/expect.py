@@ -39,6 +39,7 @@ class RunQueries(GroupQueries, Protocol):
         """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
 
 
+NO_CACHE: Final = "no client has the option 'cache'"
 NO_CLIENT: Final = "no client runs, so there can be no outage"
 NOTHING_ACKED: Final = "no write was acknowledged, so none could be lost"
 

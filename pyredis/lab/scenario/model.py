@@ -23,6 +23,7 @@ CLIENT_COUNTERS: Final = (
     "unavailable-writes",
     "split-writes",
     "acked",
+    "database-queries",
 )
 """Counters that exist for each client."""
 COUNTERS: Final = ("full-syncs", "partial-syncs", *CLIENT_COUNTERS, "checks")

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from pyredis.lab.clients.cache import CacheSettings
 from pyredis.lab.clients.client import NEVER_US, Load
 from pyredis.lab.clients.workload import CLUSTER_MIX, DEFAULT_MIX, FAMILIES
 from pyredis.lab.scenario.actions import parse_actions, parse_network
@@ -316,6 +317,10 @@ class _Parser(Scope):
                 self.fail(f"'{what}' at most once", what)
             given.append(what)
             load = self._with_option(load, what, words)
+        if load.cache is not None:
+            if "mix" in given and load.mix:
+                self.fail("either 'cache' or 'mix'")
+            load = load._replace(mix=())
         if load.end_us < load.start_us:
             self.fail("an end that is not before the start")
         self.loads.append(load)
@@ -351,7 +356,19 @@ class _Parser(Scope):
             return load._replace(timeout_us=words.positive_time())
         if what == "retry":
             return load._replace(retry_us=words.time())
-        self.fail("rate, from, until, mix, wait, busy, timeout or retry", what)
+        if what == "cache":
+            return load._replace(cache=self._cache(words))
+        self.fail("rate, from, until, mix, wait, busy, timeout, retry or cache", what)
+
+    def _cache(self, words: Words) -> CacheSettings:
+        """Parse ``KEYS ttl DURATION database DURATION``."""
+        keys = words.next("a number of keys")
+        if not re.fullmatch(r"[1-9]\d{0,8}", keys):
+            self.fail("a number of keys", keys)
+        words.require("ttl")
+        ttl_us = words.positive_time()
+        words.require("database")
+        return CacheSettings(int(keys), ttl_us, words.positive_time())
 
     def _mix(self, text: str) -> tuple[str, ...]:
         names = () if text == "none" else tuple(text.split(","))

@@ -61,6 +61,8 @@ def show_action(words: tuple[str, ...]) -> str:
         return f"partition {{{args[0]}}} from {{{args[1]}}}"
     if verb == "block":
         return f"partition {{{args[0]}}} -> {{{args[1]}}}"
+    if verb == "release":
+        return f"release {{{args[0]}}} -> {{{args[1]}}}"
     if verb == "delay":
         return f"delay {{{args[0]}}} -> {{{args[1]}}} {show_time(int(args[2]))}"
     if verb == "clock":
@@ -134,6 +136,9 @@ def _shown_load(load: Load) -> str:
         parts.append(f"timeout {show_time(load.timeout_us)}")
     if load.retry_us:
         parts.append(f"retry {show_time(load.retry_us)}")
+    if load.cache is not None:
+        keys, ttl_us, query_us = load.cache
+        parts.append(f"cache {keys} ttl {show_time(ttl_us)} database {show_time(query_us)}")
     return " ".join(parts)
 
 

@@ -110,6 +110,11 @@ class MessageRecorder:
                 message["arrived"] = now_us
                 self._journal.inputs[receiver] = message["id"]
 
+    def on_served(self, server: str, client: str) -> None:
+        """Note an acknowledged write, after which a repeated refusal is news again."""
+        for kind in _REFUSALS:
+            self._last.pop((server, client, kind), None)
+
     def _add(self, stream: _Stream, content: _Content, request: int | None = None) -> int | None:
         """Record a message. Return the ID of its event, or None if it is a heartbeat."""
         journal, sender, receiver = self._journal, stream.sender, stream.receiver

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 SHORTEST_US: Final = 200 * US_PER_MS
 """A story leaves out shorter outages, such as those of a redirection or a reconnection."""
-_REPAIRS: Final = ("heal", "start", "resume", "free-disk", "repair-resolver")
+_REPAIRS: Final = ("heal", "release", "start", "resume", "free-disk", "repair-resolver")
 
 
 def find_outages(

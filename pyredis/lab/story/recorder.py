@@ -35,7 +35,7 @@ from pyredis.lab.story.decisions import (
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
-from pyredis.lab.story.summary import summarize
+from pyredis.lab.story.summary import cache_line, summarize
 from pyredis.lab.story.wording import counted
 from pyredis.lab.world.world import US_PER_MS
 
@@ -136,7 +136,9 @@ class _Recorder:
             self._messages.on_arrival(*record[2:])
         elif kind == "ack":
             client = self._run.clients[record[2]]
-            self._set(client.name, {"server": client.acknowledged[record[3]].node})
+            server = client.acknowledged[record[3]].node
+            self._set(client.name, {"server": server})
+            self._messages.on_served(server, client.name)
         elif kind in _STATUS:
             name, (status, verb) = record[2], _STATUS[kind]
             text = f"{name} {verb}" + (f" ({record[3]})" if kind == "down" else "")
@@ -268,6 +270,7 @@ class _Recorder:
         }
         longest_us = longest_outage_us(clients, end_us)
         story["summary"] = summarize(story, outcome.counters["acked"], longest_us)
+        story["summary"] += (cache_line(each.name, each.cache) for each in clients if each.cache)
         return story
 
 

@@ -10,6 +10,7 @@ from pyredis.lab.checks.losses import seconds
 from pyredis.lab.story.wording import counted, duration, listed
 
 if TYPE_CHECKING:
+    from pyredis.lab.clients.cache import CacheUser
     from pyredis.lab.story.format import Event, Outage, Story
 
 _MILESTONES_MAX: Final = 10
@@ -144,6 +145,15 @@ def _losses(story: Story, acknowledged: int) -> Iterator[str]:
         first, *others = loss["writes"]
         example = f" (for {first['count']} of them)" if others else ""
         yield f"{loss['count']:>12}  {loss['cause']}{example}: {first['why']}"
+
+
+def cache_line(client: str, user: CacheUser) -> str:
+    """Return the summary's line about a cache client and its database."""
+    wait_us, time_us = user.longest_wait
+    return (
+        f"Cache of {client}: hits {user.hits}, misses {user.misses}, bypassed {user.bypasses}; "
+        f"the slowest database query took {duration(wait_us)}, at {seconds(time_us)}"
+    )
 
 
 # lab explain

@@ -359,11 +359,11 @@ class Endpoint:
         if self._unacknowledged_bytes and self._unacknowledged_us == since_us:
             self.peer._lose(TIMED_OUT)
 
-    def route_opened(self) -> None:
-        """Schedule stalled data for the next retransmission, now that the route is unblocked."""
+    def route_opened(self, at_once: bool) -> None:
+        """Send stalled data on the unblocked route: at once, or at the next retransmission."""
         if self._stalled is not None:
             passed_us = self.network.world.now_us - self._since_us
-            self.network.world.after(_next_retry_us(passed_us), self._resume)
+            self.network.world.after(0 if at_once else _next_retry_us(passed_us), self._resume)
         if self._unacknowledged_bytes:
             size, self._unacknowledged_bytes = self._unacknowledged_bytes, 0
             self.acknowledge(size)
@@ -576,15 +576,23 @@ class SimNetwork:
     def heal(self) -> None:
         """Open all blocked routes, and give slow routes their normal delay."""
         for route in self.routes.values():
-            if route.blocked:
-                route.blocked = False
-                route.fault_free_us = recovered_us(route.fault_free_us, self.world.now_us)
-                stalled, route.stalled = route.stalled, {}
-                for endpoint in stalled:
-                    endpoint.route_opened()
+            self._unblock(route, at_once=False)
             if route.lag_us:  # bytes that were sent just now are still late
                 route.fault_free_us = max(route.fault_free_us, self.world.now_us + route.lag_us)
                 route.lag_us = 0
+
+    def release(self, sources: Iterable[str], targets: Iterable[str]) -> None:
+        """Open the routes from ``sources`` to ``targets``, and send the waiting data at once."""
+        for source, target in product(sources, targets):
+            self._unblock(self.route(self.host(source), self.host(target)), at_once=True)
+
+    def _unblock(self, route: Route, at_once: bool) -> None:
+        if route.blocked:
+            route.blocked = False
+            route.fault_free_us = recovered_us(route.fault_free_us, self.world.now_us)
+            stalled, route.stalled = route.stalled, {}
+            for endpoint in stalled:
+                endpoint.route_opened(at_once)
 
     def cut(self, one: str, other: str) -> int:
         """Reset all connections between two hosts; returns how many there were."""
