@@ -198,6 +198,18 @@ def test_a_healthy_client_has_no_outage(options: str) -> None:
     assert "Outage: none" in story_of(f"nodes a\nload w to a {options}\nend 6s")["summary"]
 
 
+def test_an_outage_names_the_fault_of_its_server_and_the_errors() -> None:
+    text = f"""{GROUP}config a: min-replicas-to-write 1
+config a: min-replicas-max-lag 1
+load w to a
+at 2s partition a from b
+at 2500ms b: REPLICAOF NO ONE
+end 6s"""
+    (outage,) = story_of(text)["outages"]
+    assert "after 'partition {a} from {b}'" in outage["text"]
+    assert outage["phases"][0]["text"] == "w writes only to a; it got NOREPLICAS from a"
+
+
 def test_explain_shows_one_moment() -> None:
     lines = "\n".join(explain(story_of(NO_MAJORITY), 5_000_000))
     assert "  a: down\n  b: replica of a, link up" in lines

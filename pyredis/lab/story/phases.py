@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.outages import Gap, outages
-from pyredis.lab.story.wording import duration
+from pyredis.lab.story.wording import duration, listed
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 SHORTEST_US: Final = 200 * US_PER_MS
 """A story leaves out shorter outages, such as those of a redirection or a reconnection."""
+_LASTING: Final = ("partition ", "delay ", "pause ", "fill-disk ", "slow-disk ")
 _REPAIRS: Final = ("heal", "release", "start", "resume", "free-disk", "repair-resolver")
 
 
@@ -70,7 +71,7 @@ def _outage(load: Load, gap: Gap, events: list[Event]) -> Outage:
         text = _obstacle(load, events, is_replaced)
     refusals = [each for each in events if each.get("to") == load.name and each["time"] >= start_us]
     if refusals:
-        text += f"; {refusals[-1]['node']} had replied: {refusals[-1]['fields']['error']}"
+        text += "; it got " + listed(f"{each['name']} from {each['node']}" for each in refusals)
     name = "reconnect" if gap.after and phases else "wait"
     phases.append(_phase(name, start_us, gap.end_us, text, None))
 
@@ -116,17 +117,25 @@ def _group(event: Event) -> str:
 
 
 def _fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
-    """Return the last fault before an outage, or a recent one of the client or its server."""
-    faults = [
-        each
-        for each in reversed(events)
-        if each["type"] == "fault"
-        and each["time"] <= gap.start_us + load.interval_us
-        and each["action"].partition(" ")[0] not in _REPAIRS
-    ]
-    latest = [each for each in faults if each["time"] >= faults[0]["time"] - US_PER_S]
-    own = (each for each in latest if {gap.before, load.name}.intersection(each["nodes"]))
-    return next(own, latest[0] if latest else None)
+    """Return the last unrepaired fault of the client or its server; else the last of any host."""
+    own, last = {gap.before, load.name}, None
+    is_repaired = False
+    for each in reversed(events):
+        if each["type"] != "fault" or each["time"] > gap.start_us + load.interval_us:
+            continue
+        is_own = bool(own.intersection(each["nodes"]))
+        if each["action"].partition(" ")[0] in _REPAIRS:
+            is_repaired |= is_own or not each["nodes"]
+        elif is_own and not is_repaired and _is_lasting_or_recent(each, gap):
+            return each
+        else:
+            last = last or each
+    return last
+
+
+def _is_lasting_or_recent(fault: Event, gap: Gap) -> bool:
+    """Return whether a step can still explain an outage; an old command or restart cannot."""
+    return fault["action"].startswith(_LASTING) or fault["time"] >= gap.start_us - US_PER_S
 
 
 def _failover(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]]:
