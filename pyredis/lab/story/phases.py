@@ -118,8 +118,8 @@ def _group(event: Event) -> str:
 
 def _fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
     """Return the last unrepaired fault of the client or its server; else the last of any host."""
-    own, last = {gap.before, load.name}, None
-    is_repaired = False
+    own, is_repaired = {gap.before, load.name}, False
+    last: Event | None = None
     for each in reversed(events):
         if each["type"] != "fault" or each["time"] > gap.start_us + load.interval_us:
             continue
