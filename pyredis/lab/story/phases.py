@@ -69,7 +69,8 @@ def _outage(load: Load, gap: Gap, events: list[Event]) -> Outage:
         text = f"until {gap.after} acknowledged a write of {load.name}"
     else:
         text = _obstacle(load, events, is_replaced)
-    refusals = [each for each in events if each.get("to") == load.name and each["time"] >= start_us]
+    since_us = start_us - load.interval_us  # the first refusal may be of the command before a write
+    refusals = [each for each in events if each.get("to") == load.name and each["time"] >= since_us]
     if refusals:
         text += "; it got " + listed(f"{each['name']} from {each['node']}" for each in refusals)
     name = "reconnect" if gap.after and phases else "wait"
@@ -120,7 +121,7 @@ def _fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
     """Return the last unrepaired fault of the client or its server; else the last of any host."""
     own, is_repaired = {gap.before, load.name}, False
     last: Event | None = None
-    for each in reversed(events):
+    for each in events[::-1]:
         if each["type"] != "fault" or each["time"] > gap.start_us + load.interval_us:
             continue
         is_own = bool(own.intersection(each["nodes"]))

@@ -156,7 +156,9 @@ class _Recorder:
 
     def _fault(self, *names: str) -> int | None:
         """Return the last fault of the first of these nodes that had one."""
-        faults = (each for name in names for each in self._faults[::-1] if name in each["nodes"])
+        faults = (
+            each for name in names for each in reversed(self._faults) if name in each["nodes"]
+        )
         return next((each["id"] for each in faults), None)
 
     # Nodes
