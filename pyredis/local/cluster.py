@@ -119,8 +119,13 @@ def is_converged(nodes: Sequence[Member]) -> bool:
     They reach each other, have the same view and serve clients; all replicas have their data; and
     no two primaries share a config epoch, which one of them would be about to change.
     """
-    view, *others = {_view(node, len(nodes)) for node in nodes}
-    return not others and view is not None and all(is_served(n) and is_synced(n) for n in nodes)
+    try:
+        view, *others = {_view(node, len(nodes)) for node in nodes}
+        return not others and view is not None and all(is_served(n) and is_synced(n) for n in nodes)
+    except ResponseError as error:
+        if error.reply.startswith("LOADING"):  # a replica is loading a full synchronization
+            return False
+        raise
 
 
 def _view(node: Member, size: int) -> frozenset[tuple[str, str, int, int]] | None:

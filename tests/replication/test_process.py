@@ -158,7 +158,9 @@ def test_failover_swaps_the_roles(pair: tuple[Server, Server], shared: World) ->
     Load(primary).some(100)
     shared.wait_in_sync(primary, replica)
     assert primary("FAILOVER", "TO", HOST, replica.port, "TIMEOUT", 10_000) == b"OK"
-    wait_until(lambda: primary.info()["role"] == "slave" and primary.link_up, 15, shared.story)
+    wait_until(
+        lambda: primary.info()["role"] == "slave" and primary.link_up, 15, shared.describe_logs
+    )
     assert replica.info()["role"] == "master"
     assert primary.info()["master_failover_state"] == "no-failover"
     Load(replica, 2).some(100)
@@ -249,7 +251,7 @@ def test_info_replication_matches_redis_field_by_field(shared: World) -> None:
         seen["primary", primary.kind] = comparable(primary)
         seen["replica", replica.kind] = comparable(replica)
         replica("REPLICAOF", HOST, 1)
-        wait_until(lambda: primary.info()["connected_slaves"] == "0", 10, shared.story)  # noqa: B023
+        wait_until(lambda: primary.info()["connected_slaves"] == "0", 10, shared.describe_logs)  # noqa: B023
         seen["orphan", replica.kind] = comparable(replica)
         seen["alone", primary.kind] = comparable(primary)
         primary("CONFIG", "SET", "min-replicas-to-write", "0")
@@ -382,7 +384,7 @@ def test_stream_is_buffered_on_the_primary_while_a_snapshot_loads(
     Load(primary, expires=False).some(2000)
     replica("CONFIG", "SET", "key-load-delay", "5000")
     replica.follow(primary)
-    wait_until(lambda: replica.info("persistence")["loading"] == "1", 10, world.story)
+    wait_until(lambda: replica.info("persistence")["loading"] == "1", 10, world.describe_logs)
     for _ in range(60):
         primary("SET", "big", b"x" * 500_000)
     waiting = re.search(rb" omem=(\d+)", primary("CLIENT", "LIST", "TYPE", "replica"))

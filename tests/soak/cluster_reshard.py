@@ -263,7 +263,7 @@ def restart(nodes: Sequence[Process]) -> None:
     """Shut down all nodes gracefully, and start them again."""
     until(lambda: all(is_served(each) and is_synced(each) for each in nodes), 240)
     for each in nodes:
-        each.end()
+        each.stop()
     for each in nodes:
         each.launch()
     until(lambda: all(each.is_ready() for each in nodes), 240)

@@ -55,7 +55,7 @@ def xgroup(ctx: Context) -> Reply:
     since="5.0.0",
     complexity="O(1)",
     usage="key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]",
-    history=[("7.0.0", "Added the `ENTRIESREAD` option.")],
+    history=[("7.0.0", "Added the ENTRIESREAD option.")],
 )
 def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options: bytes) -> Reply:
     """Creates a consumer group that reads entries after an ID, or with `$` only new entries."""
@@ -99,7 +99,7 @@ def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options:
     since="5.0.0",
     complexity="O(1)",
     usage="key group <id | $> [ENTRIESREAD entries-read]",
-    history=[("7.0.0", "Added the `ENTRIESREAD` option.")],
+    history=[("7.0.0", "Added the ENTRIESREAD option.")],
 )
 def xgroup_setid(ctx: Context, key: bytes, name: bytes, place: bytes, *options: bytes) -> Reply:
     """Sets the last delivered ID of a consumer group."""

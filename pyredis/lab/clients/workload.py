@@ -43,7 +43,7 @@ class Picker:
         return self._rng.randrange(limit)
 
     def key(self, prefix: str) -> str:
-        """Return one of the ``KEYS`` key names with this prefix, at random."""
+        """Return a random key from the small fixed set of keys with this prefix."""
         return f"{prefix}{self._rng.randrange(KEYS)}{self._tag}"
 
     def one_of(self, choices: Sequence[str]) -> str:
