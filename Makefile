@@ -117,7 +117,8 @@ compiled: $(VENV)/.dev  ## a copy of the checkout with compiled modules, in buil
 	rm -rf build
 	PYREDIS_COMPILE=1 $(BIN)/python -m pip install --quiet --disable-pip-version-check \
 	    --no-deps --target $(COMPILED) .
-	cp -R $(SOURCES) examples *.md LICENSE Makefile pyproject.toml setup.py $(COMPILED)
+	rm -r $(COMPILED)/pyredis/sentinel $(COMPILED)/pyredis/cluster # the links replace them
+	cp -R $(SOURCES) docs examples *.md LICENSE Makefile pyproject.toml setup.py $(COMPILED)
 	$(IN_COMPILED) -m pyredis --version | grep build=compiled
 
 test-compiled: compiled  ## compare the simulator's traces of both builds, and run the tests there
