@@ -29,7 +29,8 @@ SHELL = {
     "sentinel/server/process.py",
 }
 SHELL_FOLDERS = tuple(
-    f"pyredis/{folder}/" for folder in "net process programs lab/real local testing tools".split()
+    f"pyredis/{folder}/"
+    for folder in "caching net process programs lab/real local testing tools".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
 FORBIDDEN_CALLS = re.compile(

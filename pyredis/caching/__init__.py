@@ -1,0 +1,39 @@
+"""Caching patterns on redis-py, for any Redis, Sentinel group or cluster. See docs/caching.md.
+
+    cache = Cache(redis.Redis(), ttl=300)
+
+    @cached(cache)
+    def product(product_id): ...
+
+In reading order:
+
+    policy.py     lifetimes of a value, and the limit on misses
+    scripts.py    an entry in Redis, and the atomic operations on it
+    steps.py      how one logic serves both threads and asyncio
+    backend.py    commands to Redis, with a circuit breaker
+    logic.py      the patterns
+    tier.py       the second tier, in the process
+    cache.py      ``Cache`` and ``AsyncCache``
+    decorator.py  ``cached``, and its keys
+"""
+
+try:
+    import redis  # noqa: F401
+except ImportError as error:
+    raise ImportError("pyredis.caching needs redis-py: pip install redis") from error
+
+from pyredis.caching.cache import AsyncCache, Cache
+from pyredis.caching.decorator import cached
+from pyredis.caching.errors import CacheError, OverloadError, SerializationError, UnavailableError
+from pyredis.caching.policy import Policy
+
+__all__ = [
+    "AsyncCache",
+    "Cache",
+    "CacheError",
+    "OverloadError",
+    "Policy",
+    "SerializationError",
+    "UnavailableError",
+    "cached",
+]

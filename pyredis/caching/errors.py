@@ -1,0 +1,21 @@
+"""The errors of a cache. An exception from a loader or a writer reaches the caller unchanged."""
+
+
+class CacheError(Exception):
+    """The base class of the cache's own errors."""
+
+
+class UnavailableError(CacheError):
+    """Redis did not confirm an operation that cannot do without it."""
+
+
+class OverloadError(CacheError):
+    """There is no value: the limit on misses was reached, or another loader took too long."""
+
+
+class SerializationError(CacheError):
+    """A value cannot be serialized, or bytes cannot be deserialized. ``value`` holds the input."""
+
+    def __init__(self, message: str, value: object = None) -> None:
+        super().__init__(message)
+        self.value = value
