@@ -204,9 +204,10 @@ def test_connection_limits_apply() -> None:
     with Server(maxclients=2, client_output_buffer_limit="pubsub 1000 0 0") as server:
         client, listener = server.client(), server.client().pubsub()
         listener.subscribe("news")
-        assert [client.publish("news", "x" * 600) for _ in range(2)] == [1, 1]
+        client.ping()
         with socket.create_connection((server.host, server.port)) as sock:
             assert sock.recv(100) == b"-ERR max number of clients reached\r\n"
+        assert [client.publish("news", "x" * 600) for _ in range(2)] == [1, 1]
         server.time.advance(seconds=1)
         assert client.publish("news", "unread") == 0
 
