@@ -13,6 +13,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Collection
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
+from pyredis.testing.errors import UsageError
 from pyredis.testing.fake_server import FakeServer, Version
 from pyredis.testing.listener import NODES_BY_PORT
 from pyredis.testing.transport import MemorySocket, MemoryStream
@@ -149,12 +150,22 @@ class _ClosedWithLoop:
         self._guard = self._close_at_shutdown(self._writer)
         await anext(self._guard)
 
-    async def _close_at_shutdown(self: Any, writer: object) -> AsyncIterator[None]:
+    async def _close_at_shutdown(self: Any, writer: Any) -> AsyncIterator[None]:
         try:
             yield
         finally:
             if self._writer is writer:  # otherwise the connection has been replaced since
-                await self.disconnect(nowait=True)
+                writer.transport.abort()  # closing TLS in order would wait for a paused server
+                await self.disconnect()
+
+
+def check_client_options(classes: list[Any], options: dict[str, Any]) -> None:
+    """Raise UsageError for an option that names an address, or that no class accepts."""
+    for name in options:
+        if name in ("host", "port", "unix_socket_path", "connection_pool"):
+            raise UsageError(f"The option {name!r} cannot be given: the server supplies it.")
+        if not any(name in client_parameters(each) for each in classes):
+            raise UsageError(f"The client of redis-py has no option {name!r}.")
 
 
 def close_with_loop(client: Any) -> Any:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from pyredis.protocol.quoting import split_args
-from pyredis.testing.connections import close_with_loop
+from pyredis.testing.connections import check_client_options, close_with_loop
 from pyredis.testing.directives import config_text, directive_name, rules_by_user
 from pyredis.testing.errors import UsageError, require
 
@@ -90,6 +90,7 @@ class ExternalServer:
 
     def client(self, **options: Any) -> redis.Redis:
         """Return a new ``redis.Redis`` for the server. ``options`` override those in the URL."""
+        check_client_options([redis.Redis], options)
         client = redis.Redis.from_url(self.url, **options)
         client.connection_pool.connection_kwargs.update(options)
         self._clients.add(client)
@@ -99,6 +100,7 @@ class ExternalServer:
         """Return a new ``redis.asyncio.Redis``, whose sockets close when their event loop ends."""
         from redis.asyncio import Redis
 
+        check_client_options([Redis], options)
         client: redis.asyncio.Redis = Redis.from_url(self.url, **options)
         client.connection_pool.connection_kwargs.update(options)
         self._async_clients.append(close_with_loop(client))
@@ -140,7 +142,10 @@ class ExternalServer:
                 raise UsageError(f"Invalid user {name!r}: {str(error).rstrip('.')}.") from None
 
     def _restore(self) -> None:
-        _flush(self._admin)
+        # A role, a pause or a setting that the test has left could make FLUSHALL fail.
+        for command in ("CLIENT UNPAUSE", "REPLICAOF NO ONE"):
+            with contextlib.suppress(redis.ResponseError):  # too old for it, or disabled
+                self._admin.execute_command(command)
         for name, value in self._current_settings().items():
             if self._original_settings.get(name, value) != value:
                 self._admin.config_set(name, self._original_settings[name])
@@ -150,6 +155,7 @@ class ExternalServer:
         for name, rules in self._original_users.items():
             if users.get(name) != rules:
                 self._admin.execute_command("ACL SETUSER", name, "reset", *rules)
+        _flush(self._admin)
 
     # Hosted services disable CONFIG and ACL. Tests cannot change anything through them either.
 

@@ -145,14 +145,10 @@ class ServerHandle:
 
     def _client_options(self, classes: list[Any], options: dict[str, Any]) -> dict[str, Any]:
         """Check that one of ``classes`` accepts each option, and add the password and TLS."""
-        from pyredis.testing.connections import client_parameters
+        from pyredis.testing.connections import check_client_options
 
         self._runtime.check_open()
-        for name in options:
-            if name in ("host", "port", "unix_socket_path", "connection_pool"):
-                raise UsageError(f"The option {name!r} cannot be given: the server supplies it.")
-            if not any(name in client_parameters(each) for each in classes):
-                raise UsageError(f"The client of redis-py has no option {name!r}.")
+        check_client_options(classes, options)
         defaults: dict[str, Any] = {}
         if options.keys().isdisjoint(("username", "credential_provider")):
             defaults["password"] = self._password

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyredis.testing import Server
+from pyredis.testing import Server, UsageError
+from pyredis.testing.external import ExternalServer
 from tests.support import RealRedis
 from tests.testing.conftest import RunPytest
 
@@ -168,3 +169,15 @@ def test_options_of_a_group_reach_only_that_group(run_pytest: RunPytest) -> None
     output = run_pytest(source).stdout
     assert " 2 passed, 1 error in " in output
     assert "\nThe option 'shards' is for pyredis_cluster, not for pyredis_server.\n" in output
+
+
+def test_the_server_of_a_url_is_restored_after_a_test_made_it_refuse_writes(server: Server) -> None:
+    with ExternalServer(server.url) as external:
+        with pytest.raises(UsageError, match="no option 'colour'"):
+            external.client(colour="red")
+        client = external.client()
+        client.set("key", "value")
+        client.config_set("min-replicas-to-write", 1)
+        client.replicaof("127.0.0.1", 1)
+        client.client_pause(60_000, all=False)
+    assert server.client().set("key", "new", nx=True)
