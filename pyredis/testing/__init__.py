@@ -47,6 +47,9 @@ if TYPE_CHECKING:
     from pyredis.testing.valkey_clients import FakeStrictValkey as FakeStrictValkey
     from pyredis.testing.valkey_clients import FakeValkey as FakeValkey
 
+__version__ = "2.42.0"
+"""The version of fakeredis whose interface this is. Test suites check it to enable features."""
+
 _NAMES_BY_MODULE = {
     "groups.cluster": "Cluster SlotMove",
     "errors": "UsageError",

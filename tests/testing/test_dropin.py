@@ -233,6 +233,10 @@ def test_a_connection_does_not_read_the_version_of_the_client_again() -> None:
         assert FakeRedis.from_url("redis://a").ping()
 
 
+def test_the_version_passes_checks_for_a_recent_fakeredis() -> None:
+    assert [int(part) for part in testing.__version__.split(".")] >= [2, 40]
+
+
 def test_an_invalid_configuration_is_reported_at_once() -> None:
     with pytest.raises(UsageError, match="no option or directive 'nonsense'"):
         FakeServer(config={"nonsense": 1})
