@@ -25,7 +25,6 @@ ABOUT_SOCKETS: Final[dict[str, str]] = {
     "TestMaintenanceNotificationsHandlingSingleProxy": "replaces socket.socket with a mock server",
     "test_handshake_failure_when_enabled": "replaces socket.socket with a mock server",
     "test_external_auth_provider_error": "replaces socket.socket with a mock server",
-    "test_connection_disconect_race": "replaces asyncio.open_connection with mock streams",
     "test_connect_with_retries": "makes the writes of a socket fail",
     "test_close_connection_in_parent": "shares a socket with a forked child",
     "tests/test_asyncio/test_cwe_404.py": "connects through a TCP proxy",
