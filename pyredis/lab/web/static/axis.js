@@ -42,10 +42,10 @@ export class Axis {
   /** Return round times that are at least `spacing` apart on the axis; rounder ones win. */
   ticks(spacing) {
     const ticks = [];
+    const samples = Array.from({ length: 201 }, (_, index) => this.time(index / 200));
     for (let power = 9; power >= 2; power--) {
       for (const step of [5 * 10 ** power, 10 ** power]) {
-        for (let near = 0; near <= 1; near += spacing / 8) {
-          const time = Math.round(this.time(near) / step) * step;
+        for (const time of new Set(samples.map((near) => Math.round(near / step) * step))) {
           const position = this.position(time);
           const isFree = ticks.every((tick) => Math.abs(tick.position - position) >= spacing);
           if (isFree && time <= this.end) ticks.push({ time, position });

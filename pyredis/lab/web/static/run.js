@@ -150,7 +150,8 @@ export class Run {
     const promoted = Math.min(...promotions.map((span) => span.from));
     return (
       events.find((event) => event.type === "violation") ??
-      this.milestones.find((event) => event.time >= promoted) ??
+      this.milestones.findLast((event) => event.time === promoted) ??
+      this.milestones.find((event) => event.time > promoted) ??
       this.firstStep ??
       this.milestones[0]
     );

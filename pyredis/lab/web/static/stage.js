@@ -63,7 +63,7 @@ export class Stage {
     const isFlat = height < 40;
     const radius = card.look === "client" ? 15 : card.look === "sentinel" ? 18 : 7;
     const top = isFlat ? 15 : 17;
-    const label = fit(name, width * 0.4, 15, 700);
+    const label = fit(name, width - 42, 15, 700);
     const room = width - 48 - textWidth(label, 15, 700);
     const heading = isFlat ? card.lines[0] : { text: card.role };
     const lines = isFlat ? [] : card.lines.slice(0, Math.floor((height - 30) / 16));
@@ -89,7 +89,7 @@ export class Stage {
       svg(
         "text.role",
         { x: width - 11, y: top + 4.5, class: emphasis(heading) },
-        fitLine(heading, room),
+        textWidth(heading.short ?? heading.text, 12, 600) < room + 6 && fitLine(heading, room),
       ),
       lines.map((line, index) =>
         svg(
@@ -142,8 +142,10 @@ export class Stage {
     }
     if (!subject) return drawn;
     const points = layout.route(subject.node, subject.to, MESSAGE_LENGTH);
-    const place = layout.placeLabel(points, pillWidth(subject.name));
-    return [drawn, arrow("link message", points), place && pill("subject", subject.name, place)];
+    const request = run.story.events[subject.reply_to];
+    const label = request ? `reply to ${request.name}` : subject.name;
+    const place = layout.placeLabel(points, pillWidth(label));
+    return [drawn, arrow("link message", points), place && pill("subject", label, place)];
   }
 
   /** Draw the slot ranges that the nodes claim, as one band. */
@@ -162,12 +164,15 @@ export class Stage {
       const middle = (first + last) / 2;
       const isCovered = claims.slice(index + 1).some((c) => c.first <= middle && middle <= c.last);
       const owner = status === "up" ? name : `${name} ${status}`;
-      const texts = [`${owner}: slots ${first}–${last}`, `${owner}: ${first}–${last}`, owner];
+      const range = `${first}–${last}`;
+      const others = claims.filter((each) => each.name === name && each.first !== first);
+      const all = [range, ...others.map((each) => `${each.first}–${each.last}`)].join(", ");
+      const texts = [`${owner}: slots ${all}`, `${owner}: ${all}`, `${owner}: ${range}`, owner];
       const label = !isCovered && texts.find((text) => textWidth(text, 12) < box.width - 8);
       return svg(
         status === "up" ? "g.slots" : "g.slots.unserved",
         {},
-        svg("title", {}, texts[0]),
+        svg("title", {}, texts[2]),
         svg("rect", box),
         label && svg("text", { x: box.x + box.width / 2, y: y + 14 }, label),
       );

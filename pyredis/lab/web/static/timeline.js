@@ -193,7 +193,7 @@ export class Timeline {
     const edges = [x - 4, ...marks.filter((mark) => mark >= x && mark <= x + width), x + width + 4];
     const gaps = edges.slice(1).map((edge, index) => [edges[index], edge - edges[index]]);
     const [start, room] = gaps.reduce((best, gap) => (gap[1] > best[1] ? gap : best));
-    const text = texts.find((each) => textWidth(each, 11) + 14 < room);
+    const text = texts.find((each) => textWidth(each, 11) + (marks.length ? 16 : 11) < room);
     return svg(
       "g.band",
       { class: look },

@@ -149,7 +149,7 @@ export class Viewer {
       fill(
         caption,
         html("p", {}, since && html("span.time", {}, since), text ?? "The nodes start."),
-        cause && html("small", {}, `Cause: ${cause.text}`),
+        cause?.time > 0 && html("small", {}, `Cause: ${cause.text}`),
       );
       element.classList.toggle("current", run === view.run);
       stage.draw({ ...view, event, observer });
