@@ -49,7 +49,7 @@ from pyredis.lab.scenario.render import render, show_time
 from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.lab.story.format import Story, StoryError, dumps, loads
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import explain, list_milestones
+from pyredis.lab.story.summary import explain, overview
 from pyredis.lab.web.page import render_page
 from pyredis.lab.world.trace import Record, Trace, read_trace, show_record
 from pyredis.lab.world.world import US_PER_S
@@ -488,7 +488,7 @@ def _explain(options: argparse.Namespace) -> int:
         story = record(scenario, 1 if options.seed is None else options.seed, runner).story
     if options.at is not None and options.at > story["end"]:
         raise LabError(f"--at {show_time(options.at)}: the run ends at {show_time(story['end'])}")
-    lines = list_milestones(story) if options.at is None else explain(story, options.at)
+    lines = overview(story) if options.at is None else explain(story, options.at)
     print("\n".join(lines))
     return 0
 
@@ -512,7 +512,7 @@ def _compare(options: argparse.Namespace) -> int:
     rows = ((setting, *compare.statistics(runs)) for setting, runs in results.items())
     print_table(("setting", *compare.HEADERS), rows, numeric=compare.HEADERS)
     bars = compare.BARS if "utf" in sys.stdout.encoding.lower() else compare.ASCII_BARS
-    print(f"\nThe longest outage in each of {len(seeds)} runs")
+    print("\nHistogram of the longest outage of each run")
     print("\n".join(compare.chart(results, bars)))
     failed = [(each, run) for each, runs in results.items() for run in runs if run.violation]
     for setting, run in failed:

@@ -116,9 +116,9 @@ class AsyncTransport(_Connection):
 
 
 class ByPort(_Connection):
-    """Connects to the ``Server`` on this connection's port; by TCP if another process has it.
+    """Connects to the ``Server`` on this connection's port, by TCP if it is in another process.
 
-    So a forked or spawned child that has the same connection settings shares the parent's data.
+    A forked or spawned child with the same connection settings therefore shares the parent's data.
     """
 
     _check_open: Callable[[], None] | None = None  # of the node that it last connected to

@@ -90,7 +90,7 @@ class Listener:
                 self._wake()
 
     def serve_nested(self) -> None:
-        """Read the sockets if this is the listener thread, which is then inside a slow script."""
+        """Read the sockets during a slow script. Does nothing outside the listener thread."""
         if threading.current_thread() is self._thread and not self._stopped:
             self._serve(self._selector.select(0))
 
@@ -306,7 +306,7 @@ class _Bridge:
 
 
 class SocketLinks(InProcessHost):
-    """The host of a node that reaches other servers over TCP, for REPLICAOF and MIGRATE."""
+    """Opens a node's outgoing TCP connections to other servers, for REPLICAOF and MIGRATE."""
 
     def __init__(self, node: InProcessNode) -> None:
         self._node = node

@@ -55,7 +55,7 @@ _LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 
 
 class InProcessHost(Host):
-    """The host of a node that shares its process with a test."""
+    """The operating system services for a node that runs in the process of a test."""
 
     def sleep(self, duration_s: float) -> None:
         """Block the node, and every client that needs its lock (DEBUG SLEEP)."""
@@ -346,7 +346,7 @@ class InProcessNode:
             self.due_ms = min(self.due_ms, channel.delayed[0][0])
 
     def request_full_expiry(self) -> None:
-        """Make a batch due that deletes all expired keys, not only a sample as a cron tick does."""
+        """Schedule a batch that deletes all expired keys; a cron tick checks only a sample."""
         self._cron_wall_ms = 0
 
     def faults_changed(self) -> None:

@@ -191,7 +191,10 @@ class Time:
 
 
 def milliseconds(duration: datetime.timedelta | float, units: dict[str, float]) -> int:
-    """Add a ``timedelta`` or seconds and ``timedelta`` keywords. Raises UsageError if invalid."""
+    """Convert a ``timedelta`` or seconds, plus ``timedelta`` keywords, to milliseconds.
+
+    Raises UsageError for an invalid duration.
+    """
     try:
         if not isinstance(duration, datetime.timedelta):
             duration = datetime.timedelta(seconds=duration)

@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 
 
 class _Transport:
-    """What both substitutes share. ``check_reachable`` raises while the server is unreachable."""
+    """The base of ``MemorySocket`` and ``MemoryStream``.
+
+    ``check_reachable`` raises an error while the server is unreachable.
+    """
 
     def __init__(self, channel: Channel, check_reachable: Callable[[], None]) -> None:
         self._channel = channel
@@ -204,7 +207,7 @@ class MemoryStream(_Transport):
 
 
 class _Alarm:
-    """A future of the running loop that completes after a delay, or when any thread rings."""
+    """A future of the running loop that completes after a delay, or when any thread wakes it."""
 
     def __init__(self, delay_s: float) -> None:
         self._loop = asyncio.get_running_loop()

@@ -15,7 +15,7 @@ from pyredis.cluster.model import events as cluster_events
 from pyredis.lab.cli import SHIPPED, main
 from pyredis.lab.runner import KINDS, Runner
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.story.decisions import MAJOR, PREDICATES
+from pyredis.lab.story.decisions import MAJOR, TEMPLATES
 from pyredis.lab.story.format import Event, Story, StoryError, dumps, loads
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import causes, explain, states_at
@@ -95,8 +95,8 @@ def test_every_typed_event_has_a_sentence() -> None:
         if isinstance(each, type) and issubclass(each, Decision)
     }
     bases = {base for each in kinds for base in each.__bases__}
-    assert kinds - bases == set(PREDICATES)
-    assert {each.__name__ for each in PREDICATES} >= MAJOR
+    assert kinds - bases == set(TEMPLATES)
+    assert {each.__name__ for each in TEMPLATES} >= MAJOR
 
 
 def test_a_failover_is_split_into_phases() -> None:
@@ -160,7 +160,7 @@ def test_the_summary_says_why_there_is_no_failover() -> None:
     summary = "\n".join(story_of(NO_MAJORITY)["summary"])
     assert "after 'power-off a', and was never served again" in summary
     assert "according to t: 1 of 2 Sentinels can vote; 2 votes are needed" in summary
-    assert "Lost: none of 19 acknowledged writes; no primary serves 19, which are on b" in summary
+    assert "Lost: none of 19 acknowledged writes; no primary serves 19 of them, which" in summary
 
 
 def test_the_summary_lists_the_commands_of_a_reshard() -> None:
@@ -207,7 +207,36 @@ at 2500ms b: REPLICAOF NO ONE
 end 6s"""
     (outage,) = story_of(text)["outages"]
     assert "after 'partition {a} from {b}'" in outage["text"]
-    assert outage["phases"][0]["text"] == "w writes only to a; it got NOREPLICAS from a"
+    assert outage["phases"][0]["text"] == "w writes only to a; w got NOREPLICAS from a"
+
+
+def test_the_summary_gives_the_time_of_a_much_later_suspicion() -> None:
+    (line,) = (each for each in story_of(TILT)["summary"] if "u marked a" in each and "so" in each)
+    assert line.endswith("so did s and t (the last at 32.500 s)")
+
+
+def test_the_summary_does_not_show_two_leaders_in_one_epoch() -> None:
+    text = SENTINELS.replace("down-after 1s", "down-after 1s failover-timeout 1s")
+    story = record(parse_scenario(f"{text}at 3s kill b\nat 3s kill a\nend 9s"), 1).story
+    first, *later = find(story, rule="Elected")
+    other = next(each for each in later if each["node"] != first["node"])
+    (line,) = (each for each in story["summary"] if "so did" in each and "the leader" in each)
+    assert f"so did {other['node']} in epoch {other['numbers']['epoch']}" in line
+
+
+def test_the_summary_names_each_step_of_a_host() -> None:
+    summary = story_of(f"{GROUP}host h: a b\nat 1s kill h\nend 2s")["summary"]
+    assert summary[1] == "     1.000 s  kill a, kill b"
+
+
+def test_an_outage_names_the_partition_of_its_client() -> None:
+    story = story_of(f"{GROUP}load w to primary\nat 2s partition w from {{a,b}}\nend 4s")
+    assert story["outages"][0]["phases"][0]["text"].startswith("w is cut off from a")
+
+
+def test_the_summary_says_that_the_load_ended_before_the_fault() -> None:
+    summary = story_of("nodes a\nload w to a until 2s\nat 3s kill a\nend 4s")["summary"]
+    assert "Outage: none; the load ended at 2.000 s, before 'kill a'" in summary
 
 
 def test_explain_shows_one_moment() -> None:

@@ -1,1 +1,1 @@
-"""The story of a run: what each node sent, believed and decided, and what the clients saw."""
+"""The story of a run: a record of its messages, node states, decisions, outages and losses."""

@@ -1,4 +1,4 @@
-"""The typed events of Sentinel and the cluster as plain values and sentences, and their sources."""
+"""Conversion of Sentinel and cluster decisions to JSON values, sentences and source locations."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from pyredis.lab.story.journal import Journal
     from pyredis.ports.machine import Decision
 
-PREDICATES: Final[dict[type[Decision], str]] = {
+TEMPLATES: Final[dict[type[Decision], str]] = {
     sentinel.MonitoringStarted: "began to monitor {primary} as {group}, with quorum {quorum}",
     sentinel.GroupReset: "forgot the replicas and Sentinels of {group}",
     sentinel.ReplicaAdded: "listed {replica} as a replica",
@@ -38,7 +38,7 @@ PREDICATES: Final[dict[type[Decision], str]] = {
     ),
     sentinel.ClearedOdown: "cleared ODOWN: the quorum of {quorum} no longer sees the primary down",
     sentinel.TiltEntered: (
-        "entered TILT mode after a {reason:words} of {gap_ms:ms}, and stopped judging servers"
+        "entered TILT mode after a {reason:words} of {gap_ms:ms}, and suspended failure detection"
     ),
     sentinel.TiltExited: "left TILT mode",
     sentinel.EpochAdvanced: "advanced to epoch {epoch}",
@@ -97,14 +97,14 @@ PREDICATES: Final[dict[type[Decision], str]] = {
     cluster.SlotMigrationCompleted: "completed the {is_import:direction} of slots {slots}",
     cluster.SlotMigrationAborted: "aborted the {is_import:direction} of slots {slots}: {error}",
 }
-"""What a node did. The past tense lets several nodes share a predicate: "s and t left ..."."""
+"""The sentence for each decision, without its subject. ``_FORMATS`` defines the format specs."""
 
 MAJOR: Final = frozenset(
     "MarkedSdown MarkedOdown TiltEntered TiltExited Elected ElectionLost FailoverAborted "
     "ReplicaPromoted MarkedPfail MarkedFail ElectionWon ElectionTimedOut RoleChanged "
     "ReplicaMigrated SlotMigrationCompleted SlotMigrationAborted ManualFailoverTimedOut".split()
 )
-"""The rules whose decisions are milestones."""
+"""The class names of the decisions that are major events, which the summary lists."""
 
 _PACKAGES: Final = ("sentinel", "cluster")
 _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
@@ -119,7 +119,7 @@ _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
 }
 
 
-class _Wording(Formatter):
+class _TemplateFormatter(Formatter):
     def format_field(self, value: Any, format_spec: str) -> str:
         return _FORMATS.get(format_spec, str)(value)
 
@@ -140,9 +140,9 @@ def numbers_of(decision: Decision, journal: Journal) -> dict[str, Any]:
     return {each.name: plain(getattr(decision, each.name)) for each in dataclasses.fields(decision)}
 
 
-def predicate(decision: Decision, numbers: dict[str, Any]) -> str:
-    """Return the sentence for a decision, without its subject."""
-    return _Wording().vformat(PREDICATES[type(decision)], (), numbers)
+def describe(decision: Decision, numbers: dict[str, Any]) -> str:
+    """Return what a node did, such as "voted for s in epoch 1", from the decision's fields."""
+    return _TemplateFormatter().vformat(TEMPLATES[type(decision)], (), numbers)
 
 
 class Site(NamedTuple):
@@ -156,7 +156,7 @@ class Site(NamedTuple):
         """The path of the module as it is imported, such as "pyredis/sentinel/rules/tilt.py"."""
         parts = PurePath(self.code.co_filename).parts
         start = max((at for at, part in enumerate(parts) if part in _PACKAGES), default=-1)
-        is_in_lab = parts[start - 1] == "lab"  # a replacement for a safeguard
+        is_in_lab = parts[start - 1] == "lab"  # a function that ``--without`` substitutes
         return "/".join(("pyredis", *parts[start - is_in_lab :]))
 
 
@@ -169,9 +169,9 @@ def take_site(sites: dict[int, Site], decision: Decision) -> Site:
 
 @contextmanager
 def emission_sites() -> Iterator[dict[int, Site]]:
-    """Provide the site of each decision that is emitted in the ``with`` block, by its ``id()``.
+    """Record where each decision is emitted in the ``with`` block, in a dict keyed by ``id()``.
 
-    Like ``run/safeguards.py``, this patches the whole process, so that the rules need no support.
+    This patches the ``emit`` methods for the whole process, so the rules need no tracing code.
     """
     sites: dict[int, Site] = {}
 

@@ -37,7 +37,7 @@ class Node(TypedDict):
 
 
 class Event(TypedDict):
-    """One thing that happened. ``EVENT_KEYS`` says which of the optional keys each type has."""
+    """An event of a run. ``EVENT_KEYS`` lists the types, and the optional keys that each has."""
 
     id: int  # its index in ``Story.events``
     time: int
@@ -45,24 +45,24 @@ class Event(TypedDict):
     node: str  # "" if it concerns no single node
     text: str  # one sentence
     cause: int | None  # the ID of an earlier event
-    major: bool  # a milestone of the run
+    major: bool  # whether summaries list it: a step, suspicion, election, sync and so on
     action: NotRequired[str]  # a step of the scenario, in its syntax
-    line: NotRequired[int]  # a fault's in the scenario (0 if random), a decision's in ``file``
+    line: NotRequired[int]  # in ``file``; for a fault, in the scenario (0 if it is random)
     nodes: NotRequired[list[str]]  # the hosts that a fault names
     command: NotRequired[str]  # sent to ``node`` by an operator's procedure, such as ``reshard``
-    rule: NotRequired[str]  # the class of the typed event
-    numbers: NotRequired[dict[str, Any]]  # its fields
+    rule: NotRequired[str]  # a decision's class name, such as "VoteGranted"
+    numbers: NotRequired[dict[str, Any]]  # the decision's fields
     file: NotRequired[str]
     function: NotRequired[str]
     to: NotRequired[str]
     arrived: NotRequired[int | None]  # None if the message was never delivered
-    name: NotRequired[str]  # of the command or packet type
+    name: NotRequired[str]  # a message's command name or packet type
     fields: NotRequired[dict[str, Any]]
     reply_to: NotRequired[int]  # absent if the request was a heartbeat
-    group: NotRequired[str]  # that a WHY answer is about; "" in a cluster
-    lines: NotRequired[list[str]]  # the whole WHY answer
+    group: NotRequired[str]  # the Sentinel group of a WHY reply; "" in a cluster
+    lines: NotRequired[list[str]]  # the whole reply to SENTINEL WHY or CLUSTER WHY
     status: NotRequired[str]  # "up", "down" or "paused"
-    kind: NotRequired[str]  # of the violated check
+    kind: NotRequired[str]  # the name of the check that failed
 
 
 EVENT_KEYS: Final = {
@@ -90,14 +90,14 @@ class Deadline(TypedDict):
 
 
 class State(TypedDict, total=False):
-    """What a node is and believes. Each kind of node has only some of these keys."""
+    """A node's state and its view of other nodes. Each kind of node has only some of the keys."""
 
     # All servers
     status: str  # "up", "down" or "paused"
     role: str  # "primary", "replica" or "sentinel"
     primary: str | None  # the one that a replica follows, or that a Sentinel names
     # Data nodes
-    offset: int  # of replication; sampled at most every 100 ms while nothing else happens
+    offset: int  # the replication offset; sampled every 100 ms at most on an idle node
     link: bool  # whether a replica's link is up
     # Sentinels and cluster nodes
     epoch: int
@@ -106,15 +106,15 @@ class State(TypedDict, total=False):
     suspects: list[str]  # SDOWN or PFAIL
     failed: list[str]  # ODOWN or FAIL
     phase: str  # of its election or failover, "tilt", or ""
-    deadline: Deadline | None  # the first timer that it waits for
+    deadline: Deadline | None  # the timer that expires next
     # Sentinels
-    groups: dict[str, str]  # the primary of each; the keys for one group describe the first
+    groups: dict[str, str]  # each group's primary; the other keys describe the first group
     # Cluster nodes
     slots: list[list[int]]  # its own, as ranges
     ok: bool  # whether it serves clients
     primaries: list[str]  # the owners of slots, in its view
     # Clients
-    server: str  # that acknowledged the last write
+    server: str  # the server that acknowledged the last write
     # The network
     blocked: list[list[str]]  # routes: source and target
     slow: list[list[Any]]  # routes: source, target and added delay
@@ -140,7 +140,7 @@ Outage = TypedDict(
         "from": int,
         "until": int,
         "ended": bool,  # False if the client was never served again
-        "cause": int | None,  # a fault
+        "cause": int | None,  # the event ID of a fault
         "text": str,
         "phases": list[Phase],  # they cover the outage without gaps
     },
@@ -151,8 +151,8 @@ Writes = TypedDict(
     {
         "client": str,
         "count": int,
-        "ranges": list[list[int]],  # of the writes' numbers: first and last
-        "nodes": list[str],  # that acknowledged them
+        "ranges": list[list[int]],  # ranges of write numbers: first and last
+        "nodes": list[str],  # the servers that acknowledged the writes
         "from": int,
         "until": int,
         "why": str,
@@ -180,7 +180,7 @@ class Unavailable(TypedDict):
 class Source(TypedDict):
     """The source code of a function that made a decision."""
 
-    line: int  # of its first line
+    line: int  # the number of its first line
     text: str
 
 

@@ -1,4 +1,4 @@
-"""The events of a story while it is recorded, and the names by which they refer to nodes."""
+"""The event log of a run that is being recorded, and the translation of addresses to names."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _ID_OR_ADDRESS: Final = re.compile(r"\b[0-9a-f]{40}\b|(\[[0-9a-f:.]+\]|[\w.]+):2
 
 
 class Journal:
-    """The list of events, with what is needed to give the next event its cause."""
+    """The events recorded so far, and for each node the event that causes its next action."""
 
     def __init__(self, network: SimNetwork) -> None:
         self.events: list[Event] = []
@@ -45,7 +45,7 @@ class Journal:
         return event
 
     def host(self, address: str) -> str:
-        """Return the name of the host with this IP address or host name; else the argument."""
+        """Return the scenario's name for an IP address or host name, or ``address`` if unknown."""
         found = self._network.find(address)
         return address if found is None else found.name
 

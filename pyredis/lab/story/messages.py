@@ -24,25 +24,25 @@ if TYPE_CHECKING:
 _PACKET_NAMES: Final = (
     "PING PONG MEET FAIL PUBLISH AUTH_REQUEST AUTH_ACK UPDATE MFSTART MODULE PUBLISHSHARD".split()
 )
-_ASK_PEER: Final = "SENTINEL is-master-down-by-addr"
-_ASK_ADDRESS: Final = "SENTINEL get-master-addr-by-name"
-_ORDERS: Final = ("SLAVEOF", "REPLICAOF", "FAILOVER")
+_IS_MASTER_DOWN: Final = "SENTINEL is-master-down-by-addr"
+_GET_MASTER_ADDR: Final = "SENTINEL get-master-addr-by-name"
+_ROLE_COMMANDS: Final = ("SLAVEOF", "REPLICAOF", "FAILOVER")
 _HELLO_CHANNEL: Final = b"__sentinel__:hello"
 _HELLO_FIELDS: Final = 8
 _REFUSALS: Final = (
     *("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "READONLY", "MASTERDOWN", "LOADING"),
     *("NOREPLICAS", "MISCONF", "BUSY", "NOAUTH", "NOMASTERLINK"),
 )
-"""Errors that describe the server. Others, such as WRONGTYPE, are a normal part of the workload."""
+"""Error codes that are caused by the server's state, unlike WRONGTYPE, for example."""
 
 
 class _Content(NamedTuple):
-    """A decoded message. Without a predicate it is a heartbeat."""
+    """A decoded message. One without a description is routine, and is recorded as a heartbeat."""
 
     name: str
-    predicate: str = ""  # the sentence after the sender's name
+    description: str = ""  # what the sender did, such as "asked a for a full sync"
     fields: dict[str, Any] | None = None
-    topic: str | None = None  # if set, the message is a heartbeat unless it has news on this topic
+    topic: str | None = None  # a repetition of the last message with this topic is a heartbeat
     is_major: bool = False
 
 
@@ -56,7 +56,7 @@ class _Stream:
         self.is_opaque = False  # it carries a snapshot or a replication stream
         self.unanswered: deque[tuple[str, int | None]] = deque()  # the requests: name, event
         self.sent_bytes = self.arrived_bytes = 0
-        # Each message with the offset of its end: an event, or a series and an index into it.
+        # Undelivered messages with their end offsets: an event, or a heartbeat series and an index.
         self.in_flight: deque[tuple[int, Event | tuple[Heartbeats, int]]] = deque()
 
 
@@ -71,7 +71,7 @@ class MessageRecorder:
         self._last: dict[tuple[str, str, str], str] = {}  # by sender, receiver and topic
 
     def on_send(self, endpoint: Endpoint, data: bytes) -> None:
-        """Record the messages that end in ``data``, which a program sends now."""
+        """Record the messages that end in ``data``, which a host is sending."""
         sender, receiver = endpoint.host.name, endpoint.peer.host.name
         if sender == receiver:
             return
@@ -111,19 +111,19 @@ class MessageRecorder:
                 self._journal.inputs[receiver] = message["id"]
 
     def on_served(self, server: str, client: str) -> None:
-        """Note an acknowledged write, after which a repeated refusal is news again."""
+        """Note an acknowledged write, so that the next error reply is recorded as an event."""
         for kind in _REFUSALS:
             self._last.pop((server, client, kind), None)
 
     def _add(self, stream: _Stream, content: _Content, request: int | None = None) -> int | None:
         """Record a message. Return the ID of its event, or None if it is a heartbeat."""
         journal, sender, receiver = self._journal, stream.sender, stream.receiver
-        is_news = bool(content.predicate)
+        is_event = bool(content.description)
         if content.topic is not None:
             key = sender, receiver, content.topic
-            is_news = is_news and self._last.get(key) != content.predicate
-            self._last[key] = content.predicate
-        if not is_news:
+            is_event = is_event and self._last.get(key) != content.description
+            self._last[key] = content.description
+        if not is_event:
             series = self.heartbeats.setdefault(
                 (sender, receiver, content.name),
                 {"from": sender, "to": receiver, "name": content.name, "sent": [], "delay": []},
@@ -136,7 +136,7 @@ class MessageRecorder:
         event = journal.add(
             "message",
             sender,
-            f"{sender} {content.predicate}",
+            f"{sender} {content.description}",
             cause,
             content.is_major,
             to=receiver,
@@ -166,7 +166,7 @@ class MessageRecorder:
             return _Content("write")
         if name == "PUBLISH" and argv[1] == _HELLO_CHANNEL:
             return self._hello(argv[2], to)
-        if name == _ASK_PEER:
+        if name == _IS_MASTER_DOWN:
             primary, epoch = journal.host(text(argv[2])), int(argv[4])
             fields = {"primary": primary, "epoch": epoch, "candidate": journal.named(text(argv[5]))}
             question = f"for a vote in epoch {epoch}"
@@ -175,9 +175,9 @@ class MessageRecorder:
             return _Content(name, f"asked {to} {question}", fields, f"{name} {primary}")
         if name == "PSYNC":
             fields = {"replid": text(argv[1]), "offset": text(argv[2])}
-            wish = "a full sync" if argv[1] == b"?" else f"the stream from offset {text(argv[2])}"
-            return _Content(name, f"asked {to} for {wish}", fields)
-        if name in _ORDERS:
+            wanted = "a full sync" if argv[1] == b"?" else f"the stream from offset {text(argv[2])}"
+            return _Content(name, f"asked {to} for {wanted}", fields)
+        if name in _ROLE_COMMANDS:
             words = list(map(text, argv))
             return _Content(name, f"sent {' '.join(words)} to {to}", {"arguments": words[1:]})
         return _Content(name)
@@ -189,8 +189,8 @@ class MessageRecorder:
         author, group = self._journal.named(parts[2]), parts[4]
         primary, epoch = self._journal.host(parts[5]), int(parts[7])
         fields = {"sentinel": author, "group": group, "primary": primary, "config_epoch": epoch}
-        news = f"sent {to} a hello: the primary of {group} is {primary} (config epoch {epoch})"
-        return _Content("hello", news, fields, f"hello {group}")
+        summary = f"sent {to} a hello: the primary of {group} is {primary} (config epoch {epoch})"
+        return _Content("hello", summary, fields, f"hello {group}")
 
     def _on_replies(self, stream: _Stream, requests: _Stream | None, data: bytes) -> None:
         unanswered = deque() if requests is None else requests.unanswered
@@ -212,15 +212,15 @@ class MessageRecorder:
         """Decode the reply to a request of the type ``name``."""
         if isinstance(reply, Failure):
             kind, error = reply.partition(" ")[0], self._journal.named(reply)
-            if kind in _REFUSALS or name in (*_ORDERS, "PSYNC"):
+            if kind in _REFUSALS or name in (*_ROLE_COMMANDS, "PSYNC"):
                 is_major = to in self._clients
                 return _Content(kind, f"replied to {to}: {error}", {"error": error}, kind, is_major)
-        elif name == _ASK_PEER and isinstance(reply, list):
+        elif name == _IS_MASTER_DOWN and isinstance(reply, list):
             down, vote, epoch = reply[0] == 1, self._journal.named(text(reply[1])), reply[2]
             answer = f"replied to {to}: the primary is {'down' if down else 'not down'}"
             answer += "" if vote == "*" else f"; its vote in epoch {epoch} is for {vote}"
             return _Content("reply", answer, {"down": down, "vote": vote, "epoch": epoch}, name)
-        elif name == _ASK_ADDRESS and isinstance(reply, list):
+        elif name == _GET_MASTER_ADDR and isinstance(reply, list):
             primary = self._journal.host(text(reply[0]))
             return _Content("reply", f"sent {to} to {primary}", {"primary": primary}, name)
         elif name == "PSYNC":
@@ -229,7 +229,7 @@ class MessageRecorder:
             return _Content(
                 kind, f"began a {sync} sync of {to}", {"reply": text(reply)}, None, True
             )
-        elif name in _ORDERS:
+        elif name in _ROLE_COMMANDS:
             return _Content("reply", f"accepted the {name} of {to}", {"reply": show(reply)})
         return _Content("PONG" if name == "PING" else "reply")
 
@@ -246,27 +246,29 @@ class MessageRecorder:
             return _Content(name, f"notified {to} that {node} has failed", {**fields, "node": node})
         if isinstance(body, bus.Update):
             node, owned = named(body.node_id), slots.describe(body.slots)
-            news = f"notified {to} that {node} has slots {owned} (config epoch {body.config_epoch})"
-            return _Content(name, news, {**fields, "node": node, "slots": owned})
-        predicates = {
+            claim = f"{node} has slots {owned} (config epoch {body.config_epoch})"
+            return _Content(
+                name, f"notified {to} that {claim}", {**fields, "node": node, "slots": owned}
+            )
+        descriptions = {
             bus.AUTH_REQUEST: f"asked {to} for a vote in epoch {epoch}",
             bus.AUTH_ACK: f"sent its vote to {to} in epoch {epoch}",
             bus.MFSTART: f"asked {to} to pause writes for a manual failover",
         }
-        return _Content(name, predicates.get(message.type, ""), fields, name)
+        return _Content(name, descriptions.get(message.type, ""), fields, name)
 
     def _heartbeat(
         self, name: str, header: bus.Header, body: bus.Heartbeat, to: str, fields: dict[str, Any]
     ) -> _Content:
-        """Decode PING, PONG or MEET, which is news if the sender's role or suspects changed."""
+        """Decode PING, PONG or MEET, which is an event if its role, slots or suspects changed."""
         named = self._journal.named
         down = (each for each in body.gossip if each.flags & (bus.PFAIL | bus.FAILED))
         suspects = sorted(named(bus.text(each.raw_id)) for each in down)
         primary, owned = named(header.primary_id), slots.describe(header.slots)
-        news = f"has slots {owned or 'none'} (config epoch {header.config_epoch})"
+        summary = f"has slots {owned or 'none'} (config epoch {header.config_epoch})"
         if primary:
-            news = f"is a replica of {primary}"
+            summary = f"is a replica of {primary}"
         if suspects:
-            news += f" and suspects {listed(suspects)}"
+            summary += f" and suspects {listed(suspects)}"
         fields |= {"primary": primary or None, "slots": owned, "suspects": suspects}
-        return _Content(name, f"reported to {to} that it {news}", fields, "header")
+        return _Content(name, f"reported to {to} that it {summary}", fields, "header")

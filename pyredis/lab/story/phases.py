@@ -5,7 +5,7 @@
     agree       until enough nodes agree (ODOWN, FAIL)
     elect       until a leader or a replica has won an election
     promote     until the leader sees its replica as the primary (Sentinel only)
-    wait        until a step of the scenario ends the outage, or without end
+    wait        until a step of the scenario ends the outage, or else until the client stops
     reconnect   until the client's next write is acknowledged
 
 An outage has only the phases that took place in it.
@@ -23,7 +23,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import Load, SimClient
-    from pyredis.lab.story.format import Event, Outage, Phase
+    from pyredis.lab.story.format import Event, Outage, Phase, StateChange
 
 SHORTEST_US: Final = 200 * US_PER_MS
 """A story leaves out shorter outages, such as those of a redirection or a reconnection."""
@@ -32,12 +32,17 @@ _REPAIRS: Final = ("heal", "release", "start", "resume", "free-disk", "repair-re
 
 
 def find_outages(
-    clients: Iterable[SimClient], events: Sequence[Event], end_us: int
+    clients: Iterable[SimClient], events: Sequence[Event], states: list[StateChange], end_us: int
 ) -> list[Outage]:
     """Return the outages of these clients, in the order of their starts."""
     relevant = [each for each in events if each["type"] != "message" or "error" in each["fields"]]
     found = [
-        _outage(client.load, gap, [each for each in relevant if each["time"] <= gap.end_us])
+        _outage(
+            client.load,
+            gap,
+            [each for each in relevant if each["time"] <= gap.end_us],
+            _is_cut_off(client.name, gap, states),
+        )
         for client in clients
         for gap in outages(client, end_us)
         if gap.end_us - gap.start_us >= SHORTEST_US
@@ -45,13 +50,22 @@ def find_outages(
     return sorted(found, key=lambda outage: outage["from"])
 
 
-def _outage(load: Load, gap: Gap, events: list[Event]) -> Outage:
+def _is_cut_off(client: str, gap: Gap, states: list[StateChange]) -> bool:
+    """Return whether a partition separates a client from its last server when an outage ends."""
+    blocked: list[list[str]] = []
+    for change in states:
+        if change["time"] < gap.end_us:
+            blocked = change["set"].get("blocked", blocked)
+    return [client, gap.before] in blocked or [gap.before, client] in blocked
+
+
+def _outage(load: Load, gap: Gap, events: list[Event], is_cut_off: bool) -> Outage:
     """Describe an outage; ``events`` are those up to its end."""
-    fault = _fault(load, gap, events)
+    fault = _causing_fault(load, gap, events)
     since_us = gap.start_us if fault is None else min(gap.start_us, fault["time"])
     events = [each for each in events if load.group in ("", _group(each) or load.group)]
     recent = [each for each in events if each["time"] >= since_us]
-    ends = list(_failover(gap, recent)) if load.finds_primary else []
+    ends = list(_failover_phases(gap, recent)) if load.finds_primary else []
     steps = [each for each in recent if each is not fault and _may_repair(each)]
     is_replaced = any(event.get("rule") in ("ReplicaPromoted", "ElectionWon") for _, event in ends)
     if gap.after and steps and not is_replaced:
@@ -62,17 +76,19 @@ def _outage(load: Load, gap: Gap, events: list[Event]) -> Outage:
     start_us = gap.start_us
     for name, event in sorted(ends, key=lambda end: end[1]["id"]):
         if event["time"] >= start_us:
-            text = _ending(name, event, events)
+            text = _phase_text(name, event, events)
             phases.append(_phase(name, start_us, event["time"], text, event["id"]))
             start_us = event["time"]
     if gap.after:
         text = f"until {gap.after} acknowledged a write of {load.name}"
     else:
-        text = _obstacle(load, events, is_replaced)
+        text = f"{load.name} is cut off from {gap.before}; " if is_cut_off else ""
+        text += _why_unended(load, events, is_replaced)
     since_us = start_us - load.interval_us  # the first refusal may be of the command before a write
     refusals = [each for each in events if each.get("to") == load.name and each["time"] >= since_us]
     if refusals:
-        text += "; it got " + listed(f"{each['name']} from {each['node']}" for each in refusals)
+        errors = listed(f"{each['name']} from {each['node']}" for each in refusals)
+        text += f"; {load.name} got {errors}"
     name = "reconnect" if gap.after and phases else "wait"
     phases.append(_phase(name, start_us, gap.end_us, text, None))
 
@@ -100,15 +116,17 @@ def _may_repair(event: Event) -> bool:
     return verb in (*_REPAIRS, "restart", "network", "fix", "repair") or verb.endswith(":")
 
 
-def _ending(name: str, event: Event, events: list[Event]) -> str:
+def _phase_text(name: str, event: Event, events: list[Event]) -> str:
     """Return the text of the phase that ``event`` ends."""
     if name == "wait":
         return f"until the step '{event['action']}'"
     if name == "tilt":
         entered = next((each for each in events if each["id"] == event["cause"]), event)
         fault = next((each for each in events if each["id"] == entered["cause"]), None)
-        reason = f" (after '{fault['action']}')" if fault and "action" in fault else ""
-        return f"no quorum until {event['text']}{reason}, in which it reports no server as down"
+        reason = (
+            f", which it entered after '{fault['action']}'" if fault and "action" in fault else ""
+        )
+        return f"no quorum until {event['text']}{reason}; TILT suspends failure detection"
     return f"until {event['text']}"
 
 
@@ -117,8 +135,11 @@ def _group(event: Event) -> str:
     return str(event.get("group") or event.get("numbers", {}).get("group", ""))
 
 
-def _fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
-    """Return the last unrepaired fault of the client or its server; else the last of any host."""
+def _causing_fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
+    """Return the step that probably caused an outage, or None if no fault precedes it.
+
+    This is the last unrepaired fault of the client or its server, or else the last of any host.
+    """
     own, is_repaired = {gap.before, load.name}, False
     last: Event | None = None
     for each in events[::-1]:
@@ -139,7 +160,7 @@ def _is_lasting_or_recent(fault: Event, gap: Gap) -> bool:
     return fault["action"].startswith(_LASTING) or fault["time"] >= gap.start_us - US_PER_S
 
 
-def _failover(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]]:
+def _failover_phases(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]]:
     """Yield the names of the failover's phases, each with the decision that ends it."""
 
     def decided(*rules: str) -> list[Event]:
@@ -157,7 +178,7 @@ def _failover(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]]:
     if promoted:
         elected = [each for each in elected if each["id"] < promoted[0]["id"]]
     elif elected and elected[-1]["rule"] == "Elected":
-        elected = elected[:1]  # later leaders have only repeated its attempt
+        elected = elected[:1]  # nothing was promoted, so later elections were only retries
     tilted = [each for each in decided("TiltExited") if agreed and each["id"] < agreed[0]["id"]][
         -1:
     ]
@@ -171,8 +192,8 @@ def _failover(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]]:
         yield from ((name, event) for event in found)
 
 
-def _obstacle(load: Load, events: list[Event], is_replaced: bool) -> str:
-    """Explain an outage without an end, by the WHY answer of a node that could end it."""
+def _why_unended(load: Load, events: list[Event], is_replaced: bool) -> str:
+    """Explain why an outage never ended, if possible by a reply to SENTINEL or CLUSTER WHY."""
     if not load.finds_primary:
         return f"{load.name} writes only to {' or '.join(load.targets)}"
     if is_replaced:
@@ -183,7 +204,7 @@ def _obstacle(load: Load, events: list[Event], is_replaced: bool) -> str:
         return "plain replication has no automatic failover"
     running = [each for node, each in answers.items() if status[node] == "up"]
     if not running:
-        return "no node runs that could start a failover"
+        return "no running node could start a failover"
     # In a cluster, the state of a node says more than why it is not a candidate.
     failing = [
         (each["id"], each["node"], line.removeprefix("state: "))

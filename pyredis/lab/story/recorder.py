@@ -5,10 +5,12 @@
 The recorder schedules nothing, draws no random number and sends no command, so a run has the same
 trace with and without it.
 
-**Causes.** A decision is caused by the node's previous decision in the same batch, or else by the
-message or command that began the batch. If a timer or a heartbeat began it, the cause is inferred:
-for a suspicion the last fault of the suspected node, for TILT the last fault of the Sentinel, and
-otherwise the node's last decision or fault, which is what set the timer.
+**Causes.** A *decision* is a typed event that a Sentinel or a cluster node emits, such as
+``VoteGranted``. A *batch* is one iteration of a node's event loop. The cause of a decision is the
+node's previous decision in the same batch, or else the message or command that began the batch. If
+a timer or a heartbeat began it, the cause is the node's last decision or change of status. There
+are two exceptions: SDOWN and PFAIL are attributed to the last fault of the suspected node, and TILT
+to the last fault of the Sentinel.
 """
 
 from __future__ import annotations
@@ -27,9 +29,9 @@ from pyredis.lab.story import views
 from pyredis.lab.story.decisions import (
     MAJOR,
     Site,
+    describe,
     emission_sites,
     numbers_of,
-    predicate,
     take_site,
 )
 from pyredis.lab.story.journal import Journal
@@ -48,7 +50,7 @@ if TYPE_CHECKING:
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.ports.machine import Decision
 
-_SAMPLE_US: Final = 100 * US_PER_MS  # for a node that decides nothing and gets only heartbeats
+_SAMPLE_US: Final = 100 * US_PER_MS  # the interval at which an idle node's state is sampled
 _DURATION: Final = re.compile(r"-?[\d.]+ m?s\b")
 _STATUS: Final = {
     "up": ("up", "started"),
@@ -88,13 +90,13 @@ class _Recorder:
         self._states: dict[str, views.State] = {}
         self._sources: dict[str, Source] = {}
         self._faults: list[Event] = []
-        self._operations: dict[tuple[str, ...], int] = {}  # the last step with these words
+        self._operations: dict[tuple[str, ...], int] = {}  # event IDs of steps, by their words
         # By node
         self._decided = dict.fromkeys(run.servers, 0)  # how many of its decisions are recorded
-        self._last: dict[str, int] = {}  # its last decision, or its start
-        self._tilts: dict[str, int] = {}  # its last TiltEntered
-        self._sampled_us: dict[str, int] = {}
-        self._answers: dict[tuple[str, str], str] = {}  # by node and group: WHY without durations
+        self._last: dict[str, int] = {}  # the ID of its last decision or change of status
+        self._tilts: dict[str, int] = {}  # the ID of its last TiltEntered event
+        self._next_sample_us: dict[str, int] = {}  # when its state is sampled next
+        self._answers: dict[tuple[str, str], str] = {}  # the last WHY reply, by node and group
         run.observer = self
         run.network.on_send = self._messages.on_send
         run.trace.observers.append(self._on_record)
@@ -119,10 +121,10 @@ class _Recorder:
 
     def after_step(self) -> None:
         """Record the state of the network, which only steps change."""
-        self._set("", views.network_state(self._run.network))
+        self._update_state("", views.network_state(self._run.network))
 
     def on_operator_command(self, words: tuple[str, ...], node: str, command: str) -> None:
-        """Record a command that the procedure for the action ``words`` sends to a node."""
+        """Record a command sent to a node by the step ``words``, such as a ``reshard``."""
         journal = self._journal
         command = journal.named(re.sub(r"([\d.]+) 6379", r"\1:6379", command))
         text, cause = f"the operator sent {command} to {node}", self._operations.get(words)
@@ -137,25 +139,27 @@ class _Recorder:
         elif kind == "ack":
             client = self._run.clients[record[2]]
             server = client.acknowledged[record[3]].node
-            self._set(client.name, {"server": server})
+            self._update_state(client.name, {"server": server})
             self._messages.on_served(server, client.name)
         elif kind in _STATUS:
             name, (status, verb) = record[2], _STATUS[kind]
             text = f"{name} {verb}" + (f" ({record[3]})" if kind == "down" else "")
             is_major = kind == "down" and self._run.servers[name].exited_unexpectedly
-            event = journal.add("process", name, text, self._fault(name), is_major, status=status)
+            event = journal.add(
+                "process", name, text, self._last_fault(name), is_major, status=status
+            )
             self._last[name] = event["id"]
-            self._sampled_us.pop(name, None)
+            self._next_sample_us.pop(name, None)
             if kind == "down" and name in self._run.nodes:  # its final offset
-                self._set(name, views.node_state(self._run.nodes[name], journal))
-            self._set(name, {"status": status})
+                self._update_state(name, views.node_state(self._run.nodes[name], journal))
+            self._update_state(name, {"status": status})
             journal.inputs.pop(name, None)
         elif kind == "fail":
             text = f"the check '{record[2]}' failed: {record[3].splitlines()[0]}"
             journal.add("violation", "", text, None, True, kind=record[2])
 
-    def _fault(self, *names: str) -> int | None:
-        """Return the last fault of the first of these nodes that had one."""
+    def _last_fault(self, *names: str) -> int | None:
+        """Return the event ID of a node's last fault, trying the nodes in the given order."""
         faults = (
             each for name in names for each in reversed(self._faults) if name in each["nodes"]
         )
@@ -174,9 +178,9 @@ class _Recorder:
             cause = self._last[name] = self._add_decision(name, decision, cause)
         self._decided[name] = len(node.decisions)
         journal.contexts[name] = self._last[name] if cause is None else cause
-        if cause is not None or journal.now_us >= self._sampled_us.get(name, 0):
-            self._sampled_us[name] = journal.now_us + _SAMPLE_US
-            changed = self._set(name, views.node_state(node, journal))
+        if cause is not None or journal.now_us >= self._next_sample_us.get(name, 0):
+            self._next_sample_us[name] = journal.now_us + _SAMPLE_US
+            changed = self._update_state(name, views.node_state(node, journal))
             # CLUSTER WHY is expensive, so it is not asked while the node's view is stable.
             is_active = changed.keys() - {"offset"} or self._states[name].get("suspects")
             if is_active or name not in self._run.nodes:
@@ -188,20 +192,20 @@ class _Recorder:
         is_major = rule in MAJOR and numbers.get("reason") != "ELECTED"  # ElectionWon says that
         if rule in ("MarkedSdown", "MarkedPfail"):
             suspect = numbers.get("member") or numbers["node_id"]
-            cause = self._fault(suspect, name)
+            cause = self._last_fault(suspect, name)
             # After a failover, a Sentinel marks the old primary again, now as a replica.
             is_major = suspect not in self._states[name].get("suspects", ())
         elif rule == "TiltEntered":
-            cause, self._tilts[name] = self._fault(name), len(journal.events)
+            cause, self._tilts[name] = self._last_fault(name), len(journal.events)
         elif rule == "TiltExited":
             cause = self._tilts.get(name)
         elif cause is None:
             cause = self._last[name]
-        text = f"{name} {predicate(decision, numbers)}"
-        keys = {"rule": rule, "numbers": numbers, **self._place(site)}
+        text = f"{name} {describe(decision, numbers)}"
+        keys = {"rule": rule, "numbers": numbers, **self._source_location(site)}
         return journal.add("decision", name, text, cause, is_major, **keys)["id"]
 
-    def _place(self, site: Site) -> dict[str, Any]:
+    def _source_location(self, site: Site) -> dict[str, Any]:
         """Return the keys that locate an event in the source code, and record that code."""
         file, function = site.file, site.code.co_name
         if (key := f"{file}:{function}") not in self._sources:
@@ -209,7 +213,7 @@ class _Recorder:
             self._sources[key] = {"line": first, "text": "".join(lines)}
         return {"file": file, "line": site.line, "function": function}
 
-    def _set(self, name: str, state: views.State) -> views.State:
+    def _update_state(self, name: str, state: views.State) -> views.State:
         """Record the keys of a node's state that have changed, and return them."""
         known = self._states.setdefault(name, {})
         changed = {key: new for key, new in state.items() if key not in known or known[key] != new}
@@ -220,6 +224,7 @@ class _Recorder:
         return changed
 
     def _ask_why(self, node: SimNode) -> None:
+        """Record a node's reply to SENTINEL WHY or CLUSTER WHY, if more than durations changed."""
         journal, name = self._journal, node.name
         for group, lines in views.why(node, journal):
             if "not needed yet" in lines[0] and not self._states[name]["deadline"]:
@@ -235,7 +240,7 @@ class _Recorder:
                 keys = {
                     "group": group,
                     "lines": lines,
-                    **self._place(Site(code, code.co_firstlineno)),
+                    **self._source_location(Site(code, code.co_firstlineno)),
                 }
                 journal.add("why", name, text, self._last[name], False, **keys)
 
@@ -261,7 +266,7 @@ class _Recorder:
             "events": events,
             "heartbeats": [*self._messages.heartbeats.values()],
             "states": self._changes,
-            "outages": find_outages(clients, events, end_us),
+            "outages": find_outages(clients, events, self._changes, end_us),
             "losses": [*_losses(outcome)],
             "unavailable": [
                 {"client": client, "count": count, "where": where}
@@ -271,7 +276,8 @@ class _Recorder:
             "sources": self._sources,
         }
         longest_us = longest_outage_us(clients, end_us)
-        story["summary"] = summarize(story, outcome.counters["acked"], longest_us)
+        load_end_us = max((each.load.end_us for each in clients), default=0)
+        story["summary"] = summarize(story, outcome.counters["acked"], longest_us, load_end_us)
         story["summary"] += (cache_line(each.name, each.cache) for each in clients if each.cache)
         return story
 

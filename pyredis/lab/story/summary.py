@@ -8,45 +8,48 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.story.wording import counted, duration, listed
+from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.cache import CacheUser
     from pyredis.lab.story.format import Event, Outage, Story
 
-_MILESTONES_MAX: Final = 10
+_EVENT_LINES_MAX: Final = 10
 _CLIENTS_MAX: Final = 3
-_RECENT: Final = 5
+_RECENT: Final = 5  # major events that ``explain`` lists
+_SIMULTANEOUS_US: Final = 100 * US_PER_MS  # events this close need no separate times
 _MINOR_SHARE: Final = 0.05  # a shorter phase of an outage gets no explanation in the summary
 _SLOT: Final = re.compile(r"(?<=SLOT )\d+")
 _NUMBER: Final = re.compile(r"(?<!\w)\d[\d.]*( m?s\b)?")
 
 
-def summarize(story: Story, acknowledged: int, longest_us: int) -> list[str]:
-    """Return about ten lines: the milestones, the outages and the losses.
+def summarize(story: Story, acknowledged: int, longest_us: int, load_end_us: int) -> list[str]:
+    """Return about ten lines: the major events, the outages and the losses.
 
     ``acknowledged`` counts the writes of all clients. ``longest_us`` is their longest outage, which
-    may be too short to be in the story.
+    may be too short to be in the story. ``load_end_us`` is when the last client stops.
     """
-    lines = ["What happened", *_milestones(story["events"])]
+    lines = ["What happened", *_major_events(story["events"])]
     if not any(node["type"] == "client" for node in story["nodes"]):
         return [*lines, "No client ran, so the run shows no outage and no loss."]
-    return [*lines, *_outages(story["outages"], longest_us), *_losses(story, acknowledged)]
+    lines += [*_outages(story["outages"])] or [_no_outage(story, longest_us, load_end_us)]
+    return [*lines, *_losses(story, acknowledged)]
 
 
-def _milestones(events: Sequence[Event]) -> Iterator[str]:
-    """Yield a line for each group of similar major events; only the most important of many."""
+def _major_events(events: Sequence[Event]) -> Iterator[str]:
+    """Yield a line for each group of similar major events, up to a limit, in order of time."""
     first_step = next((each["id"] for each in events if each["type"] == "fault"), 0)
     groups: dict[object, list[Event]] = {}
     last_step = 0  # the time of the last step that was not a repetition
     for event in events[first_step:]:
         if event["major"]:
-            key = _similarity(event, last_step)
+            key = _group_key(event, last_step)
             if event["type"] == "fault" and key not in groups:
                 last_step = event["time"]
             groups.setdefault(key, []).append(event)
-    kept = sorted(groups.values(), key=lambda group: _priority(group[0]))[:_MILESTONES_MAX]
+    kept = sorted(groups.values(), key=lambda group: _priority(group[0]))[:_EVENT_LINES_MAX]
     for group in sorted(kept, key=lambda group: group[0]["id"]):
-        yield _line(group[0]["time"], _merged(group))
+        yield _line(group[0]["time"], _group_text(group))
     if len(kept) < len(groups):
         yield f"{'...':>12}  and {len(groups) - len(kept)} more, which 'pyredis lab explain' lists"
     elif not kept:
@@ -54,7 +57,7 @@ def _milestones(events: Sequence[Event]) -> Iterator[str]:
 
 
 def _priority(event: Event) -> int:
-    """Return how important a milestone is in a summary that cannot have all; 0 is the most."""
+    """Return an event's priority, 0 being the highest. A long summary omits the lowest first."""
     if event["type"] == "violation":
         return 0
     if event["type"] == "fault" or event.get("rule") in ("ReplicaPromoted", "ElectionWon"):
@@ -62,7 +65,7 @@ def _priority(event: Event) -> int:
     return 2 if event["type"] in ("decision", "process") else 3
 
 
-def _similarity(event: Event, last_step: int) -> object:
+def _group_key(event: Event, last_step: int) -> object:
     """Return a key that is equal for the events that share a line of the summary."""
     if event["type"] == "fault":
         return event["line"] or event["id"]
@@ -76,28 +79,43 @@ def _similarity(event: Event, last_step: int) -> object:
     return _NUMBER.sub("", event["text"]), last_step
 
 
-def _merged(group: list[Event]) -> str:
-    """Return the sentence of the first event, with the other nodes or the number of repetitions."""
+def _group_text(group: list[Event]) -> str:
+    """Describe a group of similar events by its first one, the other nodes and the repetitions."""
     first, nodes = group[0], [each["node"] for each in group]
-    text = first["text"]
+    text, last_us = first["text"], group[-1]["time"]
     if first["type"] == "command":
         text = f"operator to {listed(nodes)}: {_short_command(group)}"
+    elif first["type"] == "fault":
+        text = ", ".join(dict.fromkeys(each["action"] for each in group))
     elif first["type"] == "decision" and first["rule"].startswith("Tilt"):
         text = listed(nodes) + text.removeprefix(first["node"])
-    elif others := [each for each in nodes if each != first["node"]]:
+    elif others := _other_nodes(group):
         text += f"; so did {listed(others)}"
     if len(set(nodes)) < len(nodes):
-        text += f" ({len(group)} like this, until {seconds(group[-1]['time'])})"
+        text += f" ({len(group)} times in all, the last at {seconds(last_us)})"
+    elif last_us - first["time"] >= _SIMULTANEOUS_US:
+        text += f" (the last at {seconds(last_us)})"
     return text
 
 
+def _other_nodes(group: list[Event]) -> list[str]:
+    """Return the nodes that did the same as the first one, with the epoch if it is another."""
+    epochs: dict[str, int | None] = {}
+    for event in group:
+        epochs.setdefault(event["node"], event.get("numbers", {}).get("epoch"))
+    first = epochs.pop(group[0]["node"])
+    return [
+        node if epoch == first else f"{node} in epoch {epoch}" for node, epoch in epochs.items()
+    ]
+
+
 def _short_command(group: list[Event]) -> str:
-    """Return the first command of a group; of MIGRATE, the number of keys instead of the names."""
+    """Return the first command of a group. For MIGRATE, give the total number of keys instead."""
     words = group[0]["command"].split()
     if words[0] != "MIGRATE":
         return group[0]["command"]
     keys = sum(len(each["command"].partition(" KEYS ")[2].split()) for each in group)
-    return f"MIGRATE {counted(keys, 'key')} to {words[1]}"
+    return f"MIGRATE to {words[1]}, for a total of {counted(keys, 'key')}"
 
 
 def _line(time_us: int, text: str) -> str:
@@ -108,11 +126,19 @@ def _length_us(span: Any) -> int:
     return int(span["until"] - span["from"])
 
 
-def _outages(outages: Sequence[Outage], longest_us: int) -> Iterator[str]:
+def _no_outage(story: Story, longest_us: int, load_end_us: int) -> str:
+    """Return the line for a run without outages. It names a step that no client could notice."""
+    line = "Outage: none"
+    if longest_us:
+        line += f"; the longest delay of a write was {duration(longest_us)}"
+    steps = (each for each in story["events"] if each["type"] == "fault")
+    if late := next((each for each in steps if each["time"] >= load_end_us), None):
+        line += f"; the load ended at {seconds(load_end_us)}, before '{late['action']}'"
+    return line
+
+
+def _outages(outages: Sequence[Outage]) -> Iterator[str]:
     """Yield the longest outage of each client, with its phases."""
-    if not outages:
-        delay = f"; the longest delay of a write was {duration(longest_us)}" if longest_us else ""
-        yield f"Outage: none{delay}"
     by_client: dict[str, list[Outage]] = {}
     for outage in sorted(outages, key=_length_us, reverse=True):
         by_client.setdefault(outage["client"], []).append(outage)
@@ -134,11 +160,15 @@ def _outages(outages: Sequence[Outage], longest_us: int) -> Iterator[str]:
 
 
 def _losses(story: Story, acknowledged: int) -> Iterator[str]:
+    """Yield the numbers of lost and unavailable writes, and a line for each cause of a loss."""
+    if not acknowledged:
+        yield "Lost: none, because no write was acknowledged"
+        return
     lost = sum(loss["count"] for loss in story["losses"])
     line = f"Lost: {lost or 'none'} of {counted(acknowledged, 'acknowledged write')}"
     if unavailable := story["unavailable"]:
         count, places = sum(each["count"] for each in unavailable), unavailable[0]["where"]
-        line += f"; no primary serves {count}, which are on {places}"
+        line += f"; no primary serves {count} of them, which are on {places}"
         line += " or elsewhere" if any(each["where"] != places for each in unavailable) else ""
     yield line
     for loss in story["losses"]:
@@ -159,8 +189,8 @@ def cache_line(client: str, user: CacheUser) -> str:
 # lab explain
 
 
-def list_milestones(story: Story) -> Iterator[str]:
-    """Yield all major events, and all outages with their phases."""
+def overview(story: Story) -> Iterator[str]:
+    """Yield lines for all major events, all outages with their phases, and all losses."""
     yield "What happened"
     yield from (_line(each["time"], each["text"]) for each in story["events"] if each["major"])
     for outage in story["outages"]:
@@ -188,7 +218,7 @@ def causes(story: Story, event: Event) -> list[Event]:
 
 
 def explain(story: Story, time_us: int) -> Iterator[str]:
-    """Yield what each node is, believes and waits for at a time, and how that came about."""
+    """Yield lines for each node's state at a time, and for the causes of the last decision."""
     past = [each for each in story["events"] if each["time"] <= time_us]
     answers = {(each["node"], each["group"]): each for each in past if each["type"] == "why"}
     states = states_at(story, time_us)
@@ -196,9 +226,9 @@ def explain(story: Story, time_us: int) -> Iterator[str]:
     for node in story["nodes"]:
         name, state = node["name"], states[node["name"]]
         if node["type"] == "client":
-            yield f"  {name}: client; {_service(story, name, state, time_us)}"
+            yield f"  {name}: client; {_client_status(story, name, state, time_us)}"
             continue
-        yield f"  {name}: {'; '.join(_described(state))}"
+        yield f"  {name}: {'; '.join(_state_phrases(state))}"
         for (owner, group), answer in answers.items():
             if owner == name and state.get("status") == "up":
                 topic = f"failover of {group}" if group else "failover"
@@ -207,14 +237,14 @@ def explain(story: Story, time_us: int) -> Iterator[str]:
         yield "  blocked: " + ", ".join(" -> ".join(map(str, route)) for route in blocked)
     major = [each for each in past if each["major"]]
     if major:
-        yield "Last milestones"
+        yield "Last major events"
         yield from (_line(each["time"], each["text"]) for each in major[-_RECENT:])
     if decision := next((each for each in major[::-1] if each["type"] == "decision"), None):
         yield f"Why the last decision was made ({decision['file']}, line {decision['line']})"
         yield from (_line(each["time"], each["text"]) for each in causes(story, decision))
 
 
-def _service(story: Story, name: str, state: dict[str, Any], time_us: int) -> str:
+def _client_status(story: Story, name: str, state: dict[str, Any], time_us: int) -> str:
     for outage in story["outages"]:
         for phase in outage["phases"] if outage["client"] == name else ():
             if phase["from"] <= time_us < phase["until"]:
@@ -223,7 +253,7 @@ def _service(story: Story, name: str, state: dict[str, Any], time_us: int) -> st
     return f"last served by {state['server']}" if state.get("server") else "not served yet"
 
 
-def _described(state: dict[str, Any]) -> Iterator[str]:
+def _state_phrases(state: dict[str, Any]) -> Iterator[str]:
     """Yield the parts of a server's state that are worth mentioning."""
     if state.get("status") != "up":
         yield state.get("status", "down")

@@ -1,4 +1,4 @@
-"""What a node is and believes at one moment. Reading it changes nothing in the node.
+"""Snapshots of a node's state and of its view of other nodes. Taking one has no side effects.
 
 ``format.State`` describes the keys of a state.
 """
@@ -41,7 +41,7 @@ def node_id(node: SimNode) -> str:
 
 
 def network_state(network: SimNetwork) -> State:
-    """Return the faults of the network."""
+    """Return the blocked and the delayed routes of the network."""
     routes = sorted(network.routes.items())
     return {
         "blocked": [[*hosts] for hosts, route in routes if route.blocked],
@@ -70,7 +70,7 @@ def _now_ms(node: SimNode) -> int:
 
 
 def _deadline(node: SimNode, timers: Iterator[_Timer]) -> State | None:
-    """Return the first of the timers that have not expired, in virtual time."""
+    """Return the timer that expires next, converted to virtual time, or None if none runs."""
     now_ms = _now_ms(node)
     first = min((each for each in timers if now_ms < each[0] < NEVER), default=None)
     if first is None:
