@@ -9,10 +9,10 @@ In reading order:
 
     policy.py     lifetimes of a value, and the limit on misses
     scripts.py    an entry in Redis, and the atomic operations on it
-    steps.py      how one logic serves both threads and asyncio
+    steps.py      generators that run under both threads and asyncio
     backend.py    commands to Redis, with a circuit breaker
     logic.py      the patterns
-    tier.py       the second tier, in the process
+    tier.py       the local tier: an in-process cache in front of Redis
     cache.py      ``Cache`` and ``AsyncCache``
     decorator.py  ``cached``, and its keys
 """

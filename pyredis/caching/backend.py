@@ -22,9 +22,9 @@ _CONNECTION_OPTIONS = frozenset(
 
 
 class Backend:
-    """Runs scripts, and leaves a node alone for ``retry_after`` seconds if it is unreachable.
+    """Runs scripts, and skips an unreachable node for ``retry_after`` seconds.
 
-    Without that pause, every caller would wait for the client's timeout during an outage.
+    Without this, every caller would wait for the client's timeout during an outage.
     """
 
     def __init__(self, client: Any, retry_after: float) -> None:
@@ -61,7 +61,7 @@ class Backend:
         return reply
 
     def retry_now(self) -> None:
-        """End the pauses of all nodes."""
+        """Reset the circuit breaker, so that all nodes are tried again."""
         self._outages.clear()
 
     def _pause(self, node: str, message: str) -> None:

@@ -1,4 +1,4 @@
-"""``Cache`` and ``AsyncCache``: the same logic under two drivers."""
+"""``Cache`` and ``AsyncCache``: the blocking and the asyncio interface to ``logic.py``."""
 
 from typing import Any, Self
 

@@ -6,7 +6,7 @@ class CacheError(Exception):
 
 
 class UnavailableError(CacheError):
-    """Redis did not confirm an operation that cannot do without it."""
+    """An operation that requires Redis failed, or its outcome is unknown."""
 
 
 class OverloadError(CacheError):

@@ -1,4 +1,4 @@
-"""The caching patterns, as steps that either driver can run (see ``steps.py``)."""
+"""The caching patterns, as generators that run under threads or asyncio (see ``steps.py``)."""
 
 import dataclasses
 import json
@@ -178,7 +178,7 @@ class Logic(Generic[D]):
         return verdict, data, generation
 
     def _pause(self, request: _Request) -> Steps[None]:
-        """Wait before the next look at another caller's load, with backoff and jitter."""
+        """Sleep before polling again for another caller's result, with backoff and jitter."""
         waited = time.monotonic() - request.started
         if waited >= request.policy.wait:
             self._count("rejected")

@@ -1,4 +1,4 @@
-"""How long values live, and how often the source may be asked."""
+"""Cache policies: the TTLs of values, and the rate limit on loader calls."""
 
 import math
 import random
@@ -46,14 +46,14 @@ class Policy:
         check_number("jitter", self.jitter, 0, 1)
 
     def lifetimes_ms(self, value: object) -> tuple[int, int]:
-        """Draw how long a value is fresh, and how long Redis keeps it."""
+        """Return how long a value is fresh (with jitter), and how long Redis keeps it."""
         ttl = min(self.ttl, self.negative_ttl) if value is None else self.ttl
         fresh = milliseconds(ttl * (1 - self.jitter * random.random()))
         stale = milliseconds(max(self.stale_while_revalidate, self.stale_if_error))
         return fresh, fresh + stale if fresh else 0
 
     def head_start(self) -> float:
-        """Draw how early to recompute, as a multiple of the duration of the last load.
+        """Return a random lead time for a refresh, as a multiple of the last load's duration.
 
         The distribution is exponential, as in Vattani, Chierichetti and Lowenstein, "Optimal
         Probabilistic Cache Stampede Prevention" (VLDB 2015).

@@ -1,4 +1,4 @@
-"""One logic for threads and asyncio.
+"""Drivers that run the same caching code under threads and under asyncio.
 
 The logic is written as generators. Where it would block, it yields a function without arguments. A
 driver calls the function, awaits the result if necessary, and sends the result or throws the
@@ -21,7 +21,7 @@ FAILURES = (Exception, *INTERRUPTIONS)
 
 
 class Driver(Protocol):
-    """What the logic needs from threads or from asyncio."""
+    """The concurrency primitives that the caching code needs from threads or asyncio."""
 
     def sleep(self, seconds: float) -> Any:
         """Pause the calling thread or task."""

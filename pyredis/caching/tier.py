@@ -23,7 +23,7 @@ _HEARTBEAT = 1.0
 
 @dataclass(slots=True)
 class Slot:
-    """The place for a value. It is reserved before Redis is read, and filled afterwards.
+    """An entry of the local tier. It is reserved before Redis is read, and filled afterwards.
 
     An invalidation that overtakes the reply removes the slot, so the old value is never served.
     """
@@ -71,7 +71,7 @@ class LocalTier:
         return slot
 
     def fill(self, key: bytes, slot: Slot, data: bytes, fresh_for: float) -> None:
-        """Fill a reserved slot, and start to listen to the key's node if that is still to do."""
+        """Fill a reserved slot, and subscribe to invalidations from the key's node if needed."""
         if not self._size:
             return
         node = self._backend.node_of(key)

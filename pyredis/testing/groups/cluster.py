@@ -373,7 +373,7 @@ class SlotMove:
 
 
 class _InProcessClusterNode(ClusterKind):
-    """A cluster node in the process of a test, and its shell: files and bus are in memory."""
+    """A cluster node in the process of a test. Its files and its cluster bus are in memory."""
 
     def __init__(self, links: Links) -> None:
         super().__init__(self)

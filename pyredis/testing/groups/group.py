@@ -258,7 +258,7 @@ class Group:
         raise NotImplementedError
 
     def _form(self) -> None:
-        """Introduce the new nodes to each other, unless their configuration does that."""
+        """Connect the new nodes to each other, unless their configuration does that."""
 
     def _failure_timeout_ms(self) -> int:
         """Return the time after which the group considers a silent node failed."""
@@ -302,7 +302,7 @@ class Group:
 
     @contextlib.contextmanager
     def _changing(self) -> Iterator[None]:
-        """Hold the lock for a change of nodes or faults, and then run its consequences."""
+        """Hold the lock while nodes or faults change, then run the work that this has queued."""
         with self._runtime.lock:
             self._runtime.check_open()
             yield
@@ -383,7 +383,7 @@ class Group:
         return self._fault(lambda: partitions.pop(key, None))
 
     def heal(self) -> None:
-        """End all partitions and lags. Call ``settle`` to let the nodes find together again."""
+        """End all partitions and lags. Call ``settle`` to let the group recover."""
         with self._changing():
             self._network.partitions.clear()
             self._network.lags.clear()

@@ -299,7 +299,7 @@ class SentinelGroup(Group):
 
 
 class _InProcessSentinel(SentinelKind):
-    """A Sentinel in the process of a test, and its shell: no DNS, no scripts, no process."""
+    """A Sentinel in the process of a test. It resolves no host names and runs no scripts."""
 
     def __init__(self, links: Links) -> None:
         super().__init__(self)
