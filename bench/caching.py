@@ -5,6 +5,7 @@ import math
 import multiprocessing
 import os
 import signal
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -31,7 +32,7 @@ CASES: dict[str, dict[str, Any]] = {
 FORK = multiprocessing.get_context("fork")
 
 
-def callers(case: str, port: int, barrier: Any, loads: Any, results: Any) -> None:
+def callers(case: str, port: int, barrier: Any, start: Any, loads: Any, results: Any) -> None:
     """Run one process's callers, and report the latency of each and whether it got a value."""
     client = redis.Redis(local.HOST, port, retry=None, socket_timeout=30)
     cache = Cache(client, **CASES[case])
@@ -47,8 +48,12 @@ def callers(case: str, port: int, barrier: Any, loads: Any, results: Any) -> Non
             raise OSError("the source is down")
         return "value"
 
+    # A barrier wakes its waiters one by one, so it only serves to agree on a time to start.
+    ready = threading.Barrier(THREADS, action=lambda: barrier.wait(60))
+
     def call(number: int) -> tuple[float, bool]:
-        barrier.wait(60)
+        ready.wait(60)
+        time.sleep(max(0, start.value - time.monotonic()))
         started = time.perf_counter()
         try:
             if "no protection" in case:
@@ -77,7 +82,12 @@ def measure(case: str, port: int) -> list[str]:
             Cache(client, ttl=ttl, **CASES[case]).get("key", lambda: time.sleep(LOAD_SECONDS) or 1)
     loads, results = FORK.Value("i"), FORK.Queue()
     port = local.free_port() if "down" in case else port
-    arguments = case, port, FORK.Barrier(PROCESSES * THREADS), loads, results
+    start = FORK.RawValue("d")
+
+    def set_start() -> None:
+        start.value = time.monotonic() + 1
+
+    arguments = case, port, FORK.Barrier(PROCESSES, action=set_start), start, loads, results
     processes = [FORK.Process(target=callers, args=arguments) for _ in range(PROCESSES)]
     for process in processes:
         process.start()
