@@ -74,6 +74,10 @@ class Backend:
         except (*_ERRORS, LookupError):
             return ""
 
+    def primaries(self) -> list[str]:
+        """Return the names of all primaries, as ``node_of`` gives them."""
+        return [node.name for node in self._client.get_primaries()] if self._is_cluster else [""]
+
     def new_connection(self, node: str, timeout: float) -> Any:
         """Return an unconnected RESP2 connection, with the client's credentials and TLS options."""
         source = self._client.get_node(node_name=node) if self._is_cluster else self._client

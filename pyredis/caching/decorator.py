@@ -1,5 +1,6 @@
 """The ``cached`` decorator, and the keys that it derives from arguments."""
 
+import copy
 import dataclasses
 import datetime
 import decimal
@@ -51,7 +52,9 @@ def cached(
     """
     if not isinstance(cache, Cache | AsyncCache):
         raise TypeError("cached needs a cache, as in @cached(cache).")
-    dataclasses.replace(cache.policy, **options)  # reports a bad option now, not at the first call
+    policy = dataclasses.replace(cache.policy, **options)  # reports a bad option before any call
+    # A background refresh outlives the call, after which the caller may change its arguments.
+    copies_arguments = key is None and bool(policy.early or policy.stale_while_revalidate)
 
     def decorate(function: Callable[P, R]) -> CachedFunction[P, R]:
         is_async = inspect.iscoroutinefunction(function)
@@ -70,8 +73,10 @@ def cached(
             return f"{prefix}({text})"
 
         def call(*args: Any, **kwargs: Any) -> Any:
-            loader = functools.partial(function, *args, **kwargs)
-            return cache.get(key_of(*args, **kwargs), loader, **options)
+            entry = key_of(*args, **kwargs)
+            if copies_arguments:
+                args, kwargs = copy.deepcopy((args, kwargs))
+            return cache.get(entry, functools.partial(function, *args, **kwargs), **options)
 
         async def call_async(*args: Any, **kwargs: Any) -> Any:
             return await call(*args, **kwargs)

@@ -9,7 +9,7 @@ import threading
 import time
 import uuid
 import weakref
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
@@ -29,6 +29,7 @@ Writer = Callable[[str, Any], Any]
 
 _WRITTEN = -1  # the cost of a value that no loader produced
 _MAX_POLL = 0.1  # seconds
+_MAX_OUTDATED = 100_000  # keys; limits the memory that a long outage takes
 
 
 @dataclasses.dataclass(slots=True)
@@ -65,8 +66,9 @@ class Logic(Generic[D]):
 
         ``namespace`` is the prefix of all keys. ``serializer`` has ``dumps`` and ``loads``.
         ``max_misses`` limits this object's loader calls per second. The second tier holds up to
-        ``local_size`` values for ``local_ttl`` seconds. A failed node or loader is retried after
-        ``retry_after`` seconds. The other options are the fields of ``Policy``.
+        ``local_size`` values for ``local_ttl`` seconds. A failed node, or a failed loader whose
+        stale value can be served, is retried after ``retry_after`` seconds. The other options are
+        the fields of ``Policy``.
         """
         if not hasattr(client, "execute_command") or (
             hasattr(client, "__aenter__") != self._is_async
@@ -103,7 +105,8 @@ class Logic(Generic[D]):
         self._misses = TokenBucket(self._max_misses) if self._max_misses else None
         self._tier = LocalTier(self._backend, self._driver, self._prefix, *self._local_limits)
         self._flights: dict[bytes, Future[bytes | None]] = {}  # loads while Redis is unavailable
-        self._outdated: dict[bytes, object] = {}  # keys that Redis must still delete
+        self._outdated: OrderedDict[bytes, object] = OrderedDict()  # keys still to be deleted
+        self._overflowed = False
         self._replaying = False
 
     @property
@@ -172,7 +175,7 @@ class Logic(Generic[D]):
         )
         request.fallback = data if left_ms + if_error > 0 else None
         if verdict == b"hit":
-            self._tier.fill(key, slot, data, left_ms / 1000)
+            self._tier.fill(slot, data, left_ms / 1000)
         if verdict not in (b"load", b"wait"):
             self._count("hits" if left_ms > 0 else "stale_hits")
         return verdict, data, generation
@@ -271,7 +274,8 @@ class Logic(Generic[D]):
         try:
             yield from self._change(entry, scripts.BEGIN_WRITE, token, milliseconds(policy.lease))
             if writer is None:
-                yield from self._backend.run(scripts.ENQUEUE, self._queue, key.encode(), data)
+                # Naming the absent lock too would make a migrating slot answer TRYAGAIN.
+                yield from self._backend.run(scripts.ENQUEUE, self._queue[:1], key.encode(), data)
             else:
                 yield partial(writer, key, value)
         except FAILURES:
@@ -305,8 +309,8 @@ class Logic(Generic[D]):
         finally:
             with self._lock:
                 self._flights.pop(key, None)  # later callers must not share an earlier load
-                if not confirmed:
-                    self._outdated[key] = object()
+            if not confirmed:
+                self._defer_deletion(key)
             self._tier.discard([key])
             if not confirmed:
                 self._start_replay()
@@ -325,6 +329,17 @@ class Logic(Generic[D]):
         return True
 
     # Recovery
+
+    def _defer_deletion(self, key: bytes) -> None:
+        with self._lock:
+            self._outdated[key] = object()
+            self._outdated.move_to_end(key)
+            overflows = len(self._outdated) > _MAX_OUTDATED
+            if overflows:
+                self._outdated.popitem(last=False)  # the most likely one to have expired
+            is_first, self._overflowed = overflows and not self._overflowed, overflows
+        if is_first:
+            log.warning("Too many keys await deletion. The oldest stay until they expire.")
 
     def _start_replay(self) -> None:
         with self._lock:
@@ -349,7 +364,9 @@ class Logic(Generic[D]):
 
     def _delete_outdated(self) -> Steps[None]:
         failed_nodes = set()
-        for key in list(self._outdated):
+        with self._lock:
+            keys = list(self._outdated)
+        for key in keys:
             node = self._backend.node_of(key)
             if key not in self._outdated or node in failed_nodes:
                 continue

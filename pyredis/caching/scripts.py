@@ -7,6 +7,7 @@ milliseconds on the server's clock; the clients' clocks need not agree.
     cost                 how long the value took to load; -1 if it was written
     owner, lease_until   the one caller that may load now
     generation           identifies the loads since the last change of the entry
+    writer, written      the last write that began, and the last one that stored its value
     retry_at             after a failed load, the stale value is served until this time
 
 A loader may store its result only while its generation is in the entry. Every write and every
@@ -14,6 +15,7 @@ invalidation removes the generation, so a slow loader cannot undo them. A caller
 expired lease keeps the generation; otherwise a loader slower than the lease would never succeed.
 
 redis-py repeats a command whose reply was lost, so each script must be safe to run twice.
+ENQUEUE then queues its write twice, which an idempotent writer tolerates.
 """
 
 import hashlib
@@ -69,6 +71,7 @@ STORE = Script(
     _ENTRY
     + """
 local role, generation, value, cost, fresh, keep = unpack(ARGV)
+if role == 'writer' and redis.call('HGET', key, 'written') == generation then return 1 end
 if role ~= 'set' and redis.call('HGET', key, 'generation') ~= generation then
     -- The order in which overlapping writes reached the source is unknown, so neither is cached.
     if role == 'writer' then redis.call('DEL', key) end
@@ -76,6 +79,7 @@ if role ~= 'set' and redis.call('HGET', key, 'generation') ~= generation then
 end
 redis.call('HSET', key, 'value', value, 'cost', cost, 'fresh_until', now + fresh)
 redis.call('HDEL', key, 'owner', 'lease_until', 'generation', 'retry_at')
+if role == 'writer' then redis.call('HSET', key, 'written', generation) end
 redis.call('PEXPIRE', key, keep)
 return 1
 """
@@ -97,6 +101,7 @@ BEGIN_WRITE = Script(
     _ENTRY
     + """
 redis.call('DEL', key)
+redis.call('HSET', key, 'writer', ARGV[1])
 take_lease(ARGV[1], ARGV[1], tonumber(ARGV[2]))
 """
 )
@@ -105,7 +110,9 @@ take_lease(ARGV[1], ARGV[1], tonumber(ARGV[2]))
 DELETE = Script("return redis.call('DEL', KEYS[1])")
 
 DELETE_LOADED = Script("""
-local cost, generation = unpack(redis.call('HMGET', KEYS[1], 'cost', 'generation'))
+local cost, generation, owner, writer = unpack(redis.call(
+    'HMGET', KEYS[1], 'cost', 'generation', 'owner', 'writer'))
+if owner and owner == writer then return end  -- a write has begun, and no loader has run since
 if cost ~= '-1' or generation then redis.call('DEL', KEYS[1]) end
 """)
 """Remove what loaders read before a queued write reached the source. A written value stays."""

@@ -43,16 +43,23 @@ class ThreadDriver:
     def run(self, steps: Steps[T]) -> T:
         resume: Callable[[Any], Callable[[], Any]] = steps.send
         outcome = None
+        stop: StopIteration | None = None
         while True:
             try:
                 step = resume(outcome)
             except StopIteration as end:
                 return end.value  # type: ignore[no-any-return]
+            except RuntimeError as error:
+                if stop is not None and error.__cause__ is stop:
+                    raise stop from None  # a loader's, which a generator wraps (PEP 479)
+                raise
             try:
                 resume, outcome = steps.send, step()
                 if inspect.iscoroutine(outcome):  # otherwise a write would be silently skipped
                     outcome.close()
                     raise TypeError("An async loader or writer needs an AsyncCache.")
+            except StopIteration as error:
+                resume, outcome, stop = steps.throw, error, error
             except FAILURES as error:
                 resume, outcome = steps.throw, error
 

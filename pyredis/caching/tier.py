@@ -70,16 +70,18 @@ class LocalTier:
                         self._slots.popitem(last=False)
         return slot
 
-    def fill(self, key: bytes, slot: Slot, data: bytes, fresh_for: float) -> None:
-        """Fill a reserved slot, and subscribe to invalidations from the key's node if needed."""
+    def fill(self, slot: Slot, data: bytes, fresh_for: float) -> None:
+        """Fill a reserved slot, and subscribe to invalidations from all primaries if needed."""
         if not self._size:
             return
-        node = self._backend.node_of(key)
+        # After a redirection, the value came from another node than the client's slot map names.
+        nodes = self._backend.primaries()
         with self._lock:
             slot.data, slot.expires_at = data, slot.reserved_at + min(fresh_for, self._ttl)
-            if not self._closed and time.monotonic() >= self._start_at.get(node, 0):
-                self._start_at[node] = float("inf")
-                self._driver.spawn(self._listen(node))
+            for node in nodes:
+                if not self._closed and time.monotonic() >= self._start_at.get(node, 0):
+                    self._start_at[node] = float("inf")
+                    self._driver.spawn(self._listen(node))
 
     def discard(self, keys: list[bytes] | None) -> None:
         """Forget some keys, or all of them for None, which is how Redis reports a flush."""
@@ -102,7 +104,9 @@ class LocalTier:
         try:
             connection = self._backend.new_connection(node, _HEARTBEAT)
             yield from self._subscribe(connection)
-            self._subscribed[node] = connection
+            with self._lock:
+                self._subscribed[node] = connection
+                self._slots.clear()  # redirected reads may have brought values from this node
             yield from self._receive(connection)
         except Exception as error:
             if not self._closed:

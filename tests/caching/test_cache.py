@@ -209,12 +209,12 @@ def test_second_tier_with_overlapping_reads(server):
         eventually(lambda: cache.get("other", lambda: 1) and cache.stats["local_hits"])
         tier = cache._tier
         first, _second = tier.reserve(b"k"), tier.reserve(b"k")
-        tier.fill(b"k", first, b"1", 100)
+        tier.fill(first, b"1", 100)
         assert tier.get(b"k") == b"1"
         overtaken = tier.reserve(b"k")
         tier.discard([b"k"])
         tier.reserve(b"k")
-        tier.fill(b"k", overtaken, b"1", 100)
+        tier.fill(overtaken, b"1", 100)
         assert tier.get(b"k") is None
 
 
