@@ -41,12 +41,12 @@ class End(Exception):
     """Raised by the stub driver to end an example."""
 
 
-def surroundings() -> dict[str, Any]:
+def assumed_names() -> dict[str, Any]:
     """Return the names that the examples assume to exist."""
     server = SimpleNamespace(
         wall_ms=lambda: 0, offset=lambda: 0, silence_ms=lambda: 0, slots_with_keys=lambda: 0
     )
-    facts = new_node()[0].replication.replica.context
+    context = new_node()[0].replication.replica.context
     events = iter([Tick(), Tick()])
 
     def next_event(until: int | None) -> Tick:
@@ -63,14 +63,13 @@ def surroundings() -> dict[str, Any]:
         "rng": random.Random(1),
         "config": Config(),
         "now_ms": 1000,
-        "surroundings": SimpleNamespace(),
+        "environment": SimpleNamespace(),
         "server": server,
         "nodes_conf": "",
-        "perform": list,
+        "perform": repr,
         "next_event": next_event,
         "Replica": Replica,
-        "facts": facts,
-        "carry_out": repr,
+        "context": context,
     }
 
 
@@ -79,6 +78,6 @@ def test_examples_run(name: str) -> None:
     assert EXAMPLES[name]
     for code in EXAMPLES[name]:
         try:
-            exec(compile(code, name, "exec"), surroundings())
+            exec(compile(code, name, "exec"), assumed_names())
         except End:
             pass
