@@ -1,5 +1,5 @@
-# Every target sets up what it needs: a virtual environment in the checkout, and in it what comes
-# from the package registry. Only make and Python 3.11 or newer are expected.
+# Every target creates the virtual environment in the checkout and installs the packages that it
+# needs. The only requirements are make and Python 3.11 or newer.
 
 PYTHON ?= python3
 PORT ?= 6379
@@ -17,7 +17,7 @@ IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 .PHONY: help run up test test-all style check bench bench-failover bench-cluster profile compat \
     suites programs today soak campaign coverage compiled test-compiled bench-compiled clean
 
-help:  ## show this
+help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
 	@awk -F ':.*  ## ' '/^[a-z-]+:.*  ## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
 
@@ -63,7 +63,7 @@ run: $(VENV)/.run  ## start a node; with other settings: make run PORT=7000 ARGS
 up: $(VENV)/.run  ## start a group and see it live: make up ARGS=sentinel
 	@$(BIN)/pyredis up $(ARGS)
 
-# Tests start hundreds of servers. Where Python may not write bytecode, each would compile anew.
+# Tests start hundreds of servers. If Python may not write bytecode, each would recompile.
 test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
 	@$(BIN)/python -m compileall -q pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) -m "not slow" $(ARGS)
@@ -78,42 +78,42 @@ style: $(VENV)/.dev  ## check style, types and import contracts
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-check: style test  ## both: what has to be right before a commit
+check: style test  ## run style and test, as before a commit
 
-bench: $(VENV)/.dev  ## speed, side by side with redis-server
+bench: $(VENV)/.dev  ## measure speed beside redis-server
 	$(BIN)/python -m bench $(ARGS)
 
-bench-failover: $(VENV)/.dev  ## time without a primary, beside redis-sentinel: ARGS="--trials 5"
+bench-failover: $(VENV)/.dev  ## measure failover time beside redis-sentinel: ARGS="--trials 5"
 	$(BIN)/python -m bench.failover $(ARGS)
 
-bench-cluster: $(VENV)/.dev  ## the same for clusters, beside redis-server
+bench-cluster: $(VENV)/.dev  ## measure cluster failover time beside redis-server
 	$(BIN)/python -m bench.cluster_failover $(ARGS)
 
-profile: $(VENV)/.dev  ## where a SET spends its time
+profile: $(VENV)/.dev  ## profile a SET command
 	$(BIN)/python -m bench.profile $(ARGS)
 
-compat: $(VENV)/.dev  ## the same commands to redis-server and to this server
+compat: $(VENV)/.dev  ## compare the replies to random commands with those of redis-server
 	$(BIN)/python -m compat $(ARGS)
 
-suites: $(VENV)/.dev  ## redis-py's own tests against redis-server and against this server
+suites: $(VENV)/.dev  ## run redis-py's tests against redis-server and pyredis
 	$(BIN)/python -m compat.suites $(ARGS)
 
-programs: $(VENV)/.dev  ## job queues, a web framework's cache and Node.js clients at work
+programs: $(VENV)/.dev  ## run job queues, Django's cache and Node.js clients against pyredis
 	$(BIN)/python -m compat.programs $(ARGS)
 
-today: $(VENV)/.dev  ## run what examples/README.md shows: ARGS=HAProxy
+today: $(VENV)/.dev  ## run the commands in examples/README.md: ARGS=HAProxy
 	$(BIN)/python -m compat.today $(ARGS)
 
 soak: $(VENV)/.dev  ## run a long check, or list them: ARGS="crash --runs 200"
 	$(BIN)/python -m tests.soak $(ARGS)
 
-campaign: $(VENV)/.dev  ## simulated runs with random faults: ARGS="--cluster --seeds 1..200"
+campaign: $(VENV)/.dev  ## run simulations with random faults: ARGS="--cluster --seeds 1..200"
 	$(BIN)/pyredis lab campaign --seeds 1..1000 --jobs 2 $(ARGS)
 
 coverage: $(VENV)/.dev  ## write compat/COVERAGE.md, the state of every command
 	$(BIN)/python -m compat.coverage $(ARGS)
 
-compiled: $(VENV)/.dev  ## a copy of the checkout with compiled modules, in build/compiled
+compiled: $(VENV)/.dev  ## copy the checkout with compiled modules, in build/compiled
 	rm -rf build
 	PYREDIS_COMPILE=1 $(BIN)/python -m pip install --quiet --disable-pip-version-check \
 	    --no-deps --target $(COMPILED) .
@@ -127,8 +127,8 @@ test-compiled: compiled  ## compare the simulator's traces of both builds, and r
 	$(IN_COMPILED) $(PYTEST) -m "not slow"
 	$(IN_COMPILED) $(PYTEST) -m slow $(TESTS_OF_COMPILED)
 
-bench-compiled: compiled  ## its speed, side by side with redis-server
+bench-compiled: compiled  ## measure the speed of the compiled build beside redis-server
 	$(IN_COMPILED) -m bench --results ../../bench/results $(ARGS)
 
-clean:  ## remove what was made here: the environment, caches, and the data of all nodes
+clean:  ## delete the virtual environment, caches, and the data of all nodes
 	rm -rf $(VENV) data build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

@@ -1,4 +1,4 @@
-# Makes an authority, ca.crt, and a certificate for all servers of this machine, server.crt.
+# Creates a CA (ca.crt) and one certificate for all servers on this host (server.crt).
 set -e
 key="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
 openssl req -x509 $key -days 365 -subj "/CN=example authority" -keyout ca.key -out ca.crt \

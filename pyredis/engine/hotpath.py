@@ -88,7 +88,11 @@ def run_split(engine: Engine, session: Session, data: bytes, parts: list[bytes])
 
 
 def plain_entry(table: Table, parts: list[bytes], at: int, after: int) -> Entry:
-    """Return the command if ``parts[at:after]`` is one ordinary request, otherwise ``NO_ENTRY``."""
+    """Return the table entry for the request in ``parts[at:after]``, the input split at CRLF.
+
+    Return ``NO_ENTRY`` unless it is one well-formed request, with a valid number of arguments, for
+    a command without subcommands that has been used before.
+    """
     if LINES.get(parts[at]) != after - at:
         return NO_ENTRY
     entry = table.by_token.get(parts[at + 2], NO_ENTRY)

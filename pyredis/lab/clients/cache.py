@@ -29,10 +29,10 @@ class CacheSettings(NamedTuple):
 
 
 class CacheUser:
-    """The lookups of one client, and its own database."""
+    """A simulated application that reads from Redis, and on a miss from a slow database."""
 
     def __init__(self, settings: CacheSettings, rng: Random, prefix: str) -> None:
-        """``prefix`` begins the name of each key."""
+        """Create an application whose key names all start with ``prefix``."""
         self.hits = self.misses = 0
         self.bypasses = 0  # lookups that could not be sent to the cache
         self.longest_wait = (0, 0)  # for the database, and the time of that query; in microseconds
