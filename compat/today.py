@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from compat.environments import ROOT, python_environment
-from pyredis.local import free_port
+from pyredis.local import free_cluster_port
 
 EXAMPLES: Final = ROOT / "examples"
 TIMEOUT_S: Final = 60.0
@@ -83,14 +83,11 @@ def run(section: Section, path: str = os.environ["PATH"]) -> None:
 
 
 class _Ports(dict[str, str]):
-    """Maps each README port to a free one, low enough for a cluster bus port 10,000 higher."""
+    """Maps each README port to a free one whose cluster bus port is free as well."""
 
     def __missing__(self, port: str) -> str:
-        while True:
-            number = free_port()
-            if number < 55_000 and str(number) not in self.values():
-                self[port] = str(number)
-                return self[port]
+        self[port] = str(free_cluster_port())
+        return self[port]
 
     def replace(self, text: str) -> str:
         return _PORT.sub(lambda found: self[found[0]], text)
