@@ -9,8 +9,7 @@ DATA := data/$(PORT)
 SOURCES := $(wildcard pyredis sentinel cluster tests bench compat docs examples deploy)
 PYTEST := -m pytest -n 2
 COMPILED := build/compiled
-TESTS_OF_COMPILED := $(addprefix tests/,protocol specs types keyspace clients engine memory \
-    commands net)
+TESTS_OF_COMPILED := $(addprefix tests/,protocol data engine commands server/net)
 IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help

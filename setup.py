@@ -30,16 +30,17 @@ PACKAGES = sorted(
 # Compiling a class only pays off if the functions that use it are compiled too.
 COMPILED = {
     "protocol": "resp pipelines doubles",
-    "specs": "registry keys",
-    "types": "weight strings index keyed lists sets hashes zset blocks streams stream_ids",
-    "keyspace": "access database keyspace unit",
-    "clients": "session",
+    "protocol/specs": "registry keys",
+    "data/structures": """weight strings index keyed lists sets hashes zset blocks streams
+        stream_ids""",
+    "data/keyspace": "access database keyspace unit",
+    "engine/sessions": "session",
     "engine": "hotpath uniform general engine gates hooks context limits stats",
-    "memory": "ledger eviction",
-    "codec": "lzf",
+    "engine/memory": "ledger eviction",
+    "data/codec": "lzf",
     "commands": "args",
     "commands/data": "strings counters lists sets hashes zsets zset_pops zset_ranges streams",
-    "net": "connection poller server",
+    "server/net": "connection poller server",
 }
 
 

@@ -23,8 +23,8 @@ from bench.sections import (
     startup,
 )
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
-from pyredis.client.blocking import ResponseError
-from pyredis.compiling import build_name, is_compiled
+from pyredis.base.compiling import build_name, is_compiled
+from pyredis.protocol.client.blocking import ResponseError
 
 SECTIONS = sections(is_compiled())
 RESULTS = Path(__file__).parent / "results"

@@ -27,8 +27,8 @@ from statistics import median, quantiles
 from bench import report
 from bench.report import Bound, Line, Table
 from pyredis import local
-from pyredis.client.blocking import Client, ClientError, Target
 from pyredis.local import GROUP_NAME, Member, Program, SentinelGroup, State
+from pyredis.protocol.client.blocking import Client, ClientError, Target
 
 RESULTS = Path(__file__).parent / "results"
 POLL_S = 0.002

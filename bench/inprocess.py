@@ -10,13 +10,13 @@ import random
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
 
-from pyredis.clients.session import Session
+from pyredis.base.interfaces.machine import Address
+from pyredis.base.interfaces.system import Clock, SystemClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
+from pyredis.engine.sessions.session import Session
 from pyredis.node.node import DataNode
-from pyredis.ports.machine import Address
-from pyredis.ports.system import Clock, SystemClock
 from pyredis.protocol.resp import encode_command
 
 PLACEHOLDER = b"__rand_int__"

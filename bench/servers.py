@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pyredis import local
-from pyredis.client.blocking import Target as Address
+from pyredis.protocol.client.blocking import Target as Address
 
 
 @dataclass(frozen=True)

@@ -17,8 +17,8 @@ from typing import Any
 
 from bench.inprocess import batches, feed_all, filling, open_engine
 from bench.report import Line, Table
-from pyredis.clients.session import Session
 from pyredis.engine.engine import Engine
+from pyredis.engine.sessions.session import Session
 
 PASSES = 25
 BATCHES = 300

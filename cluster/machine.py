@@ -24,13 +24,21 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING
 
+from pyredis.base.interfaces.machine import (
+    Accepted,
+    Connected,
+    Event,
+    Lost,
+    Persist,
+    Received,
+    Tick,
+)
+from pyredis.base.timers import NEVER
 from pyredis.cluster import configuration
 from pyredis.cluster.model.actions import OVERFLOW, Action
 from pyredis.cluster.model.packets import StreamError
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, ServerQueries
 from pyredis.cluster.rules import cron, dispatch, heartbeats
-from pyredis.ports.machine import Accepted, Connected, Event, Lost, Persist, Received, Tick
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config

@@ -16,7 +16,7 @@ from typing import Any, Final
 from compat.servers import Follower
 from compat.specs import ADDED, CHANGED, NEW, docs_of, info_of, plain, renamed
 from compat.wire import WireClient
-from pyredis.specs.families import FAMILIES, wire_name
+from pyredis.protocol.specs.families import FAMILIES, wire_name
 from pyredis.tools.console import exit_on_signals
 
 _OF_MODULES: Final = {wire_name(name) for family in FAMILIES for name in family.commands()}

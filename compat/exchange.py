@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from compat.environments import new_server, redis_server
 from pyredis import local
-from pyredis.client.blocking import Client
+from pyredis.protocol.client.blocking import Client
 from pyredis.tools.console import exit_on_signals
 
 VERSION: Final = "8.8.0"

@@ -21,7 +21,7 @@ from compat.wire import WireClient
 from pyredis.cluster.server.commands import command_table
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.table import BY_NAME
-from pyredis.specs.synopsis import Argument, arguments
+from pyredis.protocol.specs.synopsis import Argument, arguments
 from pyredis.tools.console import exit_on_signals
 
 REASONS: Final = {

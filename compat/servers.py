@@ -27,16 +27,16 @@ from compat.differential.undefined import is_defined
 from compat.environments import new_server
 from compat.replies import Incomplete, parse
 from pyredis import local
-from pyredis.client.blocking import Connection, Target
-from pyredis.client.info import parse_info
-from pyredis.clients.session import Session
+from pyredis.base.interfaces.machine import Address
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
+from pyredis.engine.host import Host
+from pyredis.engine.sessions.session import Session
 from pyredis.node.node import DataNode
-from pyredis.ports.host import Host
-from pyredis.ports.machine import Address
-from pyredis.ports.system import ManualClock
+from pyredis.protocol.client.blocking import Connection, Target
+from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
 
 REPLY_TIMEOUT_S = 1.0

@@ -1,6 +1,7 @@
 """A client that preserves the RESP type of each reply, for comparing servers and for tests.
 
-It decodes with the independent parser of ``replies.py``, never with that of ``pyredis.client``.
+It decodes with the independent parser of ``replies.py``, never with that of
+``pyredis.protocol.client``.
 
     simple string   Status(b"OK")     error      ReplyError(b"ERR ...")   push     Push([...])
     null array      NullArray()       set        ("set", [...])           map      ("map", [(k, v)])
@@ -15,7 +16,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from compat.replies import Incomplete, parse
-from pyredis.client.blocking import Connection, Target
+from pyredis.protocol.client.blocking import Connection, Target
 
 _ANONYMOUS: Final = Target()
 

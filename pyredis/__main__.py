@@ -15,11 +15,11 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pyredis.system.console import ignore_locale
+from pyredis.base.system.console import ignore_locale
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
-    from pyredis.programs.program import Program
+    from pyredis.server.program import Program
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -32,8 +32,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         from pyredis.sentinel.__main__ import main as run_sentinel
 
         return run_sentinel(words)
-    from pyredis.programs.data_node import DataServer
-    from pyredis.programs.launch import launch
+    from pyredis.server.data_node import DataServer
+    from pyredis.server.launch import launch
 
     return launch(words, DataServer, _program)
 
@@ -44,7 +44,7 @@ def _program(config: Config) -> type[Program]:
         from pyredis.cluster.server.process import ClusterServer
 
         return ClusterServer
-    from pyredis.programs.data_node import DataServer
+    from pyredis.server.data_node import DataServer
 
     return DataServer
 

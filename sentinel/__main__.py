@@ -9,7 +9,7 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from pyredis.system.console import ignore_locale
+from pyredis.base.system.console import ignore_locale
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -17,8 +17,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server takes it over when it is ready
     if arguments is None:
         ignore_locale()
-    from pyredis.programs.launch import launch
     from pyredis.sentinel.server.process import SentinelProcess
+    from pyredis.server.launch import launch
 
     return launch(sys.argv[1:] if arguments is None else arguments, SentinelProcess)
 

@@ -23,8 +23,9 @@ import heapq
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from pyredis.ports.machine import Connected, Lost, Persist, Received, Tick
-from pyredis.ports.machine import Event as LinkEvent
+from pyredis.base.interfaces.machine import Connected, Lost, Persist, Received, Tick
+from pyredis.base.interfaces.machine import Event as LinkEvent
+from pyredis.base.timers import NEVER
 from pyredis.sentinel import configuration
 from pyredis.sentinel.model.actions import Action, Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import MonitoringStarted
@@ -38,11 +39,10 @@ from pyredis.sentinel.model.votes import NO_CANDIDATE, Vote
 from pyredis.sentinel.rules import election, hello, replication_history, transitions
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.rules.timer import run_rules
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Clock, Rng
     from pyredis.config.config import SentinelLine
-    from pyredis.ports.system import Clock, Rng
 
 LATE_MS = 20  # delays up to this are normal on a busy host, and are ignored
 SAVE_DELAY_MS = 200  # minimum time between two writes that only record discovered members

@@ -20,8 +20,8 @@ from collections.abc import Generator, Iterator
 import pytest
 from hypothesis import settings
 
-from pyredis.compiling import is_compiled
-from pyredis.lab.runner import reduced_gc
+from pyredis.base.compiling import is_compiled
+from pyredis.lab.simulator import reduced_gc
 from tests.support import EngineClient, Node, RealRedis, Twin, new_client
 
 # Test machines vary in speed and load, so no Hypothesis example fails for being slow.

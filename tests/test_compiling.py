@@ -8,10 +8,10 @@ import sys
 
 import pytest
 
+from pyredis.base.compiling import docstring, size_of
 from pyredis.commands.data import strings
-from pyredis.compiling import docstring, size_of
-from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
+from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.lists import List
 from tests.support import ROOT
 
 

@@ -8,10 +8,10 @@ import pytest
 
 from pyredis.cluster.model.slots import of
 from pyredis.cluster.server.commands import command_table as cluster_table
-from pyredis.specs.families import FAMILIES
-from pyredis.specs.releases import RELEASES
+from pyredis.protocol.specs.families import FAMILIES
+from pyredis.protocol.specs.releases import RELEASES
 from tests.cluster.test_trimming import lose, serving
-from tests.modules.examples import EXAMPLES
+from tests.commands.modules.examples import EXAMPLES
 from tests.soak.costs import compare_servers
 from tests.support import EngineClient, new_client
 from tests.support.hostile import SERVED_SLOTS, case, populate, targets

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.interfaces.machine import Tick
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.cluster.machine import Machine
 from pyredis.config.config import Config
-from pyredis.ports.machine import Tick
-from pyredis.ports.system import ManualClock
 from pyredis.replication.replica import Replica
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings

@@ -13,7 +13,7 @@ import grimp
 import pytest
 
 from pyredis.commands.table import module_names
-from pyredis.specs.families import FAMILIES
+from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
 from tests.support import ROOT
 
@@ -23,21 +23,23 @@ FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 # The shell (the I/O layer): modules that may access the operating system. The rest is the core.
 SHELL = {
     "pyredis/__main__.py",
-    "pyredis/client/blocking.py",
+    "pyredis/protocol/client/blocking.py",
     "pyredis/config/file.py",
     "pyredis/lab/web/server.py",
     "pyredis/lab/web/worker.py",
-    "pyredis/metrics/endpoint.py",
+    "pyredis/server/metrics/endpoint.py",
     "pyredis/lab/exercises/isolation.py",
-    "pyredis/ports/system.py",
+    "pyredis/base/interfaces/system.py",
+    "pyredis/server/data_node.py",
+    "pyredis/server/launch.py",
+    "pyredis/server/program.py",
     "cluster/server/process.py",
     "sentinel/server/process.py",
 }
 SHELL_FOLDERS = tuple(
     f"pyredis/{folder}/"
-    for folder in (
-        "caching net process programs system lab/cli lab/live lab/real local testing tools"
-    ).split()
+    for folder in """base/system server/net server/process lab/cli lab/live lab/real
+        local testing caching tools""".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
 FORBIDDEN_CALLS = re.compile(
@@ -45,7 +47,7 @@ FORBIDDEN_CALLS = re.compile(
     r"|random\.(random|randint|choice|randrange|shuffle|sample))\("
 )
 
-# What Linux, macOS or Windows lacks, or implements differently. It belongs in pyredis/system/.
+# What Linux, macOS or Windows lacks, or implements differently. It belongs in pyredis/base/system/.
 PLATFORM_IMPORTS = set(
     "ctypes curses fcntl grp msvcrt pty pwd readline resource syslog termios tty uvloop".split()
 )
@@ -58,9 +60,9 @@ PLATFORM_NAMES = re.compile(
     r"|\w+\.(sendmsg|add_signal_handler)"
 )
 PLATFORM_SPECIFIC = (
-    "pyredis/system/",
-    "pyredis/process/children.py",  # used only if ``system.CAN_FORK``
-    "pyredis/net/poller.py",  # has a portable poller beside the one for epoll
+    "pyredis/base/system/",
+    "pyredis/server/process/children.py",  # used only if ``system.CAN_FORK``
+    "pyredis/server/net/poller.py",  # has a portable poller beside the one for epoll
     "pyredis/lab/real/",  # refuses to run unless ``system.IS_LINUX``
 )
 
@@ -113,10 +115,12 @@ def test_module_follows_the_architecture_rules(path: Path) -> None:
     top_level = {name.split(".")[0] for name in imported}
     assert not top_level & {"sentinel", "cluster"}, "these are installed inside pyredis"
     if not path.relative_to(ROOT).as_posix().startswith(PLATFORM_SPECIFIC):
-        assert not platform_dependencies(tree), "use pyredis.system, which works on every system"
+        assert not platform_dependencies(tree), (
+            "use pyredis.base.system, which works on every system"
+        )
     if not is_shell(path):
         used = top_level & FORBIDDEN_IMPORTS
-        used |= {"pyredis.client.blocking", "pyredis.local"} & imported
+        used |= {"pyredis.protocol.client.blocking", "pyredis.local"} & imported
         assert not used, f"the core imports {used}"
         assert not FORBIDDEN_CALLS.search(text), "the core reads a clock or draws random numbers"
         for node in ast.walk(tree):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pyredis.lab
-from pyredis.lab.runner import Runner
+from pyredis.lab.simulator import Runner
 from pyredis.lab.world.trace import Trace
 from pyredis.tools.cli import main as pyredis_main
 

@@ -19,7 +19,7 @@ from bench.cpu.settings import SETTINGS
 from bench.cpu.workloads import WORKLOADS
 from bench.report import Table, summary
 from bench.servers import OURS, REDIS, Target, cores
-from pyredis.compiling import is_compiled
+from pyredis.base.compiling import is_compiled
 
 
 def arguments() -> argparse.Namespace:

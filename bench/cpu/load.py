@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple, Self
 
 from bench.cpu.workloads import Command, Request
-from pyredis.client.blocking import Connection, Target, to_argv
+from pyredis.protocol.client.blocking import Connection, Target, to_argv
 from pyredis.protocol.resp import CRLF, encode_command
 
 _STRINGS: Final = b"$="

@@ -18,7 +18,7 @@ from bench.cpu.settings import SETTINGS, Setting, deployed
 from bench.cpu.workloads import OTHERS, WORKLOADS, Workload
 from bench.report import Bound, Line, Table
 from bench.servers import Server, Target, pinned
-from pyredis.client.blocking import Target as Address
+from pyredis.protocol.client.blocking import Target as Address
 
 Case = tuple[str, str]
 """The names of a workload and of a setting."""

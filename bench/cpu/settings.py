@@ -8,9 +8,9 @@ from typing import Final
 
 from bench.cpu.workloads import KEYS, Command
 from bench.servers import Server, Target
-from pyredis.client.blocking import Target as Address
 from pyredis.cluster.model.slots import SLOTS, slot_of
 from pyredis.local import free_port, wait_until
+from pyredis.protocol.client.blocking import Target as Address
 from pyredis.testing.server import issue_certificate
 
 _READY_S: Final = 60.0

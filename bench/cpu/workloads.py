@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pyredis.client.blocking import to_argv
+from pyredis.protocol.client.blocking import to_argv
 
 Request = list[bytes]
 Command = Sequence[object]

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from bench.report import Line, Table
 from bench.servers import Server, Target
-from pyredis.client.blocking import Connection
+from pyredis.protocol.client.blocking import Connection
 
 ARGUMENTS_MAX = 10_000  # per command that loads data
 TIMEOUT_S = 60.0

@@ -1,4 +1,4 @@
-"""The actions of the cluster state machine, beyond those of ``ports/machine.py``.
+"""The actions of the cluster state machine, beyond those of ``interfaces/machine.py``.
 
 Actions are performed in order. ``Persist`` is requested separately (``Machine.take_persist``) and
 precedes every send: a vote must be on disk before it is given, or a restarted node could vote twice
@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from pyredis.base.interfaces.machine import Action as LinkAction
+from pyredis.base.interfaces.machine import Log
 from pyredis.cluster.model.events import ClusterDecision
-from pyredis.ports.machine import Action as LinkAction
-from pyredis.ports.machine import Log
 
 OVERFLOW: Final = "cluster-link-sendbuf-limit"
 """The reason in ``Lost`` when the driver closes a link because its send buffer is too large."""

@@ -13,9 +13,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.interfaces.machine import Close, Connect, Send
 from pyredis.cluster.model.messages import Message
 from pyredis.cluster.model.packets import PacketError, PacketReader, decode, encode
-from pyredis.ports.machine import Close, Connect, Send
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.actions import Action

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import ClassVar
 
-from pyredis.ports.machine import Decision
+from pyredis.base.interfaces.machine import Decision
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import heapq
 from typing import TYPE_CHECKING, Final
 
-from pyredis.timers import NEVER
+from pyredis.base.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import Peer

@@ -14,6 +14,8 @@ from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Protocol
 
+from pyredis.base.interfaces.machine import Log
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model.actions import Action, RoutesChanged
 from pyredis.cluster.model.bus import Bus
 from pyredis.cluster.model.events import ClusterDecision
@@ -33,13 +35,11 @@ from pyredis.cluster.model.messages import (
 from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
 from pyredis.cluster.model.table import SlotTable
 from pyredis.cluster.model.timers import TimerHeap
-from pyredis.ports.machine import Log
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Send
     from pyredis.config.config import Config
-    from pyredis.ports.machine import Send
 
 NODE_TIMEOUT_MIN_MS = 200
 """The smallest effective ``cluster-node-timeout``.

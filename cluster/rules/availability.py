@@ -26,12 +26,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.quorum import majority
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model.actions import DeferWrites
 from pyredis.cluster.model.events import ClusterStateChanged, DownReason
 from pyredis.cluster.model.slots import ALL
 from pyredis.cluster.rules.health import has_majority, reachable_voters
-from pyredis.quorum import majority
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

@@ -29,6 +29,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.quorum import majority
+from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.events import (
     ElectionCanceled,
@@ -44,8 +46,6 @@ from pyredis.cluster.model.failover import Election
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import availability, epochs, heartbeats, open_slots, roles
 from pyredis.cluster.rules.health import has_majority
-from pyredis.quorum import majority
-from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message

@@ -23,8 +23,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.base.quorum import majority
 from pyredis.cluster.model.events import EpochCollisionResolved
-from pyredis.quorum import majority
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import heartbeats
-from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

@@ -16,6 +16,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.quorum import majority
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.events import (
     FailCleared,
@@ -26,8 +28,6 @@ from pyredis.cluster.model.events import (
 )
 from pyredis.cluster.model.messages import Failure
 from pyredis.cluster.model.nodes import Health, KnownNode
-from pyredis.quorum import majority
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import AWAIT_ADDRESS, DeferWrites
 from pyredis.cluster.model.failover import Stall
@@ -33,7 +34,6 @@ from pyredis.cluster.rules import (
     members,
     open_slots,
 )
-from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.bus import Link

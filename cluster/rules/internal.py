@@ -21,12 +21,12 @@ from pyredis.cluster.rules import redirects
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.cluster.model.messages import Extension
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
-    from pyredis.specs.registry import Entry
+    from pyredis.engine.sessions.session import Session
+    from pyredis.protocol.specs.registry import Entry
 
 USER: Final = b"internal connection"  # ACL user names cannot contain a space
 SECRET_BYTES: Final = 24

@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import PauseWrites
 from pyredis.cluster.model.events import (
@@ -33,7 +34,6 @@ from pyredis.cluster.model.events import (
 )
 from pyredis.cluster.model.failover import ManualFailover, ManualState
 from pyredis.cluster.rules import election, epochs, heartbeats
-from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message

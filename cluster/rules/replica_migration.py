@@ -18,10 +18,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model.events import ReplicaMigrated, RoleReason
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import roles
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

@@ -31,16 +31,16 @@ from pyredis.cluster.rules.redirects import (
 from pyredis.cluster.server.routes import Routes
 from pyredis.engine.gates import POSTPONED, flags_of, read_only, requests_of
 from pyredis.protocol.resp import Error, Wire, encode
-from pyredis.specs.keys import find_keys
+from pyredis.protocol.specs.keys import find_keys
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from pyredis.clients.session import Session
     from pyredis.cluster.server.service import Service
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
     from pyredis.protocol.pipelines import Columns
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 SHARDED: Final = frozenset(("SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH"))
 _WRITING: Final = frozenset(("write", "may_replicate"))

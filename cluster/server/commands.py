@@ -24,7 +24,7 @@ from pyredis.commands.table import command_modules
 from pyredis.config.config import encode
 from pyredis.protocol.hash_slots import cross_slot_sort_options
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, Table
+from pyredis.protocol.specs.registry import CommandGroup, Table
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster

@@ -13,12 +13,12 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.quorum import majority
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import availability, election, health
-from pyredis.quorum import majority
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from collections.abc import Collection

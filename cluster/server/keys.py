@@ -1,9 +1,9 @@
 """The index of keys by hash slot.
 
-A database can have an index of its keys (``pyredis/types/index.py``), which it updates for every
-key that is added or removed. In a cluster that index also groups the keys by slot. It is built in
-O(n) when the keys of a slot are first requested, and maintained from then on, so a node whose slots
-never move pays nothing for it. ``slots_of`` and ``within`` work without it.
+A database can have an index of its keys (``pyredis/data/structures/index.py``), which it updates
+for every key that is added or removed. In a cluster that index also groups the keys by slot. It is
+built in O(n) when the keys of a slot are first requested, and maintained from then on, so a node
+whose slots never move pays nothing for it. ``slots_of`` and ``within`` work without it.
 
 Differs from Redis: Redis always stores keys by slot, which costs every write a little.
 """
@@ -14,12 +14,12 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model.slots import members, of, slot_of
-from pyredis.types.index import KeyIndex
+from pyredis.data.structures.index import KeyIndex
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from pyredis.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database
 
 
 class SlotIndex(KeyIndex):

@@ -1,14 +1,14 @@
-"""The cluster node as a kind of server, for ``build_node`` (``pyredis/assembly.py``)."""
+"""The cluster node as a kind of server, for ``build_node`` (``pyredis/server/assembly.py``)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.assembly import NodeKind, Ports, StartError, connect_storage
 from pyredis.cluster import configuration
 from pyredis.cluster.rules.redirects import data_address
 from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.service import ClusterNode, Shell
+from pyredis.server.assembly import NodeKind, Ports, StartError, connect_storage
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

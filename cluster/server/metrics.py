@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from pyredis.client.info import parse_info
 from pyredis.cluster.model import events
 from pyredis.cluster.server import explain, status
-from pyredis.metrics.failovers import FailoverStats, Onset
-from pyredis.metrics.info import field_samples
+from pyredis.protocol.client.info import parse_info
+from pyredis.server.metrics.failovers import FailoverStats, Onset
+from pyredis.server.metrics.info import field_samples
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Decision
     from pyredis.cluster.server.service import Service
-    from pyredis.metrics.samples import Sample
-    from pyredis.ports.machine import Decision
+    from pyredis.server.metrics.samples import Sample
 
 _FIELDS: Final = (
     "state slots_assigned slots_ok slots_pfail slots_fail known_nodes size current_epoch my_epoch"

@@ -30,11 +30,11 @@ from pyredis.replication.maintenance_notifications import MOVE_S
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from pyredis.clients.session import Session
     from pyredis.cluster.model.actions import Switched
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
 
 CHANNEL: Final = b"+switch-master"
 PERIOD_MS: Final = 1000

@@ -7,22 +7,22 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from pyredis.assembly import StartError
+from pyredis.base.system import files
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import ConfigError
 from pyredis.config.file import overwrite_instead
-from pyredis.net.listeners import Listener, ListenError, listen_tcp
-from pyredis.net.tls import TLSError, server_context
-from pyredis.programs.data_node import DataServer
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
-from pyredis.system import files
+from pyredis.server.assembly import StartError
+from pyredis.server.data_node import DataServer
+from pyredis.server.net.listeners import Listener, ListenError, listen_tcp
+from pyredis.server.net.tls import TLSError, server_context
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
-    from pyredis.metrics.samples import Source
-    from pyredis.process.log import Log
-    from pyredis.process.process import Supervisor
+    from pyredis.server.metrics.samples import Source
+    from pyredis.server.process.log import Log
+    from pyredis.server.process.process import Supervisor
 
 PORT_MAX = 65535
 PAGE_BYTES = 4096

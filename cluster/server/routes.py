@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.slots import ALL, SLOTS, ranges, slot_of
 from pyredis.protocol.resp import CRLF
-from pyredis.specs.keys import FIRST, NOWHERE
+from pyredis.protocol.specs.keys import FIRST, NOWHERE
 
 if TYPE_CHECKING:
     from pyredis.protocol.pipelines import Columns
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 _BRACE: Final = ord("{")  # ``in`` finds a number ten times as fast as a string of one byte
 _CR: Final = ord("\r")

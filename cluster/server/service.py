@@ -15,6 +15,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Protocol
 
+from pyredis.base.interfaces.machine import Persist
+from pyredis.base.timers import NEVER
 from pyredis.cluster import configuration
 from pyredis.cluster.machine import Machine
 from pyredis.cluster.model.actions import (
@@ -48,16 +50,14 @@ from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
 from pyredis.node.shutdown import FAILED, ShutdownOptions
-from pyredis.ports.machine import Persist
 from pyredis.protocol.resp import Error, PushReply, encode
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Decision, Event
     from pyredis.cluster.model.actions import Action
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
-    from pyredis.ports.machine import Decision, Event
 
 PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"

@@ -19,14 +19,14 @@ from pyredis.cluster.server import keys
 from pyredis.cluster.server.admin import slot_number
 from pyredis.commands.args import syntax_error
 from pyredis.commands.data.scanning import ScanOptions, parse_scan
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
 from pyredis.protocol.hash_slots import slot_of_pattern
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, first
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 if TYPE_CHECKING:
     from pyredis.cluster.server.service import ClusterContext
-    from pyredis.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database
 
 command = CommandGroup("cluster")
 

@@ -22,7 +22,7 @@ from compat.deploy.sandbox import (
     run,
     run_documented,
 )
-from pyredis.client.blocking import Client
+from pyredis.protocol.client.blocking import Client
 
 _PROXIES = ("haproxy", "twemproxy", "envoy")
 

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Final
 
 from compat.deploy.sandbox import Context, Failed, Network, require
-from pyredis.client.blocking import Client, ClientError, Target
-from pyredis.client.replies import Reply
 from pyredis.local import WaitTimeoutError, wait_until
+from pyredis.protocol.client.blocking import Client, ClientError, Target
+from pyredis.protocol.client.replies import Reply
 
 WAIT_S: Final = 60
 

@@ -11,11 +11,11 @@ from urllib.request import ProxyHandler, build_opener
 
 from compat.deploy.deployment import Deployment, Service, eventually
 from compat.deploy.sandbox import Failed, passed, require, run
-from pyredis.client.blocking import Client, ClientError, ResponseError
-from pyredis.client.info import parse_pairs
-from pyredis.client.replies import Failure
 from pyredis.cluster.model.slots import tag_of
 from pyredis.local.cluster import is_converged
+from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
+from pyredis.protocol.client.info import parse_pairs
+from pyredis.protocol.client.replies import Failure
 
 KEYS: Final = 100
 

@@ -30,7 +30,7 @@ from compat.deploy.sandbox import (
     require,
     run_documented,
 )
-from pyredis.client.info import parse_pairs
+from pyredis.protocol.client.info import parse_pairs
 
 HOSTS: Final = [f"redis-{number}.example.com" for number in (1, 2, 3)]
 _UNITS: Final = (

@@ -19,7 +19,7 @@ from compat.differential import vectorsets
 from compat.differential.undefined import name, same
 from compat.replies import is_error, items
 from pyredis.commands.data.strings import COMPARISONS
-from pyredis.types.lists import List
+from pyredis.data.structures.lists import List
 
 Version = tuple[int, int]
 

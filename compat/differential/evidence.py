@@ -14,16 +14,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 from compat.differential.undefined import name
 from compat.replies import NULL_ARRAY, is_error, items
-from pyredis.datatypes.packed import unpacked
+from pyredis.data.datatypes.packed import unpacked
+from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.lists import List
+from pyredis.data.structures.sets import Set
+from pyredis.data.structures.zset import ZSet
 from pyredis.protocol.glob import compile_glob
-from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
-from pyredis.types.sets import Set
-from pyredis.types.zset import ZSet
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
-    from pyredis.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database
 
 Check = Callable[[Any], bool]
 Facts = Mapping[bytes, Any]

@@ -1,9 +1,9 @@
 """Generates random sequences of requests from the command specs.
 
-A command's synopsis defines the tree of its arguments (``pyredis.specs.synopsis``). ``_maker``
-turns the tree into a function that appends random arguments to a request: some options, a number of
-repetitions, and values from the small pools in ``values.py``. Commands that need more than this are
-in ``recipes.py``.
+A command's synopsis defines the tree of its arguments (``pyredis.protocol.specs.synopsis``).
+``_maker`` turns the tree into a function that appends random arguments to a request: some options,
+a number of repetitions, and values from the small pools in ``values.py``. Commands that need more
+than this are in ``recipes.py``.
 
 Invalid requests are included: keys of the wrong type; invalid, missing, repeated or extra
 arguments; reordered options; unknown commands.
@@ -54,10 +54,10 @@ from compat.differential.values import (
     SOURCES,
     WORDS,
 )
-from pyredis.specs.families import FAMILIES
-from pyredis.specs.registry import Entry
-from pyredis.specs.releases import VALKEY_ONLY
-from pyredis.specs.synopsis import Argument, arguments
+from pyredis.protocol.specs.families import FAMILIES
+from pyredis.protocol.specs.registry import Entry
+from pyredis.protocol.specs.releases import VALKEY_ONLY
+from pyredis.protocol.specs.synopsis import Argument, arguments
 
 Maker = Callable[[Random, Argv], None]
 

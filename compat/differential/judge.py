@@ -35,7 +35,7 @@ from compat.servers import (
     Wire,
     read_statistics,
 )
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
 from pyredis.protocol.resp import encode_command
 
 RESET: Final = [b"RESET"]

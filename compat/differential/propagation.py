@@ -2,8 +2,8 @@
 
 The harness connects to a server process as a replica: it sends ``PSYNC``, discards the RDB file,
 and reads the replication stream. The leader's commands come from a feed (see
-``pyredis.keyspace.unit``). A feed contains no SELECT, so those of the reference are removed and
-each command is stored with its database. MULTI and EXEC have no database. PING is ignored.
+``pyredis.data.keyspace.unit``). A feed contains no SELECT, so those of the reference are removed
+and each command is stored with its database. MULTI and EXEC have no database. PING is ignored.
 
 The arguments must be equal, with three exceptions: timestamps may differ slightly, random members
 may differ, and ``Allowed`` lists the differences between Redis versions.
@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from compat.differential.sequences import Argv
 from compat.differential.undefined import SLACK_MS
 from compat.replies import Incomplete, parse, parse_all
-from pyredis.client.blocking import Connection, Target
+from pyredis.protocol.client.blocking import Connection, Target
 
 _LARGE: Final = 10**11
 _FRAME: Final = (b"MULTI", b"EXEC")

@@ -22,12 +22,12 @@ from typing import Final
 
 from compat.differential import vectorsets
 from compat.differential.sequences import Argv
+from pyredis.base.interfaces.machine import Address
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
-from pyredis.ports.machine import Address
-from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
 
 Draw = Callable[[Random], Argv]

@@ -21,13 +21,13 @@ from typing import Any, Final
 from compat.differential import vectorsets
 from compat.replies import is_error, is_message, items
 from pyredis.config.config import Config
-from pyredis.datatypes.digest import Digest
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.digest import Digest
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.sets import Set
+from pyredis.data.structures.streams import Stream
 from pyredis.persistence.rdb.payload import dump, restore
-from pyredis.specs.families import FAMILIES
-from pyredis.types.hashes import Hash
-from pyredis.types.sets import Set
-from pyredis.types.streams import Stream
+from pyredis.protocol.specs.families import FAMILIES
 
 SLACK_MS: Final = 2500
 _UNSUBSCRIBES: Final = (b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"SUNSUBSCRIBE")

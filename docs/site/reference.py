@@ -9,8 +9,8 @@ from collections import defaultdict
 from pyredis import testing
 from pyredis.config.kinds import INT_MAX, Choice, Integer, Memory, Octal, YesNo
 from pyredis.config.table import TABLE, Mutability
+from pyredis.protocol.specs.synopsis import plain
 from pyredis.sentinel.configuration import DIRECTIVES
-from pyredis.specs.synopsis import plain
 from pyredis.tools import cli
 from pyredis.tools.redis_cli.prompt import all_specs
 

@@ -22,7 +22,7 @@ import trustme
 from load import PRODUCTS, Load, request
 
 from pyredis import local
-from pyredis.client.blocking import Target
+from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import exit_on_signals
 
 HERE = Path(__file__).resolve().parent

@@ -16,7 +16,7 @@ from pyredis.protocol.resp import Reply, Simple
 
 if TYPE_CHECKING:
     from pyredis.engine.context import Context
-    from pyredis.specs.registry import Spec
+    from pyredis.protocol.specs.registry import Spec
 
 _WIDTH: Final = 76
 _PLACEHOLDER: Final = re.compile(r"(?<![A-Za-z0-9_-])[a-z][a-z0-9_:/-]*")
@@ -37,7 +37,7 @@ def help_reply(ctx: Context, container: str) -> Reply:
 
 
 def _describe(spec: Spec) -> list[str]:
-    from pyredis.specs.synopsis import plain
+    from pyredis.protocol.specs.synopsis import plain
 
     word = spec.name.split(" ", 1)[1]
     usage = plain(spec.usage).replace(" | ", "|").replace("<", "(").replace(">", ")")

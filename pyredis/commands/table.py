@@ -8,7 +8,7 @@ from functools import cache
 from types import ModuleType
 
 from pyredis.config.config import encode
-from pyredis.specs.registry import Table
+from pyredis.protocol.specs.registry import Table
 
 _MODULES = {
     "connection": "connection clients tracking pubsub transactions acl",

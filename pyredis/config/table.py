@@ -47,7 +47,7 @@ from pyredis.config.kinds import (
     Text,
     YesNo,
 )
-from pyredis.specs.releases import NEWEST, RELEASES
+from pyredis.protocol.specs.releases import NEWEST, RELEASES
 
 
 class Mutability(Enum):

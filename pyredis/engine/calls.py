@@ -10,13 +10,13 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pyredis.protocol.resp import NO_REPLY, encode_into
-from pyredis.specs.secrets import redacted
+from pyredis.protocol.specs.secrets import redacted
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.config.config import Config
-    from pyredis.keyspace.keyspace import Keyspace
-    from pyredis.specs.registry import Entry, Table
+    from pyredis.data.keyspace.keyspace import Keyspace
+    from pyredis.engine.sessions.session import Session
+    from pyredis.protocol.specs.registry import Entry, Table
 
 
 class Call(NamedTuple):

@@ -18,8 +18,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.clients.description import client_line
-from pyredis.clients.session import Session
+from pyredis.engine.sessions.description import client_line
+from pyredis.engine.sessions.session import Session
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Any
 
 from mypy_extensions import mypyc_attr
 
-from pyredis.clients.description import client_line
-from pyredis.keyspace.access import TOUCH_NONE
+from pyredis.data.keyspace.access import TOUCH_NONE
+from pyredis.engine.sessions.description import client_line
 from pyredis.protocol.resp import Reply, Wire, encode
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.base.interfaces.system import Rng
     from pyredis.config.config import Config
+    from pyredis.data.keyspace.database import Database
+    from pyredis.data.keyspace.keyspace import Keyspace
     from pyredis.engine.engine import Engine
-    from pyredis.keyspace.database import Database
-    from pyredis.keyspace.keyspace import Keyspace
-    from pyredis.ports.system import Rng
+    from pyredis.engine.sessions.session import Session
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)

@@ -19,16 +19,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.clients.blocked import Waiters
-from pyredis.clients.notifications import messages
-from pyredis.clients.pubsub import PubSub
-from pyredis.clients.session import (
-    Gate,
-    Session,
-)
-from pyredis.clients.tracking import Tracking
-from pyredis.clients.watch import Watches
-from pyredis.defects import Defects
+from pyredis.base.defects import Defects
+from pyredis.base.interfaces.machine import Address
+from pyredis.data.keyspace.database import Database
+from pyredis.data.keyspace.expiry import ActiveExpire, Kind
+from pyredis.data.keyspace.keyspace import Keyspace
+from pyredis.data.keyspace.lazyfree import LazyFree
+from pyredis.data.keyspace.own_writes import OwnWrites
+from pyredis.data.keyspace.unit import EVENT_CLASS, MODULE_CLASS, UNWATCHED, Subkeys, ignored_events
 from pyredis.engine import hotpath
 from pyredis.engine.calls import Call, CommandLogs
 from pyredis.engine.client_memory import ClientMemory
@@ -36,31 +34,33 @@ from pyredis.engine.context import Context
 from pyredis.engine.debug_switches import DebugSwitches
 from pyredis.engine.gates import MULTI_GATES, GateOrder, Pause, set_gates
 from pyredis.engine.hooks import BeforeReplyOrder, Hooks
+from pyredis.engine.host import Host
 from pyredis.engine.jobs import JobRunner
 from pyredis.engine.latency import LatencyMonitor
 from pyredis.engine.limits import (
     ATTACK_LOG_MS,
     check_output,
 )
+from pyredis.engine.sessions.blocked import Waiters
+from pyredis.engine.sessions.notifications import messages
+from pyredis.engine.sessions.pubsub import PubSub
+from pyredis.engine.sessions.session import (
+    Gate,
+    Session,
+)
+from pyredis.engine.sessions.tracking import Tracking
+from pyredis.engine.sessions.watch import Watches
 from pyredis.engine.settings import apply_settings
 from pyredis.engine.stats import Stats, monitor_line
 from pyredis.engine.unblocking import Unblocker
-from pyredis.keyspace.database import Database
-from pyredis.keyspace.expiry import ActiveExpire, Kind
-from pyredis.keyspace.keyspace import Keyspace
-from pyredis.keyspace.lazyfree import LazyFree
-from pyredis.keyspace.own_writes import OwnWrites
-from pyredis.keyspace.unit import EVENT_CLASS, MODULE_CLASS, UNWATCHED, Subkeys, ignored_events
-from pyredis.ports.host import Host
-from pyredis.ports.machine import Address
-from pyredis.specs.registry import Entry, Table
-from pyredis.specs.releases import RELEASES
-from pyredis.specs.secrets import redacted
+from pyredis.protocol.specs.registry import Entry, Table
+from pyredis.protocol.specs.releases import RELEASES
+from pyredis.protocol.specs.secrets import redacted
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Clock, Rng
     from pyredis.config.config import Config
     from pyredis.engine.hot_keys import HotKeys
-    from pyredis.ports.system import Clock, Rng
 
 _COMPACT_STEPS: Final = 1000  # key index positions examined per cron run
 

@@ -23,14 +23,14 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.clients.session import REPLY_ON, Block, Gate, Session
+from pyredis.engine.sessions.session import REPLY_ON, Block, Gate, Session
 from pyredis.protocol.resp import NO_REPLY, QUEUED, Error
-from pyredis.specs.registry import NOT_QUEUED
+from pyredis.protocol.specs.registry import NOT_QUEUED
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.protocol.pipelines import Columns
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 _SHOWN_BYTES = 128
 """The maximum number of bytes of a request that an error message quotes."""

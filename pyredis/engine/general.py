@@ -16,8 +16,6 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.clients.pubsub import only_messages
-from pyredis.clients.session import REPLY_OFF, REPLY_ON, REPLY_SKIP, REPLY_SKIP_NEXT, Block, Session
 from pyredis.engine.calls import measure
 from pyredis.engine.context import without_touch
 from pyredis.engine.gates import request_error
@@ -29,11 +27,20 @@ from pyredis.engine.limits import (
     check_input,
     check_output,
 )
+from pyredis.engine.sessions.pubsub import only_messages
+from pyredis.engine.sessions.session import (
+    REPLY_OFF,
+    REPLY_ON,
+    REPLY_SKIP,
+    REPLY_SKIP_NEXT,
+    Block,
+    Session,
+)
 from pyredis.protocol.resp import NO_REPLY, Error, ProtocolError, encode_into
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 _UNMONITORED: Final = frozenset(("skip_monitor", "admin"))
 

@@ -24,11 +24,11 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import BulkGate, Gate, Session
+    from pyredis.data.keyspace.unit import Feed
     from pyredis.engine.calls import Call
-    from pyredis.keyspace.unit import Feed
+    from pyredis.engine.sessions.session import BulkGate, Gate, Session
     from pyredis.protocol.resp import Error
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 T = TypeVar("T")
 Job = Callable[[], object]

@@ -20,9 +20,9 @@ from heapq import nlargest
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.keyspace import Keyspace
     from pyredis.engine.calls import Call
-    from pyredis.keyspace.keyspace import Keyspace
-    from pyredis.ports.host import Host
+    from pyredis.engine.host import Host
 
 _KEPT: Final = 1024
 

@@ -20,12 +20,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.clients.session import Block, Session
 from pyredis.engine import general, uniform
 from pyredis.engine.client_memory import LARGE_REQUEST_BYTES
 from pyredis.engine.context import without_touch
 from pyredis.engine.gates import MULTI_GATES
 from pyredis.engine.limits import TIME_SLICE_NS, check_output, put_reply
+from pyredis.engine.sessions.session import Block, Session
 from pyredis.protocol.pipelines import LONG_BYTES, UNIFORM_MIN, Requests, parse, parse_short
 from pyredis.protocol.resp import (
     BULK_FRAMES,

@@ -20,10 +20,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from pyredis.defects import Defects, name_of
+from pyredis.base.defects import Defects, name_of
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.engine.sessions.session import Session
 
 
 class JobRunner:

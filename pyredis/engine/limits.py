@@ -16,8 +16,8 @@ from pyredis.protocol.resp import (
 )
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
 
 TIME_SLICE_NS: Final = 10_000_000
 """A client's time slice, after which other clients are served. A command is never interrupted."""

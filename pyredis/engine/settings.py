@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.clients.notifications import CHANNEL_KINDS
-from pyredis.keyspace.access import TOUCH_LFU, TOUCH_LRM, TOUCH_LRU, lfu_chances
+from pyredis.data.keyspace.access import TOUCH_LFU, TOUCH_LRM, TOUCH_LRU, lfu_chances
+from pyredis.engine.sessions.notifications import CHANNEL_KINDS
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

@@ -1,6 +1,6 @@
 """The base class of components that communicate with other nodes.
 
-Replication, Sentinel and the cluster each contain a state machine (``ports/machine.py``). This
+Replication, Sentinel and the cluster each contain a state machine (``interfaces/machine.py``). This
 module has what they share: ``perform``, the one loop over a state machine's actions; the buffer in
 which link actions wait for the end of the batch; and the ``Tick`` at the state machine's deadline.
 """
@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, get_args
 
+from pyredis.base.interfaces.machine import Action, Decision, Log, Persist, Tick
 from pyredis.engine.hooks import TimerOrder
-from pyredis.ports.machine import Action, Decision, Log, Persist, Tick
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from pyredis.base.interfaces.machine import Event
     from pyredis.engine.engine import Engine
-    from pyredis.ports.machine import Event
 
 _LINK_ACTIONS: Final = frozenset(get_args(Action))
 

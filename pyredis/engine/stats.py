@@ -10,7 +10,7 @@ from pyredis.protocol.quoting import quote
 from pyredis.protocol.resp import Error, Simple
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.engine.sessions.session import Session
 
 _ERROR_KINDS_MAX: Final = 128
 _TOO_MANY: Final = "ERRORSTATS_DISABLED"

@@ -1,24 +1,24 @@
 """Serving blocked clients, which wait for keys, a timeout, replicas or the end of a pause.
 
-``clients/blocked.py`` records what each client waits for; this module runs the commands again. That
-happens right after the command that made a key ready, or at the end of a batch. Requests that a
-client pipelined after its blocking command also run at the end of the batch.
+``sessions/blocked.py`` records what each client waits for; this module runs the commands again.
+That happens right after the command that made a key ready, or at the end of a batch. Requests that
+a client pipelined after its blocking command also run at the end of the batch.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.clients.session import Block, Session
-from pyredis.datatypes.packed import unpacked
+from pyredis.data.datatypes.packed import unpacked
 from pyredis.engine import general
 from pyredis.engine.gates import POSTPONED
+from pyredis.engine.sessions.session import Block, Session
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
     from pyredis.engine.engine import Engine
-    from pyredis.keyspace.database import Database
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 
 class Unblocker:

@@ -22,9 +22,9 @@ from pyredis.protocol.pipelines import Columns, Requests, rows
 from pyredis.protocol.resp import BULK_FRAMES, INTEGERS, SMALL, Error, Simple, encode_command
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
-    from pyredis.specs.registry import Entry
+    from pyredis.engine.sessions.session import Session
+    from pyredis.protocol.specs.registry import Entry
 
 _SLOWLOG_MIN_NS: Final = 1_000_000  # with a lower threshold, each call has to be timed
 _RUN_LENGTH: Final = 32  # requests between two readings of the clock

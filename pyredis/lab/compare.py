@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.clients.outages import outages
-from pyredis.lab.runner import Runner, map_seeds
+from pyredis.lab.simulator import Runner, map_seeds
 from pyredis.lab.story.wording import duration
 
 if TYPE_CHECKING:

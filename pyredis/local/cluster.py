@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from pyredis.client.blocking import Client, ResponseError
-from pyredis.client.info import parse_info
 from pyredis.cluster.model.slots import tag_of
 from pyredis.local import layout
 from pyredis.local.groups import STABLE_S, Group, follows
@@ -17,6 +15,8 @@ from pyredis.local.layout import PYREDIS, Node, Program
 from pyredis.local.ports import free_cluster_port
 from pyredis.local.process import Member, Process
 from pyredis.local.waiting import wait_until
+from pyredis.protocol.client.blocking import Client, ResponseError
+from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.nodes import divide_slots, read_line
 
 _WRITE_POLL_S: Final = 0.002

@@ -14,12 +14,12 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, Self
 
-from pyredis.client.info import parse_pairs
 from pyredis.local import layout
 from pyredis.local.layout import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, Node, Program
 from pyredis.local.ports import free_port
 from pyredis.local.process import Member
 from pyredis.local.waiting import wait_until
+from pyredis.protocol.client.info import parse_pairs
 
 STABLE_S: Final = 60.0
 

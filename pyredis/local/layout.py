@@ -14,8 +14,8 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from pyredis.client.blocking import Target
 from pyredis.local.ports import HOST
+from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.nodes import InitialNode, nodes_conf
 
 Program = tuple[str, ...]

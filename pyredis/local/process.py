@@ -17,14 +17,14 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 import pyredis
-from pyredis.client.blocking import CONNECTION_LOST, Client, Target, TransportError
-from pyredis.client.info import parse_info
-from pyredis.client.replies import Failure, Reply
+from pyredis.base.system import processes
 from pyredis.config.kinds import quoted
 from pyredis.local.layout import PYREDIS, Node, Program
 from pyredis.local.ports import HOST, free_port
 from pyredis.local.waiting import wait_until
-from pyredis.system import processes
+from pyredis.protocol.client.blocking import CONNECTION_LOST, Client, Target, TransportError
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.replies import Failure, Reply
 
 START_S: Final = 60.0
 STOP_S: Final = 20.0  # a primary waits for its replicas for ten seconds

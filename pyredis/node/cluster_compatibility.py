@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING
 
 from pyredis.engine.gates import GateOrder, requests_of
 from pyredis.protocol.hash_slots import cross_slot_sort_options, slot_of
-from pyredis.specs.keys import named_databases
+from pyredis.protocol.specs.keys import named_databases
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
+    from pyredis.protocol.specs.registry import Entry
     from pyredis.scripting.manager import Scripting
     from pyredis.scripting.run import ScriptRun
-    from pyredis.specs.registry import Entry
 
 
 class CompatibilitySampler:

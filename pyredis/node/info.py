@@ -32,17 +32,17 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from pyredis.keyspace.field_expiry import count_volatile
+from pyredis.base.version import VERSION
+from pyredis.data.keyspace.field_expiry import count_volatile
 from pyredis.node.key_sizes import key_sizes
 from pyredis.node.overview import Overview, percent
-from pyredis.version import VERSION
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.node.node import DataNode, Node
+    from pyredis.protocol.specs.registry import Entry
+    from pyredis.protocol.specs.releases import Release
     from pyredis.scripting.manager import Scripting
-    from pyredis.specs.registry import Entry
-    from pyredis.specs.releases import Release
 
 Text = Iterable[str]
 """The lines of a section, in pieces. One f-string for many fields is the cheapest way to format."""

@@ -15,7 +15,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
 
 if TYPE_CHECKING:
     from pyredis.node.node import DataNode

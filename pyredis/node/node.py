@@ -14,11 +14,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.acl.enforcer import AclEnforcer
-from pyredis.acl.users import Acl
-from pyredis.memory.eviction import Evictor
-from pyredis.memory.ledger import MemoryAccounting
-from pyredis.memory.meter import MemoryMeter
+from pyredis.engine.acl.enforcer import AclEnforcer
+from pyredis.engine.acl.users import Acl
+from pyredis.engine.memory.eviction import Evictor
+from pyredis.engine.memory.ledger import MemoryAccounting
+from pyredis.engine.memory.meter import MemoryMeter
 from pyredis.node.cluster_compatibility import CompatibilitySampler
 from pyredis.node.context import DataContext, NodeContext
 from pyredis.node.info import COMMON_SECTIONS, DATA_SECTIONS, Section
@@ -34,8 +34,8 @@ from pyredis.scripting.manager import Scripting
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from pyredis.base.interfaces.machine import LinkUser
     from pyredis.engine.engine import Engine
-    from pyredis.ports.machine import LinkUser
 
 
 class Node:

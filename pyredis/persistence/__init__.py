@@ -1,10 +1,10 @@
 """Persistence: RDB snapshots and the append-only file (AOF), both in Redis' file formats.
 
-``rdb/`` reads and writes RDB data, using ``pyredis.codec`` and the classes in
-``pyredis.datatypes``. Suggested reading order: ``values`` (one value of any type), ``dialects``
-(type numbers that differ between Redis and its forks), ``payload`` (DUMP and RESTORE), ``format``,
-``writer`` and ``reader`` (a whole file), and ``dataset`` (loaded data, staged until the file is
-complete).
+``rdb/`` reads and writes RDB data, using ``pyredis.data.codec`` and the classes in
+``pyredis.data.datatypes``. Suggested reading order: ``values`` (one value of any type),
+``dialects`` (type numbers that differ between Redis and its forks), ``payload`` (DUMP and RESTORE),
+``format``, ``writer`` and ``reader`` (a whole file), and ``dataset`` (loaded data, staged until the
+file is complete).
 
 The modules in this folder use it on behalf of a server: ``store`` (atomic file replacement),
 ``loading`` (incremental loading), ``child`` (the background child process) and ``saver`` (SAVE,
@@ -15,5 +15,5 @@ and fsync), ``syntax`` and ``loading`` (parsing and replay), ``files`` (the AOF 
 ``commands`` and ``base`` (writing a base file), ``rewriter`` (BGREWRITEAOF), and ``manager``, which
 coordinates them.
 
-Disks and child processes are accessed only through the interfaces in ``pyredis.ports``.
+Disks and child processes are accessed only through the interfaces in ``pyredis.base.interfaces``.
 """

@@ -16,7 +16,7 @@ import errno
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.ports.system import ChildEnd, Children, ChildReport, Job, StreamJob
+from pyredis.base.interfaces.system import ChildEnd, Children, ChildReport, Job, StreamJob
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

@@ -18,9 +18,9 @@ from pyredis.persistence.rdb.format import RdbError, UnreadableError
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Input
     from pyredis.engine.engine import Engine
     from pyredis.persistence.saver import Saver
-    from pyredis.ports.system import Input
 
 SLICE_NS: Final = 10_000_000
 _CHUNK_BYTES: Final = 1 << 16  # takes a few milliseconds to parse if collections are small

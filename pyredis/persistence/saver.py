@@ -21,6 +21,7 @@ import contextlib
 from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.base.interfaces.system import ChildEnd, Disk, Input, Report
 from pyredis.engine.gates import GateOrder, rdb_save_failed
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.persistence.aof.manager import AofManager
@@ -29,7 +30,6 @@ from pyredis.persistence.rdb.dataset import Dataset
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
 from pyredis.persistence.store import StoreError, store
-from pyredis.ports.system import ChildEnd, Disk, Input, Report
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import gc
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.keyspace import Keyspace
+    from pyredis.data.keyspace.keyspace import Keyspace
 
 
 class Snapshot(NamedTuple):

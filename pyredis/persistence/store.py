@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from pyredis.ports.system import Disk
+    from pyredis.base.interfaces.system import Disk
 
 SYNC_INTERVAL_BYTES: Final = 4 << 20
 """The number of bytes between incremental fsyncs. A single fsync of several gigabytes at the end

@@ -43,7 +43,7 @@ from typing import Any, Final
 
 from mypy_extensions import mypyc_attr
 
-from pyredis.compiling import size_of
+from pyredis.base.compiling import size_of
 from pyredis.protocol.doubles import format_double
 from pyredis.protocol.quoting import split_args
 

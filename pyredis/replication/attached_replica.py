@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 from pyredis.persistence.saver import ALL
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.engine.sessions.session import Session
 
 
 class Phase(enum.Enum):

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.replication.attached_replica import AttachedReplica, Phase
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import ChildEnd, Report, Write
     from pyredis.persistence.saver import Saver
-    from pyredis.ports.system import ChildEnd, Report, Write
     from pyredis.replication.primary import Primary
 
 CHUNK_BYTES: Final = 1 << 18

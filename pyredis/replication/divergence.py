@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Final
 from pyredis.replication.markers import Marker
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.base.interfaces.system import Disk
     from pyredis.engine.engine import Engine
-    from pyredis.ports.system import Disk
+    from pyredis.engine.sessions.session import Session
     from pyredis.protocol.resp import Error
 
 MARKER: Final = Marker(

@@ -30,8 +30,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.replication.markers import Marker
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk
     from pyredis.config.config import Config
-    from pyredis.ports.system import Disk
 
 MARKER: Final = Marker(
     "replicas-known", b"Replicas have synchronized with this node (see startup-guard).\n"

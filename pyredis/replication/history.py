@@ -20,7 +20,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from pyredis.ports.system import Rng
+    from pyredis.base.interfaces.system import Rng
     from pyredis.replication.backlog import Backlog
 
 NO_REPLID: Final = "0" * 40

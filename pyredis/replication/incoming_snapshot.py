@@ -23,9 +23,9 @@ from pyredis.persistence.loading import LoadError, Loading
 from pyredis.persistence.saver import RdbFile
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk, Output
     from pyredis.persistence.rdb.dataset import Dataset
     from pyredis.persistence.saver import Saver
-    from pyredis.ports.system import Disk, Output
 
 _SYNC_INTERVAL_BYTES: Final = 8 << 20
 

@@ -15,11 +15,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.types.deadlines import Deadlines
+from pyredis.data.structures.deadlines import Deadlines
 
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
     from pyredis.engine.engine import Engine
-    from pyredis.keyspace.database import Database
 
 _KEYS_PER_CYCLE: Final = 200  # keys deleted per database in one cron run
 

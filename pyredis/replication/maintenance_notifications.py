@@ -27,9 +27,9 @@ from pyredis.engine.gates import flags_of
 from pyredis.protocol.resp import NO_REPLY, PushReply, encode
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
-    from pyredis.specs.registry import Entry
+    from pyredis.engine.sessions.session import Session
+    from pyredis.protocol.specs.registry import Entry
 
 MOVE_S: Final = 2
 _LOOPBACK: Final = ("127.", "::1", "localhost")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from pyredis.ports.system import Disk
+    from pyredis.base.interfaces.system import Disk
 
 
 class Marker(NamedTuple):

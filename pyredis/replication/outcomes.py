@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pyredis.ports.machine import Action, Log
+from pyredis.base.interfaces.machine import Action, Log
 
 
 class FullSync(NamedTuple):

@@ -29,10 +29,10 @@ from pyredis.replication.diskless import CHUNK_BYTES, Diskless
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from pyredis.clients.session import Session
+    from pyredis.base.interfaces.system import Input
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import RdbFile, Saver
-    from pyredis.ports.system import Input
     from pyredis.replication.history import History
 
 PERIOD_MS: Final = 1000

@@ -34,8 +34,7 @@ import re
 from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol
 
-from pyredis.config.config import encode
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Close,
     Connect,
     Connected,
@@ -48,6 +47,7 @@ from pyredis.ports.machine import (
     Send,
     Tick,
 )
+from pyredis.config.config import encode
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.outcomes import (
     Continue,
@@ -64,7 +64,7 @@ from pyredis.replication.transfer import LINE_MAX_BYTES, Transfer, TransferError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from pyredis.ports.machine import Address
+    from pyredis.base.interfaces.machine import Address
 
 _SECOND_MS: Final = 1000  # between attempts, acknowledgements and newlines
 _FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,18})\Z")

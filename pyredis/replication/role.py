@@ -26,6 +26,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.base.interfaces.machine import Address, Tick
 from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.gates import (
     GateOrder,
@@ -37,7 +38,6 @@ from pyredis.engine.gates import (
 )
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
-from pyredis.ports.machine import Address, Tick
 from pyredis.protocol.resp import Error, RequestReader, encode_command
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
@@ -65,13 +65,13 @@ from pyredis.replication.saved_history import SavedHistory, read_saved_history
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from pyredis.clients.session import Session
+    from pyredis.base.interfaces.machine import Event
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
     from pyredis.persistence.loading import Loading
     from pyredis.persistence.rdb.dataset import Dataset
     from pyredis.persistence.saver import Saver
-    from pyredis.ports.machine import Event
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 _CHUNK_BYTES: Final = 16384  # the best size for the fast path; the driver reads more at once
 UNBLOCKED: Final = (

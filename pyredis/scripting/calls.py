@@ -17,18 +17,18 @@ from itertools import chain
 from types import MethodType
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.clients.session import Block
 from pyredis.engine import general
 from pyredis.engine.gates import link_down
+from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, Error, Scored, Simple
 from pyredis.scripting.convert import arguments, nested
 from pyredis.scripting.convert import size_bytes as size_bytes_of
 from pyredis.scripting.run import END, ERROR, LIST, NO_MEMORY, REPLICATE_ALL, STATUS
 
 if TYPE_CHECKING:
+    from pyredis.protocol.specs.registry import Entry
     from pyredis.scripting.manager import Scripting
     from pyredis.scripting.sandbox import Sandbox
-    from pyredis.specs.registry import Entry
 
 NO_ARGUMENTS: Final = b"ERR Please specify at least one argument for this redis lib call"
 BAD_ARGUMENTS: Final = b"ERR Lua redis lib command arguments must be strings or integers"

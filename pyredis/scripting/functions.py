@@ -15,9 +15,9 @@ from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.codec.codes import VERSION_DEFAULT
-from pyredis.codec.crc import crc64
-from pyredis.codec.encoding import Encoder, Source, Truncated
+from pyredis.data.codec.codes import VERSION_DEFAULT
+from pyredis.data.codec.crc import crc64
+from pyredis.data.codec.encoding import Encoder, Source, Truncated
 from pyredis.persistence.functions import Policy
 from pyredis.persistence.rdb.format import CHECKSUM_BYTES, FUNCTION, FUNCTION_PRE_RELEASE
 from pyredis.persistence.rdb.payload import is_valid_payload

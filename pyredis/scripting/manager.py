@@ -18,11 +18,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.clients.session import Gate, Session
-from pyredis.defects import traceback_lines
+from pyredis.base.defects import traceback_lines
+from pyredis.base.interfaces.machine import Address
 from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, GateOrder, link_down
-from pyredis.memory.eviction import OOM
-from pyredis.ports.machine import Address
+from pyredis.engine.memory.eviction import OOM
+from pyredis.engine.sessions.session import Gate, Session
 from pyredis.protocol.resp import Error, Reply, Wire
 from pyredis.scripting.run import (
     HOOK_INTERVAL,
@@ -37,15 +37,15 @@ from pyredis.scripting.run import (
 from pyredis.scripting.shebang import read_script
 
 if TYPE_CHECKING:
-    from pyredis.acl.enforcer import AclEnforcer
+    from pyredis.engine.acl.enforcer import AclEnforcer
     from pyredis.engine.context import Context
     from pyredis.engine.engine import Engine
-    from pyredis.memory.eviction import Evictor
+    from pyredis.engine.memory.eviction import Evictor
     from pyredis.persistence.saver import Saver
+    from pyredis.protocol.specs.registry import Entry
     from pyredis.scripting.arithmetic import RandomNumbers
     from pyredis.scripting.functions import Libraries, Library
     from pyredis.scripting.sandbox import Sandbox
-    from pyredis.specs.registry import Entry
 
 BUSY_SCRIPT: Final = (
     "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.engine.sessions.session import Session
     from pyredis.scripting.sandbox import Sandbox
 
 REPLICATE_AOF, REPLICATE_REPLICAS = 1, 2

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
-    from pyredis.ports.machine import Address
+    from pyredis.base.interfaces.machine import Address
+    from pyredis.engine.sessions.session import Session
     from pyredis.protocol.resp import RequestReader
     from pyredis.testing.node import InProcessNode
 

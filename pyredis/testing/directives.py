@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pyredis.config.config import BY_NAME, decode, encode
 from pyredis.protocol.quoting import quote
-from pyredis.specs.releases import RELEASES, Release, numbers
+from pyredis.protocol.specs.releases import RELEASES, Release, numbers
 from pyredis.testing.errors import UsageError
 
 Version = tuple[int, ...] | int | str | None

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
-from pyredis.specs.releases import NEWEST, numbers
-from pyredis.system.sockets import NEEDS_REUSE_ADDRESS
+from pyredis.base.system.sockets import NEEDS_REUSE_ADDRESS
+from pyredis.protocol.specs.releases import NEWEST, numbers
 from pyredis.testing.directives import (
     Version,
     config_text,

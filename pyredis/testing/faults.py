@@ -19,9 +19,9 @@ from pyredis.testing.errors import UsageError
 from pyredis.testing.runtime import milliseconds
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
-    from pyredis.specs.registry import Entry
+    from pyredis.engine.sessions.session import Session
+    from pyredis.protocol.specs.registry import Entry
     from pyredis.testing.channel import Channel
     from pyredis.testing.node import InProcessNode
 

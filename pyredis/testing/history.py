@@ -6,10 +6,10 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.protocol.resp import ProtocolError, RequestReader
-from pyredis.specs.secrets import redacted
+from pyredis.protocol.specs.secrets import redacted
 
 if TYPE_CHECKING:
-    from pyredis.specs.registry import Table
+    from pyredis.protocol.specs.registry import Table
     from pyredis.testing.channel import Channel
 
 COMMANDS_MAX: Final = 100

@@ -16,8 +16,7 @@ import threading
 import weakref
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.ports.host import Line
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Address,
     Connect,
     Connected,
@@ -29,8 +28,9 @@ from pyredis.ports.machine import (
     Resume,
     Send,
 )
+from pyredis.base.system import sockets
+from pyredis.engine.host import Line
 from pyredis.protocol.resp import Error
-from pyredis.system import sockets
 from pyredis.testing.errors import UsageError
 from pyredis.testing.node import InProcessHost
 
@@ -316,7 +316,7 @@ class SocketLinks(InProcessHost):
 
     def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
         """Open a blocking connection. Raises LookupError for an unknown host, or OSError."""
-        from pyredis.process.host import TcpLine  # few tests need this module
+        from pyredis.server.process.host import TcpLine  # few tests need this module
 
         if tls:
             raise Error(f"ERR {_NO_TLS}")

@@ -15,7 +15,14 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.assembly import (
+from pyredis.base.interfaces.machine import Address, Connect, Lost
+from pyredis.base.system.sockets import error_text
+from pyredis.config.config import Config, ConfigError, encode
+from pyredis.config.file import CommandLine, FatalConfigError
+from pyredis.engine.host import Host
+from pyredis.engine.hotpath import serve
+from pyredis.engine.limits import TOO_MANY_CLIENTS, check_output
+from pyredis.server.assembly import (
     DataKind,
     NodeKind,
     Ports,
@@ -24,24 +31,17 @@ from pyredis.assembly import (
     load_and_start,
     load_config,
 )
-from pyredis.config.config import Config, ConfigError, encode
-from pyredis.config.file import CommandLine, FatalConfigError
-from pyredis.engine.hotpath import serve
-from pyredis.engine.limits import TOO_MANY_CLIENTS, check_output
-from pyredis.inmemory.children import InlineChildren
-from pyredis.inmemory.disk import SimDisk
-from pyredis.inmemory.files import MemoryFiles
-from pyredis.ports.host import Host
-from pyredis.ports.machine import Address, Connect, Lost
-from pyredis.system.sockets import error_text
+from pyredis.server.inmemory.children import InlineChildren
+from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.inmemory.files import MemoryFiles
 from pyredis.testing.channel import Channel
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Faults
 from pyredis.testing.history import Command, History
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
     from pyredis.node.node import Node
     from pyredis.testing.listener import Port
     from pyredis.testing.runtime import Runtime

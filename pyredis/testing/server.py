@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import quote
 
-from pyredis.assembly import DataKind, NodeKind
-from pyredis.net.tls import TLSError, server_context
 from pyredis.node.node import Node
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.protocol.resp import Error
+from pyredis.server.assembly import DataKind, NodeKind
+from pyredis.server.net.tls import TLSError, server_context
 from pyredis.testing.directives import config_text, settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.faults import Faults

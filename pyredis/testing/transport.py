@@ -15,7 +15,7 @@ from collections.abc import Callable, Generator, Iterable
 from types import BuiltinFunctionType, coroutine
 from typing import TYPE_CHECKING, Any
 
-from pyredis.system.sockets import error_text
+from pyredis.base.system.sockets import error_text
 
 if TYPE_CHECKING:
     from pyredis.testing.channel import Channel

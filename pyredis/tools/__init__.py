@@ -1,1 +1,1 @@
-"""Command-line tools for operators; see README.md. Like ``pyredis.net``, they do real I/O."""
+"""Command-line tools for operators; see README.md. They do real I/O."""

@@ -12,10 +12,10 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from pyredis.client.blocking import ClientError
-from pyredis.system.console import ignore_locale
+from pyredis.base.system.console import ignore_locale
+from pyredis.base.version import VERSION
+from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError
-from pyredis.version import VERSION
 
 
 class Command(NamedTuple):
@@ -37,13 +37,18 @@ COMMANDS: Final = {
     "cli": Command(
         "pyredis.tools.redis_cli.command", "send commands to a node, from a prompt or a script"
     ),
-    "check-rdb": Command("pyredis.tools.check_rdb", "check an RDB file and summarize its contents"),
-    "check-aof": Command("pyredis.tools.check_aof", "check append-only files, and repair them"),
+    "check-rdb": Command(
+        "pyredis.tools.files.check_rdb", "check an RDB file and summarize its contents"
+    ),
+    "check-aof": Command(
+        "pyredis.tools.files.check_aof", "check append-only files, and repair them"
+    ),
     "rdb": Command(
-        "pyredis.tools.rdb_view", "print an RDB file as a key list, as JSON, or as a memory report"
+        "pyredis.tools.files.rdb_view",
+        "print an RDB file as a key list, as JSON, or as a memory report",
     ),
     "backup": Command(
-        "pyredis.tools.backup_cli", "back up a running node, and verify and restore backups"
+        "pyredis.tools.backup.command", "back up a running node, and verify and restore backups"
     ),
     "cluster": Command(
         "pyredis.tools.cluster.command", "create, check, repair and reshard a cluster"

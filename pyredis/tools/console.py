@@ -15,8 +15,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, BinaryIO, Final, NoReturn, TextIO
 
+from pyredis.base.system import files, signals
 from pyredis.protocol.quoting import quote
-from pyredis.system import files, signals
 
 if TYPE_CHECKING:
     import rich.progress

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 
-from pyredis.client.blocking import Target
+from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import ToolError
 
 

@@ -16,11 +16,11 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pyredis.client.blocking import Client, ClientError, ResponseError, Target
-from pyredis.client.info import parse_pairs
+from pyredis.base.quorum import majority
+from pyredis.base.system import files, processes
+from pyredis.protocol.client.blocking import Client, ClientError, ResponseError, Target
+from pyredis.protocol.client.info import parse_pairs
 from pyredis.protocol.quoting import quote
-from pyredis.quorum import majority
-from pyredis.system import files, processes
 from pyredis.tools.console import Arguments, ToolError, cause, exit_on_signals
 
 ROLES: Final = ("node", "sentinel", "cluster")

@@ -17,9 +17,9 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple
 
-from pyredis.client.blocking import Client, ClientError, Target, TransportError
 from pyredis.lab.live.hub import Directory
 from pyredis.local import GROUP_NAME
+from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError
 from pyredis.tools.login import add_login, target_at

@@ -1,6 +1,6 @@
 """The actions that Sentinel asks its driver to perform, and the events that answer them.
 
-``Log``, ``Persist`` and everything about links are in ``pyredis.ports.machine``.
+``Log``, ``Persist`` and everything about links are in ``pyredis.base.interfaces.machine``.
 
 The driver must perform actions in order. A vote must be on disk before it is sent, or a restarted
 Sentinel could vote twice in one epoch. So the driver completes a ``Persist`` durably before it
@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from pyredis.ports.machine import Action as LinkAction
-from pyredis.ports.machine import Close, Connect, Decision, Log, Persist, Send
+from pyredis.base.interfaces.machine import Action as LinkAction
+from pyredis.base.interfaces.machine import Close, Connect, Decision, Log, Persist, Send
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.links import Connection

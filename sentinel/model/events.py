@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple
 
-from pyredis.ports.machine import Decision
+from pyredis.base.interfaces.machine import Decision
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.failover import Mode, State, Transition

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from pyredis.client.info import parse_info, select_fields
+from pyredis.protocol.client.info import parse_info, select_fields
 from pyredis.sentinel.model.settings import PORT_MAX
 
 _FIELDS: Final = select_fields(

@@ -12,10 +12,10 @@ the loss of the connection if that came first; it is None while nothing is outst
 a valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
 no use to clients, so it counts as silent.
 
-**Reconnecting.** A lost connection is reopened at once, then with backoff (``pyredis/timers.py``).
-At least ten attempts fit into ``down-after-milliseconds``, so that a server that restarts within
-that time does not become SDOWN. An open connection that stays silent is replaced after a while,
-because it may be half-open.
+**Reconnecting.** A lost connection is reopened at once, then with backoff
+(``pyredis/base/timers.py``). At least ten attempts fit into ``down-after-milliseconds``, so that a
+server that restarts within that time does not become SDOWN. An open connection that stays silent is
+replaced after a while, because it may be half-open.
 
 **Host names.** A link connects to IP addresses only, and tries those of a name in turn
 (``names.py``). The lookup is not part of a connection attempt, and silence counts from the end of
@@ -35,14 +35,14 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.client.replies import Failure, Reply, ReplyReader, Status
+from pyredis.base.timers import NEVER, SHORTEST_MS, next_retry_ms
 from pyredis.config.config import decode, encode
+from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, Status
 from pyredis.protocol.resp import encode_command
 from pyredis.sentinel.model.names import REFRESH_MS, RETRY_MS, canonical_ip
-from pyredis.timers import NEVER, SHORTEST_MS, next_retry_ms
 
 if TYPE_CHECKING:
-    from pyredis.ports.machine import Address
+    from pyredis.base.interfaces.machine import Address
     from pyredis.sentinel.model.actions import Outbox
     from pyredis.sentinel.model.names import Names, Waiter
     from pyredis.sentinel.model.settings import Periods

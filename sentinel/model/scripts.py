@@ -13,8 +13,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.actions import KillScript, RunScript, ScriptEnded, ScriptStarted
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.actions import Outbox

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from pyredis.ports.machine import Log
+from pyredis.base.interfaces.machine import Log
 from pyredis.sentinel.model.actions import Outbox, Publish
 from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.names import Names, canonical_ip
@@ -19,7 +19,7 @@ from pyredis.sentinel.model.settings import Periods, Settings
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from pyredis.ports.system import Rng
+    from pyredis.base.interfaces.system import Rng
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.instances import Node
 

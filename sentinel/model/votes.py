@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from pyredis import quorum
+from pyredis.base import quorum
 
 NO_CANDIDATE: Final = "*"  # in IS-MASTER-DOWN-BY-ADDR and its reply, in place of an ID
 EPOCH_CEILING: Final = 1 << 62  # half of the range of the protocol's integers

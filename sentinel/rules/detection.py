@@ -27,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.events import (
     ClearedOdown,
     ClearedSdown,
@@ -36,7 +37,6 @@ from pyredis.sentinel.model.events import (
 )
 from pyredis.sentinel.model.instances import Instance, Node, Peer
 from pyredis.sentinel.rules.replication_history import has_data
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

@@ -32,8 +32,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.client.replies import Failure, Reply
-from pyredis.quorum import majority
+from pyredis.base.quorum import majority
+from pyredis.base.timers import NEVER, next_retry_ms
+from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.sentinel.model.events import (
     AbortReason,
     ElectionScheduled,
@@ -48,7 +49,6 @@ from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, Vot
 from pyredis.sentinel.rules import epochs, node_commands, transitions
 from pyredis.sentinel.rules.detection import is_responsive
 from pyredis.sentinel.rules.selection import candidates
-from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

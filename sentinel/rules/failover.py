@@ -22,6 +22,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.events import (
     AbortReason,
@@ -37,7 +38,6 @@ from pyredis.sentinel.rules import election, epochs, node_commands, selection, t
 from pyredis.sentinel.rules.replication_history import is_own_replica
 from pyredis.sentinel.rules.selection import INFO_WAIT_MS, candidates, has_fresh_info
 from pyredis.sentinel.rules.switch import switch_primary
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

@@ -26,14 +26,14 @@ from functools import partial
 from itertools import combinations
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.events import ReplicaAdded, SwitchReason
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.names import is_ip
 from pyredis.sentinel.rules.switch import switch_primary
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
-    from pyredis.client.replies import Reply
+    from pyredis.protocol.client.replies import Reply
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.instances import Node
     from pyredis.sentinel.model.links import Link

@@ -21,15 +21,15 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.events import AbortReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.info import read
 from pyredis.sentinel.rules import election, failover, node_commands, transitions
 from pyredis.sentinel.rules.selection import INFO_WAIT_MS
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
-    from pyredis.client.replies import Reply
+    from pyredis.protocol.client.replies import Reply
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.votes import Tally
 

@@ -6,7 +6,7 @@ These rules always run, even in TILT mode (Redis: ``sentinelSendPeriodicCommands
   ``down-after-milliseconds``. So if a server dies just after a reply, its silence starts to count
   at most half of that time later.
 - INFO goes to each data node every ten seconds. While a change is expected, such as a new role or
-  a primary's first replicas, it is sent at once and then with backoff (``pyredis/timers.py``).
+  a primary's first replicas, it is sent at once and then with backoff (``pyredis/base/timers.py``).
 - A hello message goes to each member as soon as it is connected, and then every two seconds.
 
 Requests that are due close to a round of PINGs are sent with it, so both ends wake up only once.
@@ -21,12 +21,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pyredis.client.replies import Reply
+from pyredis.base.timers import NEVER, next_retry_ms
+from pyredis.protocol.client.replies import Reply
 from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.instances import DUE_NOW, Instance, Node, Peer, Reconf
 from pyredis.sentinel.model.links import HELLO_CHANNEL
 from pyredis.sentinel.rules import hello, identity, replication_history
-from pyredis.timers import NEVER, next_retry_ms
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

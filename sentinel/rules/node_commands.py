@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.client.replies import Failure
+from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel.model.events import ReconfigurationReason, ReconfigurationSent
 from pyredis.sentinel.rules.replication_history import is_own_replica
 

@@ -22,12 +22,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.quorum import majority
+from pyredis.base.quorum import majority
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.events import ReconfigurationReason
 from pyredis.sentinel.rules import node_commands
 from pyredis.sentinel.rules.election import RANK_DELAY_MS, rank
 from pyredis.sentinel.rules.replication_history import is_own_replica
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.rules.detection import detect_failures
 from pyredis.sentinel.rules.election import ask_peers, start_failover, watch_leader
@@ -20,7 +21,6 @@ from pyredis.sentinel.rules.failover import STATES
 from pyredis.sentinel.rules.manual_failover import OVERRIDES
 from pyredis.sentinel.rules.monitoring import maintain_links, send_info_and_hello, update_identities
 from pyredis.sentinel.rules.reconfigure import fix_servers
-from pyredis.timers import NEVER
 
 Rule = Callable[[Group, int], int]
 

@@ -14,10 +14,10 @@ import re
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from pyredis.base.quorum import majority
 from pyredis.config.config import encode
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import Error
-from pyredis.quorum import majority
 from pyredis.sentinel.model.events import MonitoringStarted
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.names import RETRY_MS, is_ip

@@ -14,20 +14,20 @@ from collections.abc import Iterable
 from functools import cache
 from typing import Final
 
-from pyredis.clients.session import Block
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.connection import acl, clients, connection, pubsub, tracking
 from pyredis.commands.help import help_reply
 from pyredis.commands.server import introspection, server
 from pyredis.config.config import decode, encode
+from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple
+from pyredis.protocol.specs.registry import Catalog, CommandGroup, Table, catalog_of
+from pyredis.protocol.specs.secrets import after_words
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.links import HELLO_CHANNEL
 from pyredis.sentinel.model.votes import NO_CANDIDATE
 from pyredis.sentinel.server import admin, explain, status
 from pyredis.sentinel.server.service import SentinelContext, Service
-from pyredis.specs.registry import Catalog, CommandGroup, Table, catalog_of
-from pyredis.specs.secrets import after_words
 
 command = CommandGroup("sentinel")
 

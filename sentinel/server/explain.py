@@ -10,6 +10,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
+from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
 from pyredis.sentinel.model.events import TiltReason
 from pyredis.sentinel.model.failover import Mode, State
@@ -23,7 +24,6 @@ from pyredis.sentinel.rules.detection import (
     is_demoted_without_successor,
 )
 from pyredis.sentinel.rules.selection import candidates, ranking
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group

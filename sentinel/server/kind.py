@@ -1,19 +1,19 @@
-"""Sentinel as a kind of server, for ``build_node`` (``pyredis/assembly.py``)."""
+"""Sentinel as a kind of server, for ``build_node`` (``pyredis/server/assembly.py``)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.assembly import NodeKind, Ports, StartError
 from pyredis.config.config import Config, LineError
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.commands import command_table
 from pyredis.sentinel.server.service import SentinelNode, Shell
+from pyredis.server.assembly import NodeKind, Ports, StartError
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Clock, Rng
     from pyredis.engine.engine import Engine
-    from pyredis.ports.system import Clock, Rng
     from pyredis.sentinel.model.shared import Environment
 
 PORT: Final = 26379

@@ -6,8 +6,6 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from pyredis.metrics.failovers import FailoverStats, Onset
-from pyredis.metrics.samples import Sample
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.events import (
     ClearedSdown,
@@ -24,9 +22,11 @@ from pyredis.sentinel.model.events import (
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.server.admin import check_quorum
 from pyredis.sentinel.server.status import primary_status
+from pyredis.server.metrics.failovers import FailoverStats, Onset
+from pyredis.server.metrics.samples import Sample
 
 if TYPE_CHECKING:
-    from pyredis.ports.machine import Decision
+    from pyredis.base.interfaces.machine import Decision
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.server.service import Service
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
+from pyredis.base.interfaces.machine import Persist
 from pyredis.config.config import encode
 from pyredis.config.file import Files, rewrite_file
 from pyredis.engine.hooks import BeforeReplyOrder
@@ -24,13 +25,12 @@ from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import NodeContext
 from pyredis.node.info import Section, lines_of
 from pyredis.node.node import Node
-from pyredis.ports.machine import Persist
 from pyredis.sentinel.model.actions import Exit, KillScript, Lines, Publish, Resolve, RunScript
 from pyredis.sentinel.server import status
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
     from pyredis.sentinel.machine import Event, Sentinel
 
 Save = Callable[[Lines], None]

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyredis.base.interfaces.machine import Send
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model.messages import MEET, Body, Header, Heartbeat, Message
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.model.slots import ALL, span
 from pyredis.cluster.rules import dispatch, members, roles
-from pyredis.ports.machine import Send
-from pyredis.timers import NEVER
 from tests.cluster.world import World
 
 A, B = span(0, 99), span(100, 199)

@@ -6,6 +6,8 @@ import struct
 
 import pytest
 
+from pyredis.base.interfaces.machine import Close
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import (
     DropKeys,
@@ -26,9 +28,7 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import span
 from pyredis.cluster.rules import claims, members, open_slots, roles, withholding
 from pyredis.cluster.server import admin
-from pyredis.ports.machine import Close
 from pyredis.protocol.resp import Error
-from pyredis.timers import NEVER
 from tests.cluster.rig import A, B, Rig
 
 # Claims

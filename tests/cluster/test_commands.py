@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.info import parse_info
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server import admin, status
+from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import Error, encode
 from tests.cluster.world import StubNode, World
 from tests.support import RealRedis, free_port, parse_reply

@@ -7,13 +7,13 @@ from random import Random
 
 import pytest
 
-from pyredis.clients.session import Session
+from pyredis.base.interfaces.machine import Address
 from pyredis.cluster.model.slots import ALL, slot_of, span
 from pyredis.cluster.server.migration.copying import SLICE_BYTES, Copy
 from pyredis.cluster.server.migration.wire import Frames
+from pyredis.data.keyspace.digest import data_digest
 from pyredis.engine.engine import Engine
-from pyredis.keyspace.digest import data_digest
-from pyredis.ports.machine import Address
+from pyredis.engine.sessions.session import Session
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, new_client
 

@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.interfaces.machine import Log
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model.actions import DeferWrites, DropKeys, PauseWrites, ResumeWrites, Switched
 from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.model.failover import ManualState, Stall
@@ -33,8 +35,6 @@ from pyredis.cluster.rules import (
     roles,
 )
 from pyredis.cluster.rules.redirects import Request, redirect, stable_slots
-from pyredis.ports.machine import Log
-from pyredis.timers import NEVER
 from tests.cluster.rig import A, B, C, Rig
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.base.interfaces.machine import Decision
 from pyredis.cluster.model import events
 from pyredis.cluster.model.events import ClaimReason, DownReason, Refusal, RoleReason
 from pyredis.cluster.model.messages import AUTH_REQUEST, PONG
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import claims, election, epochs, health
 from pyredis.cluster.server import admin
-from pyredis.ports.machine import Decision
 from tests.cluster.rig import B, Rig
 from tests.cluster.test_service import make_node
 from tests.cluster.world import World

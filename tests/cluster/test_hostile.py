@@ -6,11 +6,11 @@ from random import Random
 
 import pytest
 
+from pyredis.base.interfaces.machine import Received
 from pyredis.cluster.configuration import read, write
 from pyredis.cluster.model.messages import HOSTNAME, HUMAN_NAME, Gossip, text_extension
 from pyredis.cluster.model.packets import HEADER_BYTES, encode
 from pyredis.cluster.rules import gossip, heartbeats
-from pyredis.ports.machine import Received
 from tests.cluster.world import World
 
 PLACES = (range(10, 40), range(40, 80), range(2128, HEADER_BYTES), range(HEADER_BYTES, 1 << 16))

@@ -6,7 +6,7 @@ from random import Random
 
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.server import keys
-from pyredis.keyspace.keyspace import Keyspace
+from pyredis.data.keyspace.keyspace import Keyspace
 
 
 def test_the_slot_index_matches_the_keyspace() -> None:

@@ -10,10 +10,10 @@ from pyredis.lab.clients.client import missing_writes
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
 
 CLUSTER = "cluster 3 x 2\nconfig *: cluster-node-timeout 1000\n"
 

@@ -7,6 +7,7 @@ from typing import cast
 
 import pytest
 
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import availability, election
@@ -16,7 +17,6 @@ from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_S
-from pyredis.timers import NEVER
 from tests.cluster.test_lab import CLUSTER, run
 
 ERASED = "at 3s kill a1\nat 3s erase a1\nat 3100ms start a1\nat 4s repair\n"

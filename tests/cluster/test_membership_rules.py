@@ -6,6 +6,8 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.interfaces.machine import Address, Close, Connect, Connected, Lost, Received, Send
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import Deliver, DropData, ReplicateFrom, RoutesChanged
 from pyredis.cluster.model.failover import Stall
@@ -22,8 +24,6 @@ from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.rules import gossip, health, heartbeats, members
 from pyredis.cluster.server import admin
-from pyredis.ports.machine import Address, Close, Connect, Connected, Lost, Received, Send
-from pyredis.timers import NEVER
 from tests.cluster.rig import B, Rig
 
 # Gossip

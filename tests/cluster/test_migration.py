@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import redis
 
+from pyredis.base.interfaces.machine import Connected, Lost, Received
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import slot_of, span
 from pyredis.cluster.rules import epochs, manual_failover, roles
@@ -16,7 +17,6 @@ from pyredis.cluster.server.migration.tasks import State
 from pyredis.cluster.server.migration.wire import SNAPSHOT, chunk, eof
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.local import HOST
-from pyredis.ports.machine import Connected, Lost, Received
 from pyredis.protocol.resp import encode_command
 from tests.cluster.groups import nodes, settle
 from tests.cluster.test_service import add_known_node

@@ -11,7 +11,7 @@ from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.rules import internal
 from pyredis.cluster.server.migration import wire
 from pyredis.cluster.server.migration.component import FAILURES_MAX
-from pyredis.keyspace.digest import data_digest
+from pyredis.data.keyspace.digest import data_digest
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyredis.base.interfaces.machine import Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.server.migration import exporting, importing, wire
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, TRANSITIONS, State, Task
 from pyredis.config.config import Config
-from pyredis.ports.machine import Close, Connect, Connected, Lost, Received, Send, Tick
 from pyredis.protocol.resp import RequestReader
 
 STEP_MS = 100

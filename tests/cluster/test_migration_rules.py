@@ -9,6 +9,16 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.interfaces.machine import (
+    Address,
+    Close,
+    Connect,
+    Connected,
+    Lost,
+    Received,
+    Send,
+    Tick,
+)
 from pyredis.cluster.model.events import SlotMigrationAborted, SlotMigrationStarted
 from pyredis.cluster.model.slots import ALL, slot_of, tag_of
 from pyredis.cluster.server.migration import exporting, wire
@@ -25,16 +35,6 @@ from pyredis.cluster.server.migration.importing import Abandon, Claim, Expect, I
 from pyredis.cluster.server.migration.tasks import IMPORT, MIGRATE, State, Task
 from pyredis.cluster.server.migration.trimming import MARK, Trimmer
 from pyredis.config.config import Config
-from pyredis.ports.machine import (
-    Address,
-    Close,
-    Connect,
-    Connected,
-    Lost,
-    Received,
-    Send,
-    Tick,
-)
 from pyredis.protocol.resp import encode_command
 from tests.support import new_client
 

@@ -20,8 +20,8 @@ from redis.cluster import ClusterNode, RedisCluster
 from pyredis.cluster.server.process import InUseError, NodesFile, is_exposed
 from pyredis.local import HOST, StartError, free_cluster_port
 from pyredis.local.cluster import is_served
-from pyredis.net.listeners import Listener
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
+from pyredis.server.net.listeners import Listener
 from pyredis.tools.cli import main
 from tests.cluster.groups import cli, create, is_agreed, my_id, nodes, settle
 from tests.sentinel.groups import OURS, REDIS, Process, until

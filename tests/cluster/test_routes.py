@@ -13,6 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.rules import roles
@@ -21,9 +22,8 @@ from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.routes import Routes
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import Config
+from pyredis.data.keyspace.digest import data_digest
 from pyredis.engine.engine import Engine
-from pyredis.keyspace.digest import data_digest
-from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
 from tests.cluster.test_service import Shell
 from tests.support import EngineClient

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -7,6 +7,8 @@ from random import Random
 
 import pytest
 
+from pyredis.base.interfaces.machine import Send
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
@@ -17,8 +19,6 @@ from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
-from pyredis.ports.machine import Send
-from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode
 from tests.support import EngineClient, parse_reply
 

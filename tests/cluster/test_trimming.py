@@ -6,13 +6,13 @@ from random import Random
 
 import pytest
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.cluster.model.slots import ALL, describe, of, parse, slot_of, tag_of
 from pyredis.cluster.rules import roles
 from pyredis.cluster.rules.claims import accept
 from pyredis.cluster.server import keys
 from pyredis.cluster.server.migration.trimming import MARK, Trimmer
 from pyredis.cluster.server.service import ClusterNode
-from pyredis.ports.system import ManualClock
 from tests.cluster.test_service import add_known_node, make_node
 from tests.support import EngineClient
 

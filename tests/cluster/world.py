@@ -18,6 +18,18 @@ from collections.abc import Callable, Iterable
 from random import Random
 from typing import Any
 
+from pyredis.base.interfaces.machine import (
+    Accepted,
+    Address,
+    Close,
+    Connect,
+    Connected,
+    Log,
+    Lost,
+    Received,
+    Send,
+    Tick,
+)
 from pyredis.cluster.machine import Machine
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import (
@@ -35,18 +47,6 @@ from pyredis.cluster.rules import members, roles
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server.admin import set_config_epoch
 from pyredis.config.config import Config
-from pyredis.ports.machine import (
-    Accepted,
-    Address,
-    Close,
-    Connect,
-    Connected,
-    Log,
-    Lost,
-    Received,
-    Send,
-    Tick,
-)
 
 TICK = Tick()
 

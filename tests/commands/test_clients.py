@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.ports.machine import Address
+from pyredis.base.interfaces.machine import Address
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, NullArray, ReplyError, Twin
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.base.version import REDIS_VERSION
 from pyredis.protocol.resp import encode_command
-from pyredis.version import REDIS_VERSION
 from tests.support import EngineClient, RealRedis, ReplyError, Twin, WireClient, new_client
 
 HELLO_KEYS = [b"server", b"version", b"proto", b"id", b"mode", b"role", b"modules"]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.keyspace.lazyfree import LazyFree
-from pyredis.ports.system import ManualClock
+from pyredis.base.interfaces.system import ManualClock
+from pyredis.data.keyspace.lazyfree import LazyFree
 from tests.support import EngineClient, Twin
 from tests.support.observe import Observer
 
@@ -62,7 +62,7 @@ def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
     client("MSET", *(word for n in range(5000) for word in (n, n)))
     lazyfree = client.engine.lazyfree
     monkeypatch.setattr(lazyfree, "_clock", SlowClock())
-    monkeypatch.setattr("pyredis.keyspace.lazyfree._BULK_MAX", 100)
+    monkeypatch.setattr("pyredis.data.keyspace.lazyfree._BULK_MAX", 100)
     return lazyfree
 
 

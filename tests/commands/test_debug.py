@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.commands.server.debug import table_slots
-from pyredis.ports.host import Host
+from pyredis.engine.host import Host
 from tests.support import EngineClient, Node, NullArray, Twin, new_client
 from tests.support.group import Group
 

@@ -11,7 +11,7 @@ from compat.differential import differences, undefined
 from compat.replies import Incomplete, parse
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command
-from pyredis.specs.registry import Entry
+from pyredis.protocol.specs.registry import Entry
 from tests.support import ROOT, EngineClient, RealRedis, new_client
 
 ENTRIES = list(command_table().all())

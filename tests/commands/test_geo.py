@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.types import geohash
-from pyredis.types.geohash import Box, Circle
+from pyredis.data.structures import geohash
+from pyredis.data.structures.geohash import Box, Circle
 from tests.support import EngineClient, Twin
 from tests.support.observe import Observer
 

@@ -12,7 +12,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from pyredis.types.hashes import Hash
+from pyredis.data.structures.hashes import Hash
 from tests.support import EngineClient, Listener, Twin, new_client
 
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.types import hll
+from pyredis.data.structures import hll
 from tests.support import EngineClient, ReplyError, Twin, new_client
 from tests.support.observe import Observer
 

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.datatypes.registry import type_of
-from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
-from pyredis.types.sets import Set
-from pyredis.types.zset import ZSet
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.lists import List
+from pyredis.data.structures.sets import Set
+from pyredis.data.structures.zset import ZSet
 from tests.support import EngineClient, Twin, new_client
 from tests.support.observe import Observer
 

@@ -16,10 +16,10 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from pyredis.codec import listpack
-from pyredis.keyspace.unit import UNWATCHED
-from pyredis.types import lists as module
-from pyredis.types.lists import List, entry_bytes
+from pyredis.data.codec import listpack
+from pyredis.data.keyspace.unit import UNWATCHED
+from pyredis.data.structures import lists as module
+from pyredis.data.structures.lists import List, entry_bytes
 from tests.support import EngineClient, Listener, NullArray, ReplyError, Twin, new_client
 
 values = st.sampled_from([b"", b"a", b"b", b"-1", b"127", b"x" * 70, b"y" * 900])

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pyredis.process.host import ProcessHost
+from pyredis.server.process.host import ProcessHost
 from tests.support import EngineClient, Node, RealRedis, Twin, WireClient, free_port
 from tests.support.observe import Observer
 

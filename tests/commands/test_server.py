@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.version import REDIS_VERSION
+from pyredis.base.version import REDIS_VERSION
 from tests.support import EngineClient, Node, Twin, new_client
 
 

@@ -13,7 +13,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from pyredis.types.sets import (
+from pyredis.data.structures.sets import (
     HASHTABLE,
     INTSET,
     LISTPACK,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.types.streams import Stream
+from pyredis.data.structures.streams import Stream
 from tests.support import EngineClient
 from tests.support.observe import Observer
 

@@ -11,10 +11,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
-from pyredis.types import stream_groups as module
-from pyredis.types.stream_groups import Consumer, Group, Nack, Pending
-from pyredis.types.stream_ids import format_id
-from pyredis.types.streams import Node, Stream
+from pyredis.data.structures import stream_groups as module
+from pyredis.data.structures.stream_groups import Consumer, Group, Nack, Pending
+from pyredis.data.structures.stream_ids import format_id
+from pyredis.data.structures.streams import Node, Stream
 from tests.support import EngineClient, Twin
 from tests.support.observe import Observer
 

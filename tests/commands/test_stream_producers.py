@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
 from tests.support import EngineClient, new_client
 from tests.support.group import Group, Member
 from tests.support.observe import Observer

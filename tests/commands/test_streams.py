@@ -10,8 +10,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
-from pyredis.types import streams
-from pyredis.types.streams import Stream
+from pyredis.data.structures import streams
+from pyredis.data.structures.streams import Stream
 from tests.support import EngineClient, ReplyError, Twin, new_client
 from tests.support.observe import Observer
 

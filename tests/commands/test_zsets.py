@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.types.zset import ZSet
+from pyredis.data.structures.zset import ZSet
 from tests.support import EngineClient, Listener, NullArray, ReplyError, Twin, new_client
 
 A_TO_D = ("1", "a", "2", "b", "3", "c", "4", "d")

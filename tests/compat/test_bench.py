@@ -20,7 +20,7 @@ from bench.sections import aof, latency, memory
 from bench.servers import Target, parse_status
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command
-from pyredis.specs.releases import RELEASES
+from pyredis.protocol.specs.releases import RELEASES
 from tests.support import new_client
 
 HEADER = (

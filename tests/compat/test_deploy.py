@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from compat.deploy.defects import DEFECTS
-from pyredis.version import VERSION
+from pyredis.base.version import VERSION
 from tests.support import ROOT
 
 DEPLOY = ROOT / "deploy"

@@ -10,8 +10,8 @@ from typing import Any, Final
 import pytest
 
 from pyredis.commands.table import command_table
-from pyredis.inmemory.disk import SimDisk
-from pyredis.specs.registry import Table
+from pyredis.protocol.specs.registry import Table
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support.simserver import SimServer
 
 OTHERS: Final = {

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pyredis.clients.session import Session
+from pyredis.engine.sessions.session import Session
 from tests.support import EngineClient, new_client
 from tests.support.group import Group
 

@@ -9,15 +9,15 @@ from collections.abc import Callable
 
 import pytest
 
-from pyredis.inmemory.disk import SimDisk
-from pyredis.net.connection import Connection
-from pyredis.net.poller import READABLE
-from pyredis.net.server import Server
-from pyredis.net.startup import load_data
+from pyredis.base.interfaces.machine import Address, Received
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.persistence.loading import LoadError
-from pyredis.ports.machine import Address, Received
 from pyredis.protocol.resp import encode_command
+from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.net.connection import Connection
+from pyredis.server.net.poller import READABLE
+from pyredis.server.net.server import Server
+from pyredis.server.net.startup import load_data
 from tests.support.group import Group, Member
 from tests.support.simserver import SimServer
 

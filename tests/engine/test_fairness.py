@@ -7,11 +7,11 @@ import socket
 
 import pytest
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
-from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, Node, to_argv
 

@@ -23,16 +23,16 @@ from typing import Any, Final
 import pytest
 
 import pyredis
+from pyredis.base.interfaces.system import SystemClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.engine.hotpath import serve
-from pyredis.inmemory.disk import SimDisk
-from pyredis.net.server import Server
 from pyredis.node.node import DataNode
-from pyredis.ports.system import SystemClock
 from pyredis.protocol.resp import encode_command
-from pyredis.specs.registry import Table
+from pyredis.protocol.specs.registry import Table
+from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.net.server import Server
 from tests.support import EngineClient, Listener, free_port, new_client
 from tests.support.simserver import SimServer
 
@@ -50,9 +50,9 @@ DUE = {
 
 BEYOND: Final = (
     "/engine/jobs.py:JobRunner.",  # the outermost exception handler
-    "/keyspace/database.py:",  # a command that fails mid-update leaves partial changes
-    "/keyspace/access.py:",
-    "/types/",
+    "/data/keyspace/database.py:",  # a command that fails mid-update leaves partial changes
+    "/data/keyspace/access.py:",
+    "/data/structures/",
     "/engine/engine.py:Engine.begin_batch",  # called by the I/O layer: see the second test
     "/engine/hotpath.py:serve",
     "/engine/engine.py:Engine.take_output",

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.clients.session import Session
 from pyredis.engine import general
 from pyredis.engine.hotpath import reraise, serve
+from pyredis.engine.sessions.session import Session
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, new_client
 

@@ -7,7 +7,7 @@ import gc
 import pytest
 
 from pyredis.commands.table import command_table
-from pyredis.inmemory.disk import SimDisk
+from pyredis.server.inmemory.disk import SimDisk
 from tests.soak.leaks import DATA, failing
 from tests.support.simserver import SimServer
 

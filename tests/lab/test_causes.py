@@ -16,8 +16,8 @@ from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.clients.client import LEDGER
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.runner import KINDS
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import KINDS
 from pyredis.lab.world.world import US_PER_S
 from pyredis.replication.failover import Failover
 from pyredis.sentinel.model.group import Group

@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
+from pyredis.base.interfaces.system import ChildEnd, Report
 from pyredis.lab.nodes.children import SimChildren
 from pyredis.lab.world.storage import NodeDisk
 from pyredis.lab.world.world import US_PER_S, World
-from pyredis.ports.system import ChildEnd, Report
 
 
 class Parent:

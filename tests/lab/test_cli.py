@@ -10,8 +10,8 @@ import pytest
 from pyredis.lab.cli import SHIPPED, main
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.run.report import MIN_SEEDS
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 from pyredis.lab.world.trace import Trace, read_trace
 from pyredis.tools.cli import main as pyredis
 

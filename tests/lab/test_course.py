@@ -23,9 +23,9 @@ from pyredis.lab.course.experiments import (
 )
 from pyredis.lab.course.library import find, installed
 from pyredis.lab.exercises.model import CATALOG
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
 from tests.support import ROOT
 
 LESSONS, PITFALLS = installed("lesson"), installed("pitfall")

@@ -10,10 +10,10 @@ import pytest
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import SHIPPED, main
 from pyredis.lab.compare import ASCII_BARS, Measurement, chart, statistics
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"

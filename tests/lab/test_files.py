@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from pyredis.inmemory.disk import SimOutput
 from pyredis.lab.world.files import SimFiles
+from pyredis.server.inmemory.disk import SimOutput
 
 PATH = "/etc/a.conf"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.keyspace.digest import data_digest
+from pyredis.data.keyspace.digest import data_digest
 from pyredis.lab.checks.fingerprint import fingerprint
 from tests.support import EngineClient, new_client
 

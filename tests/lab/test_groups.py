@@ -7,10 +7,10 @@ import pytest
 from pyredis.lab.run.safeguards import Safeguard, without
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.lab.simulator import Runner
 from pyredis.sentinel.model.votes import Vote, why_refused
 
 GROUP = """\

@@ -11,15 +11,7 @@ from typing import Any, cast
 
 import pytest
 
-from pyredis.lab.cli import main
-from pyredis.lab.clients.client import Load
-from pyredis.lab.live import probe
-from pyredis.lab.live.hub import HUB_VARIABLE, Directory, Hub, Report, Routes, probed
-from pyredis.lab.live.links import BLOCKED, FaultyLinks
-from pyredis.lab.live.recorder import LiveRecorder
-from pyredis.lab.story import format as story_format
-from pyredis.lab.story.summary import causes, states_at
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Close,
     Connect,
     Connected,
@@ -30,7 +22,15 @@ from pyredis.ports.machine import (
     Resume,
     Send,
 )
-from pyredis.system import IS_LINUX
+from pyredis.base.system import IS_LINUX
+from pyredis.lab.cli import main
+from pyredis.lab.clients.client import Load
+from pyredis.lab.live import probe
+from pyredis.lab.live.hub import HUB_VARIABLE, Directory, Hub, Report, Routes, probed
+from pyredis.lab.live.links import BLOCKED, FaultyLinks
+from pyredis.lab.live.recorder import LiveRecorder
+from pyredis.lab.story import format as story_format
+from pyredis.lab.story.summary import causes, states_at
 
 
 class Wire:

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.interfaces.system import Output
 from pyredis.engine.jobs import JobRunner
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.run.campaign import random_scenario
@@ -20,7 +21,6 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.clock import SimClock
 from pyredis.persistence.aof.feed import AofFeed
-from pyredis.ports.system import Output
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.history import History
 from pyredis.replication.primary import Primary

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.replies import NO_ANSWER, Reply
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.client.replies import NO_ANSWER, Reply
 
 
 class Lab:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.client.replies import ReplyReader
+from pyredis.base.interfaces.machine import Close, Connect, Connected, Event, Lost, Received, Send
 from pyredis.lab.nodes.links import SimLinks
 from pyredis.lab.nodes.node import OnReply, ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, World
-from pyredis.ports.machine import Close, Connect, Connected, Event, Lost, Received, Send
+from pyredis.protocol.client.replies import ReplyReader
 
 WATCHER_PORT = 26379
 

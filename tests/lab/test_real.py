@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.client.replies import Failure
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cli import main
 from pyredis.lab.real.addresses import PORT, RealAddresses
@@ -21,6 +20,7 @@ from pyredis.lab.real.run import RealRun, Setup, run_real
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Record, Trace
+from pyredis.protocol.client.replies import Failure
 from tests.support import REDIS_SERVER
 
 PATIENCE_S = 30

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from pyredis.lab.cli import main
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import LiveRecording, record
 from pyredis.lab.web import editing
 from pyredis.lab.web.api import Experiment, Sandbox

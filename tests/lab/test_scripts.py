@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 
 
 @pytest.fixture(autouse=True)

@@ -7,10 +7,10 @@ import pytest
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.run.shrink import Shrinker, signature
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
 
 TEXT = """\
 nodes a b c d

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\nend 4s\n"
 

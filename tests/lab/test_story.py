@@ -12,18 +12,18 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.interfaces.machine import Decision
 from pyredis.cluster.model import events as cluster_events
 from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.server.explain import Wait
 from pyredis.lab.cli import SHIPPED, main
-from pyredis.lab.runner import KINDS, Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.conditions import failover_conditions
 from pyredis.lab.story.decisions import MAJOR, TEMPLATES
 from pyredis.lab.story.format import Event, Story, StoryError, dumps, loads
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import causes, explain, states_at
-from pyredis.ports.machine import Decision
 from pyredis.sentinel.model import events as sentinel_events
 from pyredis.sentinel.server.explain import Requirement
 

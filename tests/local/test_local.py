@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pyredis import local
-from pyredis.client.blocking import ResponseError, TransportError, is_listening
 from pyredis.local import Node, State, layout
+from pyredis.protocol.client.blocking import ResponseError, TransportError, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, read_line
 
 

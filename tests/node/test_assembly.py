@@ -10,7 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.assembly import (
+from pyredis.base.interfaces.system import Disk, ManualClock
+from pyredis.config.config import Config
+from pyredis.config.file import CommandLine
+from pyredis.server.assembly import (
     DataKind,
     Ports,
     StartError,
@@ -18,13 +21,10 @@ from pyredis.assembly import (
     load_and_start,
     load_config,
 )
-from pyredis.config.config import Config
-from pyredis.config.file import CommandLine
-from pyredis.inmemory.children import InlineChildren
-from pyredis.inmemory.disk import SimDisk
-from pyredis.inmemory.files import MemoryFiles
-from pyredis.ports.system import Disk, ManualClock
-from pyredis.process.disk import Directory
+from pyredis.server.inmemory.children import InlineChildren
+from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.inmemory.files import MemoryFiles
+from pyredis.server.process.disk import Directory
 from tests.support import EngineClient
 
 PATH = "/etc/redis.conf"
@@ -99,13 +99,13 @@ def test_the_output_of_an_inline_job_is_read_in_later_batches() -> None:
 @pytest.mark.parametrize(
     ("module", "unwanted"),
     [
-        ("pyredis.assembly", {"pyredis.sentinel", "pyredis.cluster"}),
+        ("pyredis.server.assembly", {"pyredis.sentinel", "pyredis.cluster"}),
         ("pyredis.sentinel.server.kind", {"pyredis.cluster"}),
         ("pyredis.cluster.server.kind", {"pyredis.sentinel"}),
     ],
 )
 def test_nothing_of_the_process_is_imported(module: str, unwanted: set[str]) -> None:
-    program = f"import sys, {module}; pyredis.assembly.DataKind.table(); print(*sys.modules)"
+    program = f"import sys, {module}; pyredis.server.assembly.DataKind.table(); print(*sys.modules)"
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    process = {"asyncio", "fcntl", "resource", "pyredis.process", "pyredis.net"}
+    process = {"asyncio", "fcntl", "resource", "pyredis.server.process", "pyredis.server.net"}
     assert not (process | unwanted).intersection(imported)

@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from pyredis.client.info import parse_info
+from pyredis.protocol.client.info import parse_info
 from tests.support import EngineClient, new_client
 
 COUNTS = {

@@ -10,7 +10,8 @@ import asyncio
 import random
 import sys
 
-from pyredis.assembly import NodeKind, Ports
+from pyredis.base.interfaces.machine import Action, Connect, Connected, Event, Received, Send
+from pyredis.base.interfaces.system import SystemClock
 from pyredis.commands.connection import connection
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
@@ -19,12 +20,11 @@ from pyredis.lab.nodes.program import EngineProgram
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
-from pyredis.net.server import Server
 from pyredis.node.context import NodeContext
 from pyredis.node.node import Node
-from pyredis.ports.machine import Action, Connect, Connected, Event, Received, Send
-from pyredis.ports.system import SystemClock
-from pyredis.specs.registry import CommandGroup, Table
+from pyredis.protocol.specs.registry import CommandGroup, Table
+from pyredis.server.assembly import NodeKind, Ports
+from pyredis.server.net.server import Server
 from tests.support import free_port
 
 ANSWERS = [b"+PONG\r\n", b"$1\r\nb\r\n"]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.base.version import REDIS_VERSION
 from pyredis.node.info import human_bytes, percentile_us
 from pyredis.node.rates import Rate
-from pyredis.version import REDIS_VERSION
 from tests.support import EngineClient, Node, Twin, new_client
 
 NEWER = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyredis.defects import traceback_lines
+from pyredis.base.defects import traceback_lines
 
 
 def failing(hidden: bool) -> str:

@@ -16,9 +16,9 @@ from typing import Any, Final
 import redis
 import trustme
 
-from pyredis.client.blocking import Target
 from pyredis.local import HOST, Node, Program, free_cluster_port, free_port
 from pyredis.local.cluster import is_served
+from pyredis.protocol.client.blocking import Target
 from tests.cluster.groups import settle
 from tests.sentinel.groups import DATA, NAME, OURS, SENTINELS, Process, until
 from tests.support import ROOT, ReplyError

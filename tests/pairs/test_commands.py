@@ -13,7 +13,7 @@ from typing import Final
 import pytest
 
 from compat.differential.generate import Template
-from pyredis.specs.registry import Entry
+from pyredis.protocol.specs.registry import Entry
 from tests.cluster.test_routes import start as cluster_node
 from tests.sentinel.test_commands import NAME, new_sentinel
 from tests.support import EngineClient, new_client

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.inmemory.disk import SimDisk
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support.disks import safe_bytes
 from tests.support.simlog import (
     FOLDER,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
 from pyredis.persistence.aof.commands import write
 from pyredis.persistence.aof.syntax import AofReader
 from tests.support import EngineClient, ReplyError, Twin

@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.inmemory.disk import SimDisk
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.persistence.aof.syntax import AofReader
-from pyredis.ports.system import ManualClock
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import RealRedis
 from tests.support.samples import VALUES
 from tests.support.simserver import SimServer

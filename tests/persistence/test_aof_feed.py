@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.inmemory.disk import SimDisk
 from pyredis.protocol.resp import encode_command
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support.disks import safe_bytes
 from tests.support.simlog import info, names
 from tests.support.simserver import SimServer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 
-from pyredis.inmemory.disk import PowerCut, SimDisk
+from pyredis.server.inmemory.disk import PowerCut, SimDisk
 from tests.support.simlog import (
     FOLDER,
     SET_A,

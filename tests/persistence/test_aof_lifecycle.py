@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.protocol.resp import encode_command
+from pyredis.server.inmemory.disk import SimDisk
 from tests.scripting.test_scripting import PassingClock
 from tests.support.disks import safe_bytes
 from tests.support.samples import VALUES

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.inmemory.disk import SimDisk, SimInput
 from pyredis.persistence.loading import LoadError
 from pyredis.protocol.resp import encode_command
+from pyredis.server.inmemory.disk import SimDisk, SimInput
 from tests.support.simlog import (
     FOLDER,
     SET_A,

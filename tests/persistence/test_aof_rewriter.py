@@ -9,7 +9,7 @@ import random
 import pytest
 
 from pyredis.commands.table import command_table
-from pyredis.inmemory.disk import PowerCut, SimDisk
+from pyredis.server.inmemory.disk import PowerCut, SimDisk
 from tests.support.simlog import (
     SCHEDULED,
     STARTED,

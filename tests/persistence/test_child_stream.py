@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pyredis.ports.system import ChildEnd, Report, StreamJob, Write
-from pyredis.process.children import ForkedChildren
+from pyredis.base.interfaces.system import ChildEnd, Report, StreamJob, Write
+from pyredis.server.process.children import ForkedChildren
 from tests.support import ROOT
 
 PIPE_BYTES = 1 << 20
@@ -164,7 +164,7 @@ def test_a_fork_that_fails_leaves_no_pipe_open(
 
 _SERVER = """
 import os, select, sys
-from pyredis.process.children import ForkedChildren
+from pyredis.server.process.children import ForkedChildren
 
 def job(process_id, report, write):
     while True:

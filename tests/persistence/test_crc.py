@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from pyredis.codec.crc import crc64, table_crc64
+from pyredis.data.codec.crc import crc64, table_crc64
 
 
 def test_table_gives_the_check_value_of_redis() -> None:

@@ -7,11 +7,11 @@ import random
 
 import pytest
 
-from pyredis.codec import listpack
-from pyredis.codec.encoding import Encoder
-from pyredis.codec.legacy import decode_ziplist
-from pyredis.codec.lzf import decompress
-from pyredis.codec.repeated import LOOSE, Layout
+from pyredis.data.codec import listpack
+from pyredis.data.codec.encoding import Encoder
+from pyredis.data.codec.legacy import decode_ziplist
+from pyredis.data.codec.lzf import decompress
+from pyredis.data.codec.repeated import LOOSE, Layout
 from tests.soak.fuzz_restore import costs_too_much, lines_of, mutant, read
 from tests.support import new_client
 from tests.support.payloads import (

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.inmemory.disk import PowerCut, SimDisk
-from pyredis.ports.system import Disk
-from pyredis.process.disk import Directory
+from pyredis.base.interfaces.system import Disk
+from pyredis.server.inmemory.disk import PowerCut, SimDisk
+from pyredis.server.process.disk import Directory
 from tests.support.disks import safe_bytes
 
 

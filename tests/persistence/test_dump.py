@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.codec.crc import crc64
-from pyredis.inmemory.disk import SimDisk
+from pyredis.data.codec.crc import crc64
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, Listener, Twin, new_client
 from tests.support.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS
 from tests.support.simserver import SimServer

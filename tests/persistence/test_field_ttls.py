@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.codec.encoding import Encoder, Source
 from pyredis.config.config import Config
-from pyredis.datatypes.registry import type_of
+from pyredis.data.codec.encoding import Encoder, Source
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.structures.hashes import Hash
 from pyredis.persistence.rdb.values import decode_value
-from pyredis.types.hashes import Hash
 from tests.support import EngineClient, new_client
 
 LIMITS = Config()

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.saver import RdbFile
-from pyredis.process.disk import Directory
 from pyredis.protocol.resp import encode_command
+from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.process.disk import Directory
 from tests.persistence.test_saver import Server, loading_server
 from tests.support.group import Group, Member
 from tests.support.simserver import SimServer

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.codec.encoding import encode_length
 from pyredis.config.config import Config
+from pyredis.data.codec.encoding import encode_length
 from pyredis.persistence.rdb.dataset import Dataset, load
 from pyredis.persistence.rdb.format import RdbError, UnreadableError
 from pyredis.persistence.rdb.reader import Reader

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from pyredis.codec.crc import crc64
 from pyredis.config.config import Config
-from pyredis.datatypes.registry import type_of
+from pyredis.data.codec.crc import crc64
+from pyredis.data.datatypes.registry import type_of
 from pyredis.persistence.rdb.dataset import load
-from pyredis.tools.rdb_view import plain_text
+from pyredis.tools.files.rdb_view import plain_text
 
 X65 = "78" * 65
 LATE_MS = 9_000_000_000_000

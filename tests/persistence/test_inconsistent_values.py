@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pyredis.config.config import Config
-from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.rdb.dataset import load
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, new_client
 from tests.support.payloads import file, group, intset, node, packed, seal, stream
 from tests.support.simserver import SimServer

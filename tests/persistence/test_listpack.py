@@ -8,14 +8,14 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pyredis.codec import listpack
-from pyredis.codec.legacy import (
+from pyredis.data.codec import listpack
+from pyredis.data.codec.legacy import (
     decode_intset,
     decode_ziplist,
     decode_zipmap,
     encode_intset,
 )
-from pyredis.types.lists import entry_bytes
+from pyredis.data.structures.lists import entry_bytes
 from tests.support.samples import EDGES, SIZES
 
 int64s = st.integers(-(1 << 63), (1 << 63) - 1)

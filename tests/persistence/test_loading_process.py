@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.info import parse_info
+from pyredis.protocol.client.info import parse_info
 from tests.support import Node, RealRedis, WireClient
 from tests.support.processes import info, real, running, until
 

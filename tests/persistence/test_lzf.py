@@ -9,8 +9,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pyredis.codec.lzf import compress, decompress, python_compress, python_decompress
-from pyredis.compiling import portable_sizes
+from pyredis.base.compiling import portable_sizes
+from pyredis.data.codec.lzf import compress, decompress, python_compress, python_decompress
 
 texts = st.one_of(
     st.binary(max_size=300),

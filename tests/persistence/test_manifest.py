@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.inmemory.disk import SimDisk
 from pyredis.persistence.aof.manifest import (
     AofFile,
     Manifest,
@@ -17,6 +16,7 @@ from pyredis.persistence.aof.manifest import (
     decode,
     load,
 )
+from pyredis.server.inmemory.disk import SimDisk
 
 NAME = "appendonly.aof"
 FULL = (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.inmemory.disk import SimOutput
 from pyredis.persistence.aof import syntax as aof_load
+from pyredis.server.inmemory.disk import SimOutput
 from tests.soak import powerloss
 
 CHUNK = 50

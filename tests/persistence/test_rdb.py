@@ -13,13 +13,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.codec.crc import crc64
-from pyredis.codec.encoding import Encoder, Source, Truncated, encode_length
 from pyredis.config.config import Config
-from pyredis.datatypes.packed import unpacked
-from pyredis.inmemory.disk import SimDisk
-from pyredis.keyspace.digest import data_digest
-from pyredis.keyspace.keyspace import Keyspace
+from pyredis.data.codec.crc import crc64
+from pyredis.data.codec.encoding import Encoder, Source, Truncated, encode_length
+from pyredis.data.datatypes.packed import unpacked
+from pyredis.data.keyspace.digest import data_digest
+from pyredis.data.keyspace.keyspace import Keyspace
 from pyredis.persistence.rdb.dataset import Dataset, Loader, load
 from pyredis.persistence.rdb.format import (
     Aux,
@@ -36,6 +35,7 @@ from pyredis.persistence.rdb.format import (
 )
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.persistence.rdb.writer import AccessData, Options, write
+from pyredis.server.inmemory.disk import SimDisk
 from tests.persistence.test_listpack import ziplist
 from tests.support import EngineClient, RealRedis, new_client
 from tests.support.samples import VALUES

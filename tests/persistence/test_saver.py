@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.info import parse_info
-from pyredis.inmemory.disk import SimDisk
+from pyredis.base.interfaces.system import ChildEnd, Report
+from pyredis.base.system.linux import private_dirty_bytes
+from pyredis.base.version import REDIS_VERSION
 from pyredis.persistence.loading import LoadError
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
-from pyredis.ports.system import ChildEnd, Report
-from pyredis.process.children import ForkedChildren
-from pyredis.process.disk import Directory
-from pyredis.system.linux import private_dirty_bytes
-from pyredis.version import REDIS_VERSION
+from pyredis.protocol.client.info import parse_info
+from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.process.children import ForkedChildren
+from pyredis.server.process.disk import Directory
 from tests.support import EngineClient, RealRedis, new_client
 from tests.support.disks import InlineChildren, MemoryDisk
 from tests.support.simserver import SimServer

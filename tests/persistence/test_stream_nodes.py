@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.codec import listpack
 from pyredis.config.config import Config
-from pyredis.datatypes import streams_rdb
+from pyredis.data.codec import listpack
+from pyredis.data.datatypes import streams_rdb
 from pyredis.persistence.rdb import payload
 from tests.support import new_client
 from tests.support.payloads import raw_id, seal, string

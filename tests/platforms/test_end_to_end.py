@@ -19,11 +19,11 @@ from pathlib import Path
 import pytest
 
 from pyredis import local, testing
-from pyredis.client.blocking import Client, Target, TransportError
-from pyredis.client.replies import Failure
+from pyredis.base.system import UNAVAILABLE_DIRECTIVES, processes
 from pyredis.local import wait_until
 from pyredis.local.ports import can_bind
-from pyredis.system import UNAVAILABLE_DIRECTIVES, processes
+from pyredis.protocol.client.blocking import Client, Target, TransportError
+from pyredis.protocol.client.replies import Failure
 
 pytestmark = pytest.mark.slow
 

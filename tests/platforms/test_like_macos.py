@@ -12,8 +12,8 @@ import sys
 import pytest
 
 from pyredis import local
-from pyredis.client.replies import Failure
-from pyredis.system import files, usage
+from pyredis.base.system import files, usage
+from pyredis.protocol.client.replies import Failure
 
 LIKE_MACOS = """
 import asyncio, builtins, runpy, select, sys

@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from pyredis.base.interfaces.system import ChildEnd, Report, Write
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
-from pyredis.ports.system import ChildEnd, Report, Write
-from pyredis.process.threaded import ThreadedChildren
+from pyredis.server.process.threaded import ThreadedChildren
 from tests.support import EngineClient
 
 BEFORE = (

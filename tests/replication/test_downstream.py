@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.ports.machine import Address
+from pyredis.base.interfaces.machine import Address
 from pyredis.replication.attached_replica import AttachedReplica, Phase
 from tests.support import new_node
 

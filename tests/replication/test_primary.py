@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.clients.session import Session
+from pyredis.engine.sessions.session import Session
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.primary import PING
 from tests.replication.helpers import (

@@ -18,9 +18,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pyredis.net.connection import Connection
-from pyredis.net.server import enable_nagle
-from pyredis.ports.machine import Address
+from pyredis.base.interfaces.machine import Address
+from pyredis.server.net.connection import Connection
+from pyredis.server.net.server import enable_nagle
 from tests.support import free_port, new_node
 from tests.support.world import HOST, Load, Server, World, wait_until
 

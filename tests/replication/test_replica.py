@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Address,
     Close,
     Connect,

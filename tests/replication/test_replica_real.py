@@ -9,8 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from pyredis.client.info import parse_info
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Close,
     Connect,
     Connected,
@@ -22,6 +21,7 @@ from pyredis.ports.machine import (
     Send,
     Tick,
 )
+from pyredis.protocol.client.info import parse_info
 from pyredis.replication.outcomes import (
     Continue,
     Failed,

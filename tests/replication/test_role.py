@@ -7,7 +7,7 @@ import itertools
 import pytest
 
 from pyredis.config.file import rewrite
-from pyredis.datatypes.lists import ListType
+from pyredis.data.datatypes.lists import ListType
 from pyredis.persistence.rdb import writer
 from pyredis.protocol.resp import encode_command
 from tests.replication.helpers import (

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.commands.table import command_table
-from pyredis.datatypes.lists import ListType
+from pyredis.data.datatypes.lists import ListType
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.divergence import MARKER, Divergence
 from tests.support import new_client

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyredis.inmemory.disk import SimDisk
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, Twin
 from tests.support.group import Group
 from tests.support.simserver import SimServer

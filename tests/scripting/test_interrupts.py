@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.ports.system import ManualClock
+from pyredis.base.interfaces.system import ManualClock
 from tests.support import EngineClient, Listener, new_client
 
 LOOP = "while true do end"

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.info import parse_info
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
-from pyredis.ports.system import ManualClock
+from pyredis.protocol.client.info import parse_info
 from tests.support import ROOT, EngineClient, Listener, Node, Twin, new_client, new_node
 
 KILLED = b"ERR Script killed by user with SCRIPT KILL..."

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from pyredis import local
-from pyredis.client.blocking import CONNECTION_LOST, Target
 from pyredis.local import GROUP_NAME, HOST, Node, Program, free_port, wait_until
+from pyredis.protocol.client.blocking import CONNECTION_LOST, Target
 from tests.support import WireClient
 
 OURS: Final = "ours"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from pyredis.ports.machine import Decision
+from pyredis.base.interfaces.machine import Decision
 from pyredis.protocol.resp import RequestReader
 from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.group import Group

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.lab.simulator import Runner
 
 _COMMON = """
 config *: repl-diskless-sync-delay 0

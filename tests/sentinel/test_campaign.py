@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.lab.simulator import Runner
 
 FOUND = {
     # The primary follows b, and no Sentinel has seen why.

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.local import free_port
-from pyredis.ports.system import ManualClock
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.commands import command_table

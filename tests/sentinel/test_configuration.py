@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
 from pyredis.local import free_port
-from pyredis.ports.system import ManualClock
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.configuration import write

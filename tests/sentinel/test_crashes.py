@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.client.replies import Reply
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import World
+from pyredis.protocol.client.replies import Reply
 from tests.support import ROOT
 
 

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.replies import Failure
+from pyredis.base.timers import NEVER
+from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel.model.events import SwitchReason, VoteReceived
 from pyredis.sentinel.model.failover import State
 from pyredis.sentinel.model.links import PENDING_MAX
@@ -15,7 +16,6 @@ from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import detection, election, hello
 from pyredis.sentinel.rules.hello import Hello
 from pyredis.sentinel.rules.switch import switch_primary
-from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 
 ASK = "SENTINEL is-master-down-by-addr"

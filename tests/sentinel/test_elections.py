@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.replies import Failure
+from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.instances import Reconf
 from pyredis.sentinel.model.votes import EPOCH_CEILING

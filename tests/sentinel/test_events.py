@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from pyredis.ports.machine import Decision
+from pyredis.base.interfaces.machine import Decision
 from pyredis.sentinel.model import events
 from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReason, SwitchReason
 from pyredis.sentinel.model.failover import Mode, State, Transition

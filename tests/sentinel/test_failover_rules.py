@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.replies import Failure
+from pyredis.base.timers import NEVER
+from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.events import Ineligibility
@@ -23,7 +24,6 @@ from pyredis.sentinel.rules import (
 from pyredis.sentinel.rules.replication_history import DataEvidence
 from pyredis.sentinel.rules.timer import run_failover
 from pyredis.sentinel.server import admin
-from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 
 EXTERNAL = ("10.9.9.9", 1)

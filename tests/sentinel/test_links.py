@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
-from pyredis.ports.machine import Address, Close, Connect, Send
+from pyredis.base.interfaces.machine import Address, Close, Connect, Send
 from pyredis.protocol.resp import RequestReader
 from pyredis.sentinel.model.actions import Outbox
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, Link

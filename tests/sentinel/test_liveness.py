@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.lab.simulator import Runner
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.rules import election, reconfigure
 

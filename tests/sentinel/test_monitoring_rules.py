@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.client.replies import Failure, Status
-from pyredis.ports.machine import Close, Connect, Tick
+from pyredis.base.interfaces.machine import Close, Connect, Tick
+from pyredis.base.timers import NEVER
+from pyredis.protocol.client.replies import Failure, Status
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model import names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
@@ -17,7 +18,6 @@ from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_
 from pyredis.sentinel.rules import election, hello, identity, monitoring, node_commands
 from pyredis.sentinel.rules.switch import switch_primary
 from pyredis.sentinel.server import admin
-from pyredis.timers import NEVER
 from tests.sentinel.rig import Rig, address
 from tests.sentinel.test_links import LinkHarness
 from tests.sentinel.world import NAME

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pyredis.client.info import parse_pairs
 from pyredis.config.config import Config
 from pyredis.config.file import FatalConfigError
 from pyredis.local import HOST, free_port
-from pyredis.programs.launch import launch, load_config
+from pyredis.protocol.client.info import parse_pairs
 from pyredis.sentinel.server.process import Environment, SentinelProcess
+from pyredis.server.launch import launch, load_config
 from tests.sentinel.groups import (
     DATA,
     NAME,

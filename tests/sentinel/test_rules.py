@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.ports.machine import Log, Tick
+from pyredis.base.interfaces.machine import Log, Tick
+from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.events import Ineligibility
@@ -20,7 +21,6 @@ from pyredis.sentinel.rules.selection import candidates, sort_key, why_ineligibl
 from pyredis.sentinel.server.admin import failover, find, reset, set_options
 from pyredis.sentinel.server.explain import why
 from pyredis.sentinel.server.status import flags
-from pyredis.timers import NEVER, next_retry_ms
 from tests.sentinel.test_failover import names, ready
 from tests.sentinel.world import NAME, SentinelHost, World
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.ports.machine import Received, Tick
+from pyredis.base.interfaces.machine import Received, Tick
 from pyredis.protocol.resp import encode_command
 from pyredis.sentinel import configuration
 from pyredis.sentinel.machine import SAVE_DELAY_MS

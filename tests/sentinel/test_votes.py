@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyredis.quorum import is_split, majority, winner
+from pyredis.base.quorum import is_split, majority, winner
 from pyredis.sentinel.model.votes import Refusal, Vote, why_refused
 
 

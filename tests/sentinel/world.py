@@ -18,8 +18,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from pyredis.config.config import SentinelLine
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Address,
     Close,
     Connect,
@@ -32,6 +31,7 @@ from pyredis.ports.machine import (
     Send,
     Tick,
 )
+from pyredis.config.config import SentinelLine
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error, RequestReader, Simple, encode
 from pyredis.sentinel.machine import Sentinel

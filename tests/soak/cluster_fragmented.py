@@ -18,9 +18,9 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from pyredis.client.blocking import Connection
 from pyredis.cluster.model.slots import SLOTS
 from pyredis.local.cluster import is_served
+from pyredis.protocol.client.blocking import Connection
 from tests.cluster.groups import knows, my_id, nodes
 from tests.sentinel.groups import OURS, REDIS, Process, until
 from tests.support import REDIS_SERVER

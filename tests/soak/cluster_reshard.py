@@ -26,10 +26,10 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from pyredis.client.blocking import ClientError, Target
 from pyredis.cluster.model.slots import members, slot_of
 from pyredis.local import HOST, Shard, WaitTimeoutError
 from pyredis.local.cluster import is_served, is_synced
+from pyredis.protocol.client.blocking import ClientError, Target
 from pyredis.protocol.resp import encode_command
 from pyredis.tools.cluster.doctor import Inspector, examine
 from pyredis.tools.cluster.open_slots import Step, diagnose

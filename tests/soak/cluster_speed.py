@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.runner import Runner, reduced_gc
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner, reduced_gc
 
 SCENARIO = """\
 cluster 3 x 2

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 
 from bench.servers import cpu_time_s
 from pyredis.protocol.resp import encode_command
-from pyredis.specs.registry import Entry
+from pyredis.protocol.specs.registry import Entry
 from tests.support import WireClient
 from tests.support.hostile import SERVED_SLOTS, Input, case, populate, targets
 from tests.support.world import Server, wait_until

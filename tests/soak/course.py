@@ -18,8 +18,8 @@ from pathlib import Path
 from pyredis.lab.course.document import Document
 from pyredis.lab.course.experiments import check_document, scenario_text
 from pyredis.lab.course.library import installed
-from pyredis.lab.runner import Runner, reduced_gc
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner, reduced_gc
 from tests.soak.real_scenarios import judge
 
 

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from pyredis.lab.exercises.grading import grade
 from pyredis.lab.exercises.model import CaseExercise, find_exercise
-from pyredis.lab.runner import reduced_gc
+from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.page import render_page
 from tests.lab.exercises.answers import ANSWERS
 

@@ -14,8 +14,8 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 
+from pyredis.base.interfaces.machine import Address
 from pyredis.engine.engine import Engine
-from pyredis.ports.machine import Address
 from pyredis.protocol.resp import encode_command
 from tests.support import Incomplete, new_node, parse_reply
 

@@ -16,9 +16,9 @@ import sys
 import time
 from pathlib import Path
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
-from pyredis.ports.system import ManualClock
 from pyredis.scripting import sandbox
 from tests.support import EngineClient, new_node
 

@@ -17,8 +17,8 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, Final
 
-from pyredis.codec import listpack
 from pyredis.config.config import Config
+from pyredis.data.codec import listpack
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.persistence.rdb.payload import restore
 from tests.persistence.test_golden_rdb import GOLDEN

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pyredis.commands.table import command_table
 from pyredis.config.config import TABLE
 from pyredis.protocol.resp import encode_command
-from pyredis.specs.registry import Table
+from pyredis.protocol.specs.registry import Table
 from tests.support import Node, WireClient, to_argv
 
 Request = tuple[str | int, ...]

@@ -26,11 +26,11 @@ import sys
 import time
 from typing import Any
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.commands.table import command_table
-from pyredis.inmemory.disk import PowerCut, SimDisk
-from pyredis.keyspace.digest import data_digest
-from pyredis.ports.system import ManualClock
-from pyredis.specs.registry import Table
+from pyredis.data.keyspace.digest import data_digest
+from pyredis.protocol.specs.registry import Table
+from pyredis.server.inmemory.disk import PowerCut, SimDisk
 from tests.support import EngineClient, new_client
 from tests.support.simserver import SimServer
 

@@ -9,7 +9,7 @@ import argparse
 import sys
 from typing import Any
 
-from pyredis.lab.runner import reduced_gc
+from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.worker import Worker
 from tests.support.browser import chromium, serve_sandbox, wait_for_run, watched_page

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import time
 
-from pyredis.lab.runner import Runner, reduced_gc
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
+from pyredis.lab.simulator import Runner, reduced_gc
 
 SCENARIO = """\
 nodes a b c

@@ -16,8 +16,8 @@ from typing import Any
 
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.cli import main as lab
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
 from tests.support.browser import chromium, serve_directory, watched_page
 

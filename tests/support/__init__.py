@@ -24,14 +24,14 @@ from compat.wire import Status as Status
 from compat.wire import WireClient as WireClient
 from compat.wire import parse_reply as parse_reply
 from pyredis import local
-from pyredis.client.blocking import is_listening
-from pyredis.client.blocking import to_argv as to_argv
+from pyredis.base.interfaces.machine import Address
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.engine.engine import Engine
 from pyredis.local import free_port as free_port
 from pyredis.node.node import DataNode
 from pyredis.node.node import Node as AnyNode
-from pyredis.ports.machine import Address
-from pyredis.ports.system import ManualClock
+from pyredis.protocol.client.blocking import is_listening
+from pyredis.protocol.client.blocking import to_argv as to_argv
 from pyredis.protocol.resp import RequestReader, encode_command
 
 REDIS_SERVER = shutil.which("redis-server")

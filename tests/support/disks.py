@@ -6,8 +6,8 @@ import errno
 import os
 from collections.abc import Callable
 
-from pyredis.inmemory.disk import SimDisk
-from pyredis.ports.system import ChildEnd, ChildReport, Job, StreamJob
+from pyredis.base.interfaces.system import ChildEnd, ChildReport, Job, StreamJob
+from pyredis.server.inmemory.disk import SimDisk
 
 
 def safe_bytes(disk: SimDisk, name: str) -> bytes:

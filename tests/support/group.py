@@ -16,15 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from pyredis.client.info import parse_info
-from pyredis.clients.session import Session
-from pyredis.commands.table import command_table
-from pyredis.config.config import Config
-from pyredis.config.kinds import PrimaryAddress
-from pyredis.engine.engine import Engine
-from pyredis.inmemory.disk import SimDisk
-from pyredis.node.node import DataNode
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Action,
     Address,
     Connect,
@@ -36,9 +28,17 @@ from pyredis.ports.machine import (
     Resume,
     Send,
 )
-from pyredis.ports.system import ManualClock
+from pyredis.base.interfaces.system import ManualClock
+from pyredis.commands.table import command_table
+from pyredis.config.config import Config
+from pyredis.config.kinds import PrimaryAddress
+from pyredis.engine.engine import Engine
+from pyredis.engine.sessions.session import Session
+from pyredis.node.node import DataNode
+from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.role import Replication
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import parse_reply, to_argv
 from tests.support.disks import InlineChildren
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyredis.keyspace.unit import Argv
+from pyredis.data.keyspace.unit import Argv
 from tests.support import EngineClient, Listener
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyredis.codec import listpack
-from pyredis.codec.crc import crc64
-from pyredis.codec.encoding import encode_length
+from pyredis.data.codec import listpack
+from pyredis.data.codec.crc import crc64
+from pyredis.data.codec.encoding import encode_length
 
 TIME_MS = 1_700_000_000_000
 _TIME = TIME_MS.to_bytes(8, "little")

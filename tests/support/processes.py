@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pyredis.client.info import parse_info
 from pyredis.local import wait_until
+from pyredis.protocol.client.info import parse_info
 from tests.support import Node, RealRedis, WireClient
 from tests.support.samples import VALUES
 

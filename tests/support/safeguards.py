@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.run.kinds import DeploymentKind
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 
 
 def assert_needed(kind: DeploymentKind, name: str, check: str) -> None:

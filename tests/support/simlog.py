@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyredis.client.info import parse_info
-from pyredis.inmemory.disk import SimDisk
-from pyredis.keyspace.digest import data_digest
+from pyredis.data.keyspace.digest import data_digest
+from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support.simserver import SimServer
 
 FOLDER = "appendonlydir/"

@@ -6,14 +6,14 @@ import random
 from collections.abc import Callable
 from typing import Any
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
-from pyredis.inmemory.disk import SimDisk
 from pyredis.node.node import DataNode
-from pyredis.ports.system import ManualClock
 from pyredis.protocol.resp import encode_command
-from pyredis.specs.registry import Table
+from pyredis.protocol.specs.registry import Table
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, to_argv
 from tests.support.disks import InlineChildren
 

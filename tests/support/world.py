@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from pyredis import local
-from pyredis.client.info import parse_info
+from pyredis.protocol.client.info import parse_info
 from tests.support import WireClient
 
 HOST = "127.0.0.1"

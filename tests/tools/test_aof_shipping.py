@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyredis.protocol.resp import encode_command
-from pyredis.tools import aof_shipping
+from pyredis.tools.backup import aof_shipping
 from pyredis.tools.console import ToolError
 
 pytestmark = pytest.mark.needs("rclone")

@@ -16,13 +16,13 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pyredis.client.blocking import Target
 from pyredis.persistence.aof.manifest import Manifest, decode
-from pyredis.tools.backup import LISTING, backups, node_name, restore
-from pyredis.tools.check_aof import AOF_FOLDER
+from pyredis.protocol.client.blocking import Target
+from pyredis.tools.backup.backups import LISTING, backups, node_name, restore
+from pyredis.tools.backup.folder_users import find_folder_user
 from pyredis.tools.cli import main
 from pyredis.tools.console import ToolError
-from pyredis.tools.folder_users import find_folder_user
+from pyredis.tools.files.check_aof import AOF_FOLDER
 from tests.support import Node, RealRedis, WireClient, free_port
 from tests.support.processes import info, until
 
@@ -193,7 +193,7 @@ def test_backup_survives_a_concurrent_aof_rewrite(
         read.append(decode(text))
         return read[-1]
 
-    monkeypatch.setattr("pyredis.tools.backup.decode", slow)
+    monkeypatch.setattr("pyredis.tools.backup.backups.decode", slow)
     assert run("create", store, "--port", node.port) == 0
     assert len(read) == 2
     assert read[0].parts != read[1].parts
@@ -269,7 +269,7 @@ def test_node_that_cannot_be_inspected_blocks_a_restore(
     The node may be in a container, so any such directory could be its own.
     """
     target = Target(port=7000)
-    monkeypatch.setattr("pyredis.tools.folder_users.is_listening", lambda target: True)
+    monkeypatch.setattr("pyredis.tools.backup.folder_users.is_listening", lambda target: True)
     for there, has_files, expected in (
         (str(tmp_path), False, "The node at 127.0.0.1:7000"),
         ("/", False, ""),
@@ -280,7 +280,9 @@ def test_node_that_cannot_be_inspected_blocks_a_restore(
             "Perhaps the node at 127.0.0.1:7000 (set REDISCLI_AUTH to let this tool ask it)",
         ),
     ):
-        monkeypatch.setattr("pyredis.tools.folder_users._folder_of", lambda target, is_=there: is_)
+        monkeypatch.setattr(
+            "pyredis.tools.backup.folder_users._folder_of", lambda target, is_=there: is_
+        )
         if has_files:
             (tmp_path / "dump.rdb").touch()
         assert find_folder_user(str(tmp_path), target) == expected
@@ -379,7 +381,7 @@ def test_a_restore_that_fails_at_any_move_keeps_the_old_data(
             if fails:
                 raise error
 
-        monkeypatch.setattr("pyredis.tools.backup.rename", rename)
+        monkeypatch.setattr("pyredis.tools.backup.backups.rename", rename)
         restore(backups(str(store))[0], str(folder), force=True, from_rdb=True, emit=print)
 
     busy = OSError(errno.EBUSY, "busy")

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.codec.crc import crc64
-from pyredis.codec.module_data import module_name
+from pyredis.data.codec.crc import crc64
+from pyredis.data.codec.module_data import module_name
 from pyredis.tools.cli import main
 from pyredis.tools.console import Progress, format_size, format_table, printable
 from tests.support import RealRedis

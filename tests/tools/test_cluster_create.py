@@ -14,8 +14,8 @@ import redis
 import trustme
 
 from pyredis import local
-from pyredis.client.blocking import ResponseError, Target
 from pyredis.cluster.model.slots import ALL, describe, span, tag_of
+from pyredis.protocol.client.blocking import ResponseError, Target
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
 from pyredis.tools.cluster import create

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 import pytest
 
 from pyredis import local
-from pyredis.client.blocking import Client, Target
+from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools.cli import main
 from pyredis.tools.doctor import discovery
 from pyredis.tools.doctor.checks import examine

@@ -15,7 +15,7 @@ import pytest
 from pyredis.persistence.aof.syntax import AofReader
 from pyredis.persistence.rdb.writer import write
 from pyredis.tools.cli import main
-from pyredis.tools.rdb_commands import Salvage
+from pyredis.tools.files.rdb_commands import Salvage
 from tests.support import EngineClient, ReplyError, new_client
 from tests.tools.test_check_rdb import SMALL
 

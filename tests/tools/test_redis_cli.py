@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from pyredis import testing
-from pyredis.client.blocking import Target
-from pyredis.client.replies import ReplyReader
+from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.replies import ReplyReader
 from pyredis.tools.cli import main
 from pyredis.tools.redis_cli.prompt import completions, hint
 from pyredis.tools.redis_cli.reply_format import pretty, raw

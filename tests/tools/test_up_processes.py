@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.client.blocking import Client, Target
+from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools import cli
 from tests.sentinel.groups import until
 from tests.support import REDIS_SERVER, ROOT

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.client.blocking import Client, Target
 from pyredis.local import HOST, PYREDIS, SentinelGroup, free_port
+from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools import why
 from pyredis.tools.cli import main
 from tests.cluster.groups import knows, my_id, nodes, place

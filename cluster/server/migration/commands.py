@@ -15,7 +15,7 @@ from pyredis.cluster.server.migration.component import FOREIGN
 from pyredis.cluster.server.migration.tasks import IMPORT
 from pyredis.commands.args import integer
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, Table
+from pyredis.protocol.specs.registry import CommandGroup, Table
 
 if TYPE_CHECKING:
     from collections.abc import Callable

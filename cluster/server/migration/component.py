@@ -21,10 +21,10 @@ from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.base.interfaces.machine import Event
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.server.service import Service
-    from pyredis.ports.machine import Event
+    from pyredis.engine.sessions.session import Session
 
 RETRY_MS: Final = 1000
 """The longest wait after a failed attempt. The actual wait is random, from half of it."""

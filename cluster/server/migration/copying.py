@@ -29,18 +29,18 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model.slots import SLOTS, slot_of
 from pyredis.cluster.server import keys
 from pyredis.cluster.server.migration.wire import CHUNK_MAX_BYTES, chunk
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.structures.strings import STRING_TYPES
 from pyredis.persistence.rdb import payload
 from pyredis.protocol.pipelines import parse, rows
 from pyredis.protocol.resp import RequestReader, encode_command
-from pyredis.specs.keys import FIRST, find_keys
-from pyredis.types.strings import STRING_TYPES
+from pyredis.protocol.specs.keys import FIRST, find_keys
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
+    from pyredis.data.keyspace.database import Value
     from pyredis.engine.engine import Engine
-    from pyredis.keyspace.database import Value
 
 ROUNDS_MAX: Final = 3
 LARGE_ELEMENTS: Final = 2000  # DUMP and RESTORE of that many take a few milliseconds

@@ -23,11 +23,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from pyredis.base.interfaces.machine import Close, Connect, Connected, Event, Lost, Received, Send
 from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.model.slots import describe
 from pyredis.cluster.server.migration import wire
 from pyredis.cluster.server.migration.tasks import State, Task
-from pyredis.ports.machine import Close, Connect, Connected, Event, Lost, Received, Send
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:

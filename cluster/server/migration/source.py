@@ -19,9 +19,9 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from pyredis.clients.session import Session
     from pyredis.cluster.server.migration.tasks import Task
     from pyredis.cluster.server.service import Service
+    from pyredis.engine.sessions.session import Session
 
 SLICE_MIN_NS: Final = 2_000_000
 SLICE_MAX_NS: Final = 25_000_000

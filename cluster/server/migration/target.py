@@ -9,21 +9,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.interfaces.machine import Address, Close, Connect, Send
 from pyredis.cluster.model.events import SlotMigrationDecision
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import epochs, internal
 from pyredis.cluster.server.migration import importing
 from pyredis.cluster.server.migration.tasks import State
-from pyredis.ports.machine import Address, Close, Connect, Send
 from pyredis.replication.attached_replica import Phase
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from pyredis.clients.session import Session
+    from pyredis.base.interfaces.machine import Action, Event
     from pyredis.cluster.server.migration.tasks import Task
     from pyredis.cluster.server.service import Service
-    from pyredis.ports.machine import Action, Event
+    from pyredis.engine.sessions.session import Session
 
 _FEED_BYTES: Final = 32768
 

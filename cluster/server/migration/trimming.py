@@ -33,8 +33,8 @@ from pyredis.engine.hooks import TimerOrder
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from pyredis.data.keyspace.database import Database
     from pyredis.engine.engine import Engine
-    from pyredis.keyspace.database import Database
 
 SLICE_NS: Final = 1_000_000
 PAGE_KEYS: Final = 50  # keys examined between two readings of the clock

@@ -1,7 +1,8 @@
 """The ACL command: inspecting and changing users and their permissions at run time.
 
-`pyredis.acl.rules` interprets the rules, and `pyredis.acl.enforcer` applies changes to connected
-clients. Arguments that could reveal user names or passwords are redacted in the slow log.
+`pyredis.engine.acl.rules` interprets the rules, and `pyredis.engine.acl.enforcer` applies changes
+to connected clients. Arguments that could reveal user names or passwords are redacted in the slow
+log.
 """
 
 from __future__ import annotations
@@ -9,20 +10,20 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from pyredis.acl.enforcer import denial_text
-from pyredis.acl.log import AclLogEntry
-from pyredis.acl.rules import CATEGORIES, Selector
-from pyredis.acl.user import User
-from pyredis.acl.users import DEFAULT, AclError
 from pyredis.commands.args import c_string, integer, subcommand_error
 from pyredis.commands.help import help_reply
 from pyredis.config.kinds import encode
+from pyredis.engine.acl.enforcer import denial_text
+from pyredis.engine.acl.log import AclLogEntry
+from pyredis.engine.acl.rules import CATEGORIES, Selector
+from pyredis.engine.acl.user import User
+from pyredis.engine.acl.users import DEFAULT, AclError
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import OK, Error, Reply, SetReply
-from pyredis.specs.families import FAMILIES
-from pyredis.specs.registry import CommandGroup, Entry
-from pyredis.specs.secrets import all_from, of_request
+from pyredis.protocol.specs.families import FAMILIES
+from pyredis.protocol.specs.registry import CommandGroup, Entry
+from pyredis.protocol.specs.secrets import all_from, of_request
 
 command = CommandGroup("server")
 

@@ -11,10 +11,10 @@ from collections.abc import Callable, Sequence
 from itertools import filterfalse
 from typing import Final
 
-from pyredis.clients.description import flags
-from pyredis.clients.session import Session
 from pyredis.commands.args import INT64_MAX, canonical_integer, integer, integer_in, syntax_error
 from pyredis.config.kinds import decode
+from pyredis.engine.sessions.description import flags
+from pyredis.engine.sessions.session import Session
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import Error
 

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from pyredis.clients.session import REPLY_OFF, REPLY_ON, REPLY_SKIP_NEXT, Session
 from pyredis.commands.args import INT64_MAX, integer, subcommand_error, syntax_error
 from pyredis.commands.connection.client_filters import has_filter, matching
 from pyredis.commands.connection.connection import check_name
 from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
+from pyredis.engine.sessions.session import REPLY_OFF, REPLY_ON, REPLY_SKIP_NEXT, Session
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Verbatim
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("connection", acl="connection")
 

@@ -1,7 +1,7 @@
 """Connection commands: PING, ECHO, AUTH, HELLO, QUIT, RESET and SELECT.
 
-Authentication is delegated to `pyredis.acl.enforcer`. Passwords are redacted in MONITOR output and
-in the slow log.
+Authentication is delegated to `pyredis.engine.acl.enforcer`. Passwords are redacted in MONITOR
+output and in the slow log.
 """
 
 from __future__ import annotations
@@ -10,17 +10,17 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from pyredis.acl.users import DEFAULT
-from pyredis.clients.session import REPLY_ON, REPLY_SKIP
 from pyredis.commands.args import INT64_MAX, INT64_MIN, integer_in, syntax_error
 from pyredis.commands.server.modules import modules_of
 from pyredis.config import kinds
+from pyredis.engine.acl.users import DEFAULT
 from pyredis.engine.context import Context
+from pyredis.engine.sessions.session import REPLY_ON, REPLY_SKIP
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import OK, PONG, Error, Reply, Simple, Wire, encode
-from pyredis.specs.registry import CommandGroup
-from pyredis.specs.releases import Release
-from pyredis.specs.secrets import after_words, all_from
+from pyredis.protocol.specs.registry import CommandGroup
+from pyredis.protocol.specs.releases import Release
+from pyredis.protocol.specs.secrets import after_words, all_from
 
 command = CommandGroup("connection", acl="connection")
 

@@ -12,14 +12,14 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Final
 
-from pyredis.clients.session import Session
 from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
 from pyredis.engine.gates import set_subscriber_gates
+from pyredis.engine.sessions.session import Session
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import Error, PushReply, Replies, Reply
-from pyredis.specs.registry import CommandGroup, first, span
+from pyredis.protocol.specs.registry import CommandGroup, first, span
 
 command = CommandGroup("pubsub")
 

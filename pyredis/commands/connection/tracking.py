@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import NoReturn
 
-from pyredis.clients.tracking import Mode, Tracker
 from pyredis.commands.args import integer, syntax_error
+from pyredis.data.structures.prefixes import Prefixes
 from pyredis.engine.context import Context
+from pyredis.engine.sessions.tracking import Mode, Tracker
 from pyredis.protocol.resp import OK, Error, Reply, SetReply
-from pyredis.specs.registry import CommandGroup
-from pyredis.types.prefixes import Prefixes
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("connection", acl="connection")
 

@@ -26,7 +26,7 @@ from pyredis.protocol.resp import (
     Wire,
     encode_into,
 )
-from pyredis.specs.registry import CommandGroup, span
+from pyredis.protocol.specs.registry import CommandGroup, span
 
 command = CommandGroup("transactions", acl="transaction")
 

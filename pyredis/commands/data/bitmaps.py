@@ -32,7 +32,7 @@ from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.strings import editable
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.registry import CommandGroup, first, span
+from pyredis.protocol.specs.registry import CommandGroup, first, span
 
 command = CommandGroup("bitmap", acl="bitmap")
 

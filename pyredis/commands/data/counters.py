@@ -25,8 +25,9 @@ from pyredis.commands.args import (
     syntax_error,
 )
 from pyredis.commands.data.strings import delete_instead, expiry_ms, is_past
+from pyredis.data.keyspace.database import WRONGTYPE, Database
+from pyredis.data.structures.strings import STRING_TYPES, RawInteger
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE, Database
 from pyredis.protocol.doubles import (
     LONG_DOUBLE_MAX,
     LongDouble,
@@ -35,8 +36,7 @@ from pyredis.protocol.doubles import (
     parse_long_double,
 )
 from pyredis.protocol.resp import Error, Reply, Wire
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.strings import STRING_TYPES, RawInteger
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("string", acl="string")
 

@@ -12,14 +12,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyredis.clients.session import Block
 from pyredis.commands.args import integer_in, syntax_error
 from pyredis.commands.data.keys import DB_OUT_OF_RANGE, INT_MAX, INT_MIN
+from pyredis.data.keyspace.database import Database
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import Database
+from pyredis.engine.sessions.session import Block
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("server", acl="keyspace dangerous")
 

@@ -15,7 +15,7 @@ from pyredis.node.context import NodeContext
 from pyredis.persistence.rdb import payload as payloads
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, first
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("generic", acl="keyspace")
 

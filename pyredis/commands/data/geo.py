@@ -1,8 +1,8 @@
 """Geospatial commands: sorted sets whose scores encode positions on Earth.
 
 A geospatial index is an ordinary sorted set. GEOADD runs, and is propagated, as a ZADD;
-``pyredis.types.geohash`` defines the scores. GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS
-commands differ only in their arguments, which are all parsed into a ``_Query``.
+``pyredis.data.structures.geohash`` defines the scores. GEOSEARCH, GEOSEARCHSTORE and the older
+GEORADIUS commands differ only in their arguments, which are all parsed into a ``_Query``.
 
 As in Valkey, GEOSEARCH and GEOSEARCHSTORE also take ``BYPOLYGON num-vertices longitude latitude
 ...`` in place of a center and a shape. Distances are then in meters from the mean of the vertices.
@@ -24,12 +24,12 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.args import double, integer, syntax_error
 from pyredis.commands.data.zsets import zadd
+from pyredis.data.structures import geohash
+from pyredis.data.structures.geohash import Box, Circle, Found, Polygon, Position, Shape
+from pyredis.data.structures.zset import ZSet
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import NULL_ARRAY, Double, Error, Reply
-from pyredis.specs.registry import CommandGroup, after, first
-from pyredis.types import geohash
-from pyredis.types.geohash import Box, Circle, Found, Polygon, Position, Shape
-from pyredis.types.zset import ZSet
+from pyredis.protocol.specs.registry import CommandGroup, after, first
 
 command = CommandGroup("geo", acl="geo")
 

@@ -21,11 +21,11 @@ from __future__ import annotations
 from typing import Final
 
 from pyredis.commands.data.hash_ttl_args import Request, parse_expire, parse_fields, time_ms
+from pyredis.data.keyspace.field_expiry import remove_expired
+from pyredis.data.structures.hashes import Hash
 from pyredis.engine.context import Context
-from pyredis.keyspace.field_expiry import remove_expired
 from pyredis.protocol.resp import Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.hashes import Hash
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("hash", acl="hash")
 

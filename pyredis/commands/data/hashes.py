@@ -1,14 +1,14 @@
 """Hash commands.
 
-The handlers look up keys, record changes and build replies; `pyredis.types.hashes` stores the
-fields and tracks the encoding. A missing key behaves as an empty hash. Numbers are stored as the
-text that Redis would print.
+The handlers look up keys, record changes and build replies; `pyredis.data.structures.hashes` stores
+the fields and tracks the encoding. A missing key behaves as an empty hash. Numbers are stored as
+the text that Redis would print.
 
 HINCRBYFLOAT is propagated as an HSET of its result, so that replicas cannot round differently, or
 as HSETEX KEEPTTL if the field has a TTL.
 
-Field TTLs are set in ``hash_ttl.py`` and checked by `pyredis.keyspace.field_expiry`. A command that
-names an expired field deletes it; a command that lists the hash skips it. HSET and HDEL do not
+Field TTLs are set in ``hash_ttl.py`` and checked by `pyredis.data.keyspace.field_expiry`. A command
+that names an expired field deletes it; a command that lists the hash skips it. HSET and HDEL do not
 check: as in Redis, they overwrite or remove the field and count it as having existed.
 """
 
@@ -18,14 +18,14 @@ from typing import Final
 
 from pyredis.commands.args import INT64_MAX, INT64_MIN, NOT_FLOAT, integer, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
+from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.keyspace.field_expiry import remove_expired, sampled, unexpired, visible
+from pyredis.data.structures.hashes import Hash
 from pyredis.engine.context import Context
 from pyredis.engine.limits import cap_reply_elements
-from pyredis.keyspace.database import WRONGTYPE
-from pyredis.keyspace.field_expiry import remove_expired, sampled, unexpired, visible
 from pyredis.protocol.doubles import add_long_doubles, format_long_double, parse_long_double
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.hashes import Hash
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("hash", acl="hash")
 

@@ -1,9 +1,9 @@
 """HyperLogLog commands: estimating the number of distinct elements without storing them.
 
-The values are strings; ``pyredis.types.hll`` has the format and the arithmetic. A value caches its
-last estimate until it changes, so PFCOUNT of a single key may modify it. That modification is
-propagated and affects WATCH, but it sends no keyspace event, and PFCOUNT is still allowed where
-writes are refused.
+The values are strings; ``pyredis.data.structures.hll`` has the format and the arithmetic. A value
+caches its last estimate until it changes, so PFCOUNT of a single key may modify it. That
+modification is propagated and affects WATCH, but it sends no keyspace event, and PFCOUNT is still
+allowed where writes are refused.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Final
 
 from pyredis.commands.args import c_string
 from pyredis.commands.data.strings import editable
+from pyredis.data.keyspace.database import WRONGTYPE, Value
+from pyredis.data.structures import hll
+from pyredis.data.structures.strings import STRING_TYPES
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE, Value
 from pyredis.protocol.resp import OK, Error, Reply, Simple
-from pyredis.specs.registry import CommandGroup, first, span
-from pyredis.types import hll
-from pyredis.types.strings import STRING_TYPES
+from pyredis.protocol.specs.registry import CommandGroup, first, span
 
 command = CommandGroup("hyperloglog", acl="hyperloglog")
 

@@ -14,12 +14,12 @@ from typing import Final
 
 from pyredis.commands.args import NO_SUCH_KEY, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.keyspace.database import Database
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import Database
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import OK, Error, Reply, Simple
-from pyredis.specs.registry import CommandGroup, first, span
+from pyredis.protocol.specs.registry import CommandGroup, first, span
 
 command = CommandGroup("generic", acl="keyspace")
 

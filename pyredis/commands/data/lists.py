@@ -1,7 +1,8 @@
 """List commands, including the blocking ones.
 
-*Left* is the head, index 0; *right* is the tail, index -1. ``pyredis.types.lists`` has the data
-structure and its two encodings. ``fill`` is ``list-max-listpack-size``, the limit between them.
+*Left* is the head, index 0; *right* is the tail, index -1. ``pyredis.data.structures.lists`` has
+the data structure and its two encodings. ``fill`` is ``list-max-listpack-size``, the limit between
+them.
 
 A blocking command that finds no list returns a ``Block``, and the engine runs it again when one of
 its keys becomes a list. It is propagated to the AOF and the replicas as its non-blocking
@@ -16,7 +17,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from pyredis.clients.session import Block
 from pyredis.commands.args import (
     INT64_MAX,
     NO_SUCH_KEY,
@@ -29,11 +29,12 @@ from pyredis.commands.args import (
     syntax_error,
     timeout_deadline_ms,
 )
+from pyredis.data.keyspace.database import WRONGTYPE, Database
+from pyredis.data.structures.lists import RECOUNT, List
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE, Database
+from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, counted, first, span
-from pyredis.types.lists import RECOUNT, List
+from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 
 command = CommandGroup("list", acl="list")
 

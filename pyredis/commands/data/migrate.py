@@ -20,8 +20,8 @@ from pyredis.engine.context import Context
 from pyredis.persistence.rdb import payload as payloads
 from pyredis.protocol.integers import leading_integer
 from pyredis.protocol.resp import OK, Error, Reply, Simple, encode_command
-from pyredis.specs.registry import CommandGroup, KeySpec, first
-from pyredis.specs.secrets import after_words
+from pyredis.protocol.specs.registry import CommandGroup, KeySpec, first
+from pyredis.protocol.specs.secrets import after_words
 
 command = CommandGroup("generic", acl="keyspace dangerous")
 

@@ -16,11 +16,11 @@ from typing import Final
 from pyredis.commands.args import canonical_integer
 from pyredis.commands.help import help_reply
 from pyredis.config.config import Config
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.keyspace.database import Value
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import Value
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.registry import CommandGroup, first
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("generic", acl="keyspace")
 

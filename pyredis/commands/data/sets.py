@@ -1,8 +1,8 @@
 """Set commands.
 
-The handlers look up keys, record changes and build replies; `pyredis.types.sets` has the data
-structure. A missing key behaves as an empty set. Union, intersection and difference check the types
-of all keys first.
+The handlers look up keys, record changes and build replies; `pyredis.data.structures.sets` has the
+data structure. A missing key behaves as an empty set. Union, intersection and difference check the
+types of all keys first.
 
 SPOP is random, so its effect is propagated instead: an SREM of the popped members, or a DEL or
 UNLINK if a count took the whole set.
@@ -15,12 +15,12 @@ from typing import Final
 
 from pyredis.commands.args import INT64_MAX, integer_in, positive, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
+from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.structures.sets import Set, difference, intersection, union
 from pyredis.engine.context import Context
 from pyredis.engine.limits import cap_reply_elements
-from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.resp import Error, Reply, SetReply
-from pyredis.specs.registry import CommandGroup, counted, first, span
-from pyredis.types.sets import Set, difference, intersection, union
+from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 
 command = CommandGroup("set", acl="set")
 

@@ -23,17 +23,17 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from pyredis.commands.args import integer, syntax_error
+from pyredis.data.keyspace.database import WRONGTYPE, Value
+from pyredis.data.keyspace.field_expiry import visible
+from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.lists import List
+from pyredis.data.structures.sets import Set
+from pyredis.data.structures.zset import ZSet, in_order
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE, Value
-from pyredis.keyspace.field_expiry import visible
 from pyredis.node.context import DataContext, NodeContext
 from pyredis.protocol.doubles import parse_double, parse_doubles
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.registry import CommandGroup, KeySpec, first
-from pyredis.types.hashes import Hash
-from pyredis.types.lists import List
-from pyredis.types.sets import Set
-from pyredis.types.zset import ZSet, in_order
+from pyredis.protocol.specs.registry import CommandGroup, KeySpec, first
 
 command = CommandGroup("generic", acl="set sortedset list dangerous")
 

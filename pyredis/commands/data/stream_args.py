@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from typing import Final, NoReturn
 
 from pyredis.commands.args import INT64_MAX, c_string, integer, integer_in
+from pyredis.data.structures.stream_groups import Consumer, Group, Nack
+from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX, format_id, parse_id
+from pyredis.data.structures.streams import Fields, Stream
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Records
-from pyredis.types.stream_groups import Consumer, Group, Nack
-from pyredis.types.stream_ids import ID_MAX, SEQ_MAX, format_id, parse_id
-from pyredis.types.streams import Fields, Stream
 
 INVALID_ID: Final = "ERR Invalid stream ID specified as stream command argument"
 

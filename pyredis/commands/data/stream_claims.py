@@ -29,13 +29,19 @@ from pyredis.commands.data.stream_args import (
     propagate_group_position,
     touch_consumer,
 )
+from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.structures.stream_groups import (
+    COUNT_MAX,
+    Group,
+    Nack,
+    Pending,
+    saturating_increment,
+)
+from pyredis.data.structures.stream_ids import format_id, parse_id
+from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.stream_groups import COUNT_MAX, Group, Nack, Pending, saturating_increment
-from pyredis.types.stream_ids import format_id, parse_id
-from pyredis.types.streams import Stream
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("stream", acl="stream")
 

@@ -25,10 +25,10 @@ from pyredis.commands.data.stream_args import (
     REFERENCE_POLICIES,
     exact_id,
 )
+from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.streams import Stream
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("stream", acl="stream")
 

@@ -1,7 +1,7 @@
 """The XGROUP command: managing consumer groups and their consumers.
 
-``pyredis.types.stream_groups`` has the data structure. ``stream_reads`` delivers entries to
-consumers, and ``stream_claims`` handles the entries that are pending.
+``pyredis.data.structures.stream_groups`` has the data structure. ``stream_reads`` delivers entries
+to consumers, and ``stream_claims`` handles the entries that are pending.
 
 These commands send keyspace events, but a change to a group does not count as a change of the key
 for WATCH. Destroying a group unblocks its waiting readers with an error.
@@ -20,11 +20,11 @@ from pyredis.commands.data.stream_args import (
     touch_consumer,
 )
 from pyredis.commands.help import help_reply
+from pyredis.data.structures.stream_groups import UNKNOWN, Group
+from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.stream_groups import UNKNOWN, Group
-from pyredis.types.streams import Stream
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("stream", acl="stream")
 

@@ -15,12 +15,12 @@ from pyredis.commands.args import NO_SUCH_KEY, integer, subcommand_error
 from pyredis.commands.data.stream_args import entries_reply, no_such_group
 from pyredis.commands.data.stream_producers import producers_of
 from pyredis.commands.help import help_reply
+from pyredis.data.structures.stream_groups import UNKNOWN, Consumer, Group, Pending
+from pyredis.data.structures.stream_ids import format_id
+from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.stream_groups import UNKNOWN, Consumer, Group, Pending
-from pyredis.types.stream_ids import format_id
-from pyredis.types.streams import Stream
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("stream", acl="stream")
 

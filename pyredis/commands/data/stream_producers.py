@@ -1,7 +1,8 @@
 """Idempotent producers: the options IDMP and IDMPAUTO of XADD, XCFGSET and XIDMPRECORD.
 
-``pyredis.types.stream_producers`` explains the purpose and has the data structure. A stream takes
-its limits from ``stream-idmp-duration`` and ``stream-idmp-maxsize`` when it first uses the feature.
+``pyredis.data.structures.stream_producers`` explains the purpose and has the data structure. A
+stream takes its limits from ``stream-idmp-duration`` and ``stream-idmp-maxsize`` when it first uses
+the feature.
 
 Only a primary decides what is a duplicate. It propagates a new entry with its ID, and a replica
 records that without a check. Redis also propagates a duplicate, with ``*`` as its ID, which a
@@ -19,12 +20,12 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.args import NO_SUCH_KEY, integer, syntax_error
 from pyredis.commands.data.stream_args import exact_id
+from pyredis.data.structures.stream_producers import DURATION_MAX_S, SIZE_MAX, Producers
+from pyredis.data.structures.streams import Fields, Stream
+from pyredis.data.structures.xxh3 import xxh3_128
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.stream_producers import DURATION_MAX_S, SIZE_MAX, Producers
-from pyredis.types.streams import Fields, Stream
-from pyredis.types.xxh3 import xxh3_128
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("stream", acl="stream")
 

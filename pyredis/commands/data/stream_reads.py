@@ -26,7 +26,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pyredis.clients.session import Block
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.data.stream_args import (
     block_deadline_ms,
@@ -39,12 +38,13 @@ from pyredis.commands.data.stream_args import (
     propagate_group_position,
     touch_consumer,
 )
+from pyredis.data.structures.stream_groups import Consumer, Group, saturating_increment
+from pyredis.data.structures.stream_ids import ID_MAX, format_id
+from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
+from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Wire, encode_into
-from pyredis.specs.registry import CommandGroup, KeySpec
-from pyredis.types.stream_groups import Consumer, Group, saturating_increment
-from pyredis.types.stream_ids import ID_MAX, format_id
-from pyredis.types.streams import Stream
+from pyredis.protocol.specs.registry import CommandGroup, KeySpec
 
 command = CommandGroup("stream", acl="stream")
 

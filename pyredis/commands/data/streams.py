@@ -1,7 +1,8 @@
 """Stream commands: adding entries, reading ranges, trimming and deleting.
 
-``pyredis.types.streams`` has the data structure. XREAD and XREADGROUP are in ``stream_reads``,
-XGROUP in ``stream_groups``, pending entries in ``stream_claims``, and XINFO in ``stream_info``.
+``pyredis.data.structures.streams`` has the data structure. XREAD and XREADGROUP are in
+``stream_reads``, XGROUP in ``stream_groups``, pending entries in ``stream_claims``, and XINFO in
+``stream_info``.
 
 XADD and XTRIM are propagated in a form that depends neither on the clock nor on how entries are
 divided into nodes: with the ID that was assigned, and with the exact length or first ID that
@@ -31,13 +32,13 @@ from pyredis.commands.data.stream_args import (
     interval_start,
 )
 from pyredis.commands.data.stream_producers import Message, find_original, record_message
+from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX, format_id, split_id
+from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.integers import parse_unsigned
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.stream_ids import ID_MAX, SEQ_MAX, format_id, split_id
-from pyredis.types.streams import Stream
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("stream", acl="stream")
 

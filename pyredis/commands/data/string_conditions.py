@@ -23,10 +23,10 @@ from pyredis.commands.data.strings import (
     expiry_ms,
     parse_options,
 )
+from pyredis.data.structures.strings import STRING_TYPES
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.registry import CommandGroup, KeySpec, first
-from pyredis.types.strings import STRING_TYPES
+from pyredis.protocol.specs.registry import CommandGroup, KeySpec, first
 
 command = CommandGroup("string", acl="string")
 

@@ -21,13 +21,13 @@ from itertools import chain
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
+from pyredis.data.keyspace.database import WRONGTYPE, Database, Value
+from pyredis.data.structures.lcs import lcs_length, lcs_runs
+from pyredis.data.structures.strings import STRING_TYPES, RawInteger
+from pyredis.data.structures.xxh3 import xxh3_64
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE, Database, Value
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, first, span
-from pyredis.types.lcs import lcs_length, lcs_runs
-from pyredis.types.strings import STRING_TYPES, RawInteger
-from pyredis.types.xxh3 import xxh3_64
+from pyredis.protocol.specs.registry import CommandGroup, first, span
 
 command = CommandGroup("string", acl="string")
 
@@ -647,7 +647,8 @@ def lcs(ctx: Context, key1: bytes, key2: bytes, *words: bytes) -> Reply:
     """Returns the longest common subsequence of two strings, its length, or its positions.
 
     The string lengths are limited by the memory that Redis' table would need, so that both servers
-    reject the same inputs. ``pyredis.types.lcs`` describes the algorithm that is used here.
+    reject the same inputs. ``pyredis.data.structures.lcs`` describes the algorithm that is used
+    here.
     """
     value1, value2 = ctx.db.read(key1), ctx.db.read(key2)
     a, b = _lcs_operand(value1), _lcs_operand(value2)

@@ -12,7 +12,7 @@ from typing import Final
 from pyredis.commands.args import INT64_MAX, INT64_MIN, c_string, integer
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.registry import CommandGroup, first
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("generic", acl="keyspace")
 

@@ -29,12 +29,12 @@ from typing import Final, NamedTuple, cast
 
 from pyredis.commands.args import INT64_MAX, double, integer, integer_in, syntax_error
 from pyredis.commands.data.zsets import store
+from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.structures.sets import Set, filter_members
+from pyredis.data.structures.zset import ZSet, in_order
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE
 from pyredis.protocol.resp import Error, Reply, Scored
-from pyredis.specs.registry import CommandGroup, counted, first
-from pyredis.types.sets import Set, filter_members
-from pyredis.types.zset import ZSet, in_order
+from pyredis.protocol.specs.registry import CommandGroup, counted, first
 
 command = CommandGroup("sorted-set", acl="sortedset")
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from pyredis.clients.session import Block
 from pyredis.commands.args import multi_pop, positive, syntax_error, timeout_deadline_ms
 from pyredis.commands.data.zsets import removed
+from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.structures.zset import ZSet
 from pyredis.engine.context import Context
-from pyredis.keyspace.database import WRONGTYPE
+from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Scored
-from pyredis.specs.registry import CommandGroup, counted, first, span
-from pyredis.types.zset import ZSet
+from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 
 command = CommandGroup("sorted-set", acl="sortedset")
 

@@ -14,10 +14,10 @@ from typing import Final, Literal
 
 from pyredis.commands.args import index_interval, integer, syntax_error
 from pyredis.commands.data.zsets import removed, store
+from pyredis.data.structures.zset import ZSet, parse_lex_bound, parse_score_bound
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply, Scored
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.zset import ZSet, parse_lex_bound, parse_score_bound
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("sorted-set", acl="sortedset")
 

@@ -1,8 +1,8 @@
 """Sorted set commands on individual members: adding, removing, scores and ranks.
 
-``pyredis.types.zset`` has the data structure. Pops are in ``zset_pops``, ranges in ``zset_ranges``,
-and unions, intersections and differences in ``zset_algebra``. In all of these modules an *entry* is
-a (score, member) tuple.
+``pyredis.data.structures.zset`` has the data structure. Pops are in ``zset_pops``, ranges in
+``zset_ranges``, and unions, intersections and differences in ``zset_algebra``. In all of these
+modules an *entry* is a (score, member) tuple.
 
 Scores are returned as floats where RESP3 has doubles, and the encoder formats them. A WITHSCORES
 reply is a ``Scored``: [member, score] pairs in RESP3, one flat array in RESP2.
@@ -15,14 +15,14 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, double, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
+from pyredis.data.keyspace.database import WRONGTYPE, Database
+from pyredis.data.structures.zset import NEW, SAME, ZSet
 from pyredis.engine.context import Context
 from pyredis.engine.limits import cap_reply_elements
-from pyredis.keyspace.database import WRONGTYPE, Database
 from pyredis.protocol.doubles import format_double, format_scan_score, parse_double
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Scored
-from pyredis.specs.registry import CommandGroup, first
-from pyredis.types.zset import NEW, SAME, ZSet
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("sorted-set", acl="sortedset")
 

@@ -11,7 +11,7 @@ from typing import Final, NoReturn
 
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("cluster")
 

@@ -15,7 +15,7 @@ from pyredis.config.config import BY_NAME, ConfigError, ConfigLoadingError, deco
 from pyredis.engine.context import Context
 from pyredis.node.context import DataContext, NodeContext
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup, Table
+from pyredis.protocol.specs.registry import CommandGroup, Table
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

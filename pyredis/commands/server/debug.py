@@ -14,15 +14,15 @@ import textwrap
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from pyredis.codec.codes import VERSION_DEFAULT
-from pyredis.codec.encoding import Encoder
 from pyredis.commands.args import INT64_MAX, integer, integer_in
 from pyredis.commands.data.objects import reference_count
 from pyredis.commands.server.config import allowed, rewrite
-from pyredis.datatypes.registry import type_of
+from pyredis.data.codec.codes import VERSION_DEFAULT
+from pyredis.data.codec.encoding import Encoder
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.keyspace.database import Value
 from pyredis.engine.context import Context
 from pyredis.engine.gates import LOADING
-from pyredis.keyspace.database import Value
 from pyredis.node.context import DataContext
 from pyredis.node.reload import reload_aof, reload_snapshot
 from pyredis.protocol.glob import compile_glob
@@ -41,7 +41,7 @@ from pyredis.protocol.resp import (
     Simple,
     Verbatim,
 )
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("server")
 
@@ -374,7 +374,7 @@ def _aof_flush_sleep(ctx: DataContext, duration_us: bytes) -> Reply:
 @_sub("DIGEST")
 def _digest(ctx: Context) -> Reply:
     """Return a digest of the whole dataset. Equal datasets have equal digests."""
-    from pyredis.keyspace.digest import data_digest
+    from pyredis.data.keyspace.digest import data_digest
 
     return Simple(data_digest(ctx.ks.dbs).hex().encode())
 
@@ -382,8 +382,8 @@ def _digest(ctx: Context) -> Reply:
 @_sub("DIGEST-VALUE", 0, 1 << 40, usage="<key> [<key> ...]")
 def _digest_value(ctx: Context, *keys: bytes) -> Reply:
     """Return a digest of the value of each key."""
-    from pyredis.datatypes.digest import ZERO
-    from pyredis.keyspace.digest import value_digest
+    from pyredis.data.datatypes.digest import ZERO
+    from pyredis.data.keyspace.digest import value_digest
 
     digests: list[Reply] = []
     with ctx.ks.untracked_access():

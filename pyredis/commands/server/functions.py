@@ -13,9 +13,9 @@ from pyredis.node.context import DataContext
 from pyredis.persistence.functions import Policy
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import OK, Error, Reply, SetReply, Simple
+from pyredis.protocol.specs.registry import CommandGroup, KeySpec
 from pyredis.scripting.manager import BUSY_SCRIPT
 from pyredis.scripting.shebang import FLAGS
-from pyredis.specs.registry import CommandGroup, KeySpec
 
 if TYPE_CHECKING:
     from pyredis.scripting.functions import Function

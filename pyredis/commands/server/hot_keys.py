@@ -10,7 +10,7 @@ from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
 from pyredis.protocol.hash_slots import SLOTS
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("server")
 

@@ -1,9 +1,9 @@
 """The COMMAND command: information about the server's own commands.
 
 Everything is derived from the specs in the ``@command`` decorators: key positions by
-``pyredis.specs.keys``, argument trees by ``pyredis.specs.synopsis``. Many clients request all of it
-on every connect, so each command's reply is encoded on first use and cached in the command table,
-which never changes.
+``pyredis.protocol.specs.keys``, argument trees by ``pyredis.protocol.specs.synopsis``. Many clients
+request all of it on every connect, so each command's reply is encoded on first use and cached in
+the command table, which never changes.
 
 In RESP3, unordered lists (flags, categories, tips, history) are sets, and name-value lists are
 maps. RESP2 clients get both as flat arrays.
@@ -15,19 +15,19 @@ from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.acl.rules import CATEGORIES
 from pyredis.commands.args import syntax_error
 from pyredis.commands.help import help_reply
+from pyredis.engine.acl.rules import CATEGORIES
 from pyredis.engine.context import Context
 from pyredis.node.context import DataContext
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import Error, Reply, SetReply, Simple
-from pyredis.specs.keys import KeyArg, find_keys, has_keys, legacy_range, movable
-from pyredis.specs.registry import CommandGroup, Entry, KeySpec, Table
-from pyredis.specs.secrets import of_request
+from pyredis.protocol.specs.keys import KeyArg, find_keys, has_keys, legacy_range, movable
+from pyredis.protocol.specs.registry import CommandGroup, Entry, KeySpec, Table
+from pyredis.protocol.specs.secrets import of_request
 
 if TYPE_CHECKING:
-    from pyredis.specs.synopsis import Argument
+    from pyredis.protocol.specs.synopsis import Argument
 
 command = CommandGroup("server", acl="connection")
 
@@ -287,7 +287,7 @@ def _make_docs(ctx: DataContext, entry: Entry) -> Reply:
     if spec.history:
         reply[b"history"] = SetReply([a.encode(), b.encode()] for a, b in spec.history)
     if spec.usage:
-        from pyredis.specs.synopsis import arguments
+        from pyredis.protocol.specs.synopsis import arguments
 
         reply[b"arguments"] = [_argument(argument) for argument in arguments(spec)]
     if entry.children:

@@ -13,7 +13,7 @@ from pyredis.config.config import decode
 from pyredis.engine.context import Context
 from pyredis.engine.latency import graph, report
 from pyredis.protocol.resp import Error, Reply, Verbatim
-from pyredis.specs.registry import CommandGroup, Entry
+from pyredis.protocol.specs.registry import CommandGroup, Entry
 
 command = CommandGroup("server")
 

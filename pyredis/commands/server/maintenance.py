@@ -7,7 +7,7 @@ from typing import Final
 from pyredis.commands.args import syntax_error
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("connection")
 

@@ -1,7 +1,7 @@
 """The MEMORY command: memory usage of keys and of the server, and diagnostics.
 
-All sizes are estimates: see ``pyredis/memory/ledger.py`` for keys and ``pyredis/memory/meter.py``
-for the server.
+All sizes are estimates: see ``pyredis/engine/memory/ledger.py`` for keys and
+``pyredis/engine/memory/meter.py`` for the server.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from typing import Any, Final
 
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.help import help_reply
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import type_of
 from pyredis.engine.context import Context
-from pyredis.memory.ledger import key_bytes
+from pyredis.engine.memory.ledger import key_bytes
 from pyredis.node.context import DataContext
 from pyredis.node.overview import Overview, percent, ratio
 from pyredis.protocol.resp import OK, Error, Reply, Verbatim
-from pyredis.specs.registry import CommandGroup, first
+from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("server")
 

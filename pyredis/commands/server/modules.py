@@ -1,8 +1,9 @@
 """The MODULE command. This server cannot load modules.
 
 Redis modules are shared libraries that use its C API, which a Python server does not have. MODULE
-LIST names the modules whose commands ``pyredis.modules`` implements. If ``enable-module-command``
-allows it at all, MODULE LOAD fails with the error that Redis gives for an invalid module file.
+LIST names the modules whose commands ``pyredis.commands.modules`` implements. If
+``enable-module-command`` allows it at all, MODULE LOAD fails with the error that Redis gives for an
+invalid module file.
 """
 
 from __future__ import annotations
@@ -13,9 +14,9 @@ from pyredis.commands.help import help_reply
 from pyredis.commands.server.config import allowed
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
-from pyredis.specs.families import FAMILIES, MODULES
-from pyredis.specs.registry import CommandGroup
-from pyredis.specs.releases import Release
+from pyredis.protocol.specs.families import FAMILIES, MODULES
+from pyredis.protocol.specs.registry import CommandGroup
+from pyredis.protocol.specs.releases import Release
 
 command = CommandGroup("server", families=FAMILIES)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyredis.commands.args import syntax_error
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Reply, Simple
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("server")
 

@@ -14,7 +14,7 @@ from pyredis.engine.context import Context
 from pyredis.node.context import DataContext
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Simple
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("server")
 

@@ -7,8 +7,8 @@ from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Error, Reply
+from pyredis.protocol.specs.registry import CommandGroup, KeySpec
 from pyredis.scripting.manager import NO_SCRIPT
-from pyredis.specs.registry import CommandGroup, KeySpec
 
 command = CommandGroup("scripting", acl="scripting")
 

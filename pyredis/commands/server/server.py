@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyredis.clients.session import Block
 from pyredis.commands.args import integer, integer_in, syntax_error
 from pyredis.engine.context import Context
+from pyredis.engine.sessions.session import Block
 from pyredis.node.context import NodeContext
 from pyredis.node.info import info
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Verbatim
-from pyredis.specs.registry import CommandGroup
+from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("server")
 

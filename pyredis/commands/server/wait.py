@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyredis.clients.session import Block
 from pyredis.commands.args import INT64_MAX, integer, integer_in, positive
 from pyredis.engine.context import Context
+from pyredis.engine.sessions.session import Block
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import Error, Reply
+from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.replication.role import Replication
-from pyredis.specs.registry import CommandGroup
 
 command = CommandGroup("generic", acl="connection")
 

@@ -17,11 +17,11 @@ from collections.abc import Iterable
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
-from pyredis.datatypes.registry import type_of
-from pyredis.keyspace.digest import data_digest
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.keyspace.digest import data_digest
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database
 
 
 def fingerprint(dbs: Iterable[Database]) -> str:

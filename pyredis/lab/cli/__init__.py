@@ -44,8 +44,8 @@ from pyredis.lab.cli.files import (
     SHIPPED,
 )
 from pyredis.lab.course.document import CourseError
-from pyredis.lab.runner import reduced_gc
 from pyredis.lab.scenario.model import ScenarioError
+from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.story.format import StoryError
 
 __all__ = ["SHIPPED", "main"]

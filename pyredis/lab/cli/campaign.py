@@ -20,8 +20,8 @@ from pyredis.lab.cli.files import (
 )
 from pyredis.lab.display import print_table, track
 from pyredis.lab.run.report import CampaignReport
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
 
 
 def add_commands(commands: Commands) -> None:

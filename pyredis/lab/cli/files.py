@@ -15,10 +15,10 @@ from pyredis.lab.cli.arguments import (
 from pyredis.lab.course.experiments import scenario_text
 from pyredis.lab.course.library import Kind, find
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import KINDS, Runner
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import show_time
+from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.format import Story, StoryError, loads
 
 SHIPPED = Path(__file__).parent.parent / "scenarios"

@@ -13,10 +13,10 @@ from rich.table import Table
 from rich.text import Text
 from rich.theme import Theme
 
+from pyredis.base.system.console import line_editor
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.course.experiments import Result, attempt, judge, parse_answer, run_experiment
 from pyredis.lab.course.library import find_code
-from pyredis.system.console import line_editor
 
 if TYPE_CHECKING:
     from pyredis.lab.course.document import (

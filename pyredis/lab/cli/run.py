@@ -30,9 +30,9 @@ from pyredis.lab.cli.traces import print_record
 from pyredis.lab.display import status_line, track
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.render import show_time
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.format import Story, dumps
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import explain, overview

@@ -26,10 +26,10 @@ from pyredis.lab.cli.files import (
 )
 from pyredis.lab.display import print_table, track
 from pyredis.lab.run.shrink import Shrinker
-from pyredis.lab.runner import KINDS
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import KINDS
 
 
 def add_commands(commands: Commands) -> None:

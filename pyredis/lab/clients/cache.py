@@ -16,8 +16,8 @@ from pyredis.lab.world.world import US_PER_MS
 if TYPE_CHECKING:
     from random import Random
 
-    from pyredis.client.replies import Reply
     from pyredis.lab.clients.workload import Operation
+    from pyredis.protocol.client.replies import Reply
 
 
 class CacheSettings(NamedTuple):

@@ -18,12 +18,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from pyredis.client.replies import Failure, Push, Reply, ReplyReader
 from pyredis.lab.clients.cache import CacheSettings, CacheUser
 from pyredis.lab.clients.lock import LockUser
 from pyredis.lab.clients.workload import Operation, Workload
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.client.replies import Failure, Push, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:

@@ -26,6 +26,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
 from pyredis.cluster.model.slots import parse, slot_of
 from pyredis.lab.checks.fault_history import FaultHistory
@@ -37,13 +38,12 @@ from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.model import CLUSTER_CHECKS
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.quorum import majority
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Decision
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Step
-    from pyredis.ports.machine import Decision
 
 _PERIOD_US: Final = 200 * US_PER_MS
 _SLACK_US: Final = 600 * US_PER_MS

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.client.replies import Failure, Reply, text
 from pyredis.cluster.model.slots import tag_of
 from pyredis.lab.clients.client import ReplyPosition, SimClient
+from pyredis.protocol.client.replies import Failure, Reply, text
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.workload import Operation

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
 from pyredis.cluster.model.slots import slot_of
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
@@ -22,7 +23,6 @@ from pyredis.lab.checks.losses import Cause, Verdict, seconds
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.quorum import majority
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient

@@ -37,6 +37,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.base.quorum import majority
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import ALL, describe
 from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
@@ -44,7 +45,6 @@ from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.quorum import majority
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode

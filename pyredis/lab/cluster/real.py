@@ -10,11 +10,11 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pyredis.client.replies import Failure, text
 from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
 from pyredis.lab.real.addresses import PORT
 from pyredis.lab.scenario.procedure import Procedure
+from pyredis.protocol.client.replies import Failure, text
 from pyredis.protocol.nodes import read_line
 
 if TYPE_CHECKING:

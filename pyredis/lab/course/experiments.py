@@ -12,18 +12,18 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final, TypedDict
 
-from pyredis.client.info import parse_info
-from pyredis.client.replies import show, text
 from pyredis.lab.course.document import CourseError, Document, Prediction, Task
 from pyredis.lab.course.library import find_code
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import KINDS, Runner
 from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import COUNTERS, DURATIONS, Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import states_at
 from pyredis.lab.world.world import US_PER_S
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.replies import show, text
 
 if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation

@@ -15,7 +15,7 @@ from pyredis.lab.exercises.grading import Check, Grade, grade, printable, reject
 from pyredis.lab.exercises.isolation import Limits, isolated
 from pyredis.lab.exercises.model import Exercise, ExerciseError
 from pyredis.lab.exercises.submission import Module, SubmissionError
-from pyredis.lab.runner import map_seeds
+from pyredis.lab.simulator import map_seeds
 
 SIZE_MAX: Final = 64 * 1024  # bytes of a submission
 _COLUMNS: Final = "student exercise passed checks_passed checks_total calls message hint".split()

@@ -35,11 +35,11 @@ from pyredis.lab.exercises.rules import RULES, Replacement
 from pyredis.lab.exercises.submission import LocalModule, Module, SubmissionError
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_time
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.format import Story
 from pyredis.lab.story.recorder import record
 from pyredis.lab.world.trace import Record, Trace

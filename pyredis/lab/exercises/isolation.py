@@ -22,10 +22,10 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from pyredis.base.system import limits as system_limits
+from pyredis.base.system.processes import spawn
 from pyredis.lab.exercises import submission
 from pyredis.lab.exercises.submission import Answer, SubmissionError
-from pyredis.system import limits as system_limits
-from pyredis.system.processes import spawn
 
 _REPLY_MAX: Final = 1 << 17  # bytes
 _START_S: Final = 60.0  # for the interpreter to start, which is not the submission's time

@@ -18,9 +18,9 @@ from typing import Any, ClassVar, Final, TypeVar, get_args, get_origin, get_type
 
 from pyredis.lab.exercises.rules import RULES, comparable
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import KINDS
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import KINDS
 
 T = TypeVar("T")
 

@@ -154,7 +154,9 @@ def _serve() -> None:
         number, verb, *arguments = ast.literal_eval(line.decode())
         try:
             if verb == "limit":
-                path, *values = arguments  # of pyredis/system/limits.py, which cannot be imported
+                path, *values = (
+                    arguments  # of pyredis/base/system/limits.py, which cannot be imported
+                )
                 reply = ["ok", *runpy.run_path(path)["limit_self"](*values)]
             elif verb == "load":
                 module = LocalModule(*arguments)

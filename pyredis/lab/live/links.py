@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Action,
     Close,
     Connect,

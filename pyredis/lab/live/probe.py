@@ -19,6 +19,8 @@ import time
 from collections.abc import Iterable
 from typing import Any, Final
 
+from pyredis.base.interfaces.machine import Action, Close, Connect, Decision
+from pyredis.base.system.console import ignore_locale
 from pyredis.cluster.server.process import ClusterServer
 from pyredis.config.config import Config
 from pyredis.engine.state_machine_component import StateMachineComponent
@@ -26,13 +28,11 @@ from pyredis.lab.live.hub import HUB_VARIABLE, Directory, Routes
 from pyredis.lab.live.links import FaultyLinks
 from pyredis.lab.story import views
 from pyredis.lab.story.decisions import to_record
-from pyredis.net.driver import Driver
-from pyredis.ports.machine import Action, Close, Connect, Decision
-from pyredis.programs.data_node import DataServer
-from pyredis.programs.launch import launch
-from pyredis.programs.program import Program
 from pyredis.sentinel.server.process import SentinelProcess
-from pyredis.system.console import ignore_locale
+from pyredis.server.data_node import DataServer
+from pyredis.server.launch import launch
+from pyredis.server.net.driver import Driver
+from pyredis.server.program import Program
 
 _SAMPLE_S: Final = 0.1
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.client.replies import Failure, ReplyReader
 from pyredis.lab.world.world import US_PER_MS
+from pyredis.protocol.client.replies import Failure, ReplyReader
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.node import SimNode

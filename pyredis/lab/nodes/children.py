@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.ports.system import ChildEnd, ChildReport, Job, StreamJob
+from pyredis.base.interfaces.system import ChildEnd, ChildReport, Job, StreamJob
 
 if TYPE_CHECKING:
     from random import Random

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pyredis.engine.host import Host, Line
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.ports.host import Host, Line
 
 
 class ProcessEnd(BaseException):

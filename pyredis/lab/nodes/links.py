@@ -1,8 +1,9 @@
 """Simulated connections between nodes: the simulator's counterpart of ``net/driver.py``.
 
-A state machine (``pyredis/ports/machine.py``) returns the actions ``Connect``, ``Send``, ``Hold``,
-``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``. A link
-on hold is not read: data waits in the network, and at the sender once the window is full.
+A state machine (``pyredis/base/interfaces/machine.py``) returns the actions ``Connect``, ``Send``,
+``Hold``, ``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and
+``Lost``. A link on hold is not read: data waits in the network, and at the sender once the window
+is full.
 
 Host names are resolved again for each link. The result of a lookup that outlives its link is used
 for the next attempt.
@@ -16,9 +17,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pyredis.lab.world.dns import ipv6_of, is_address
-from pyredis.lab.world.network import REFUSED, UNKNOWN_HOST
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Accepted,
     Action,
     Address,
@@ -32,6 +31,8 @@ from pyredis.ports.machine import (
     Resume,
     Send,
 )
+from pyredis.lab.world.dns import ipv6_of, is_address
+from pyredis.lab.world.network import REFUSED, UNKNOWN_HOST
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.node import SimNode

@@ -23,20 +23,20 @@ import enum
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pyredis.client.replies import NO_ANSWER, Reply
+from pyredis.base.defects import traceback_lines
 from pyredis.config.config import encode
-from pyredis.defects import traceback_lines
-from pyredis.inmemory.disk import PowerCut
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.world.clock import SimClock
 from pyredis.lab.world.files import SimFiles
 from pyredis.lab.world.network import Endpoint, SimNetwork, recovered_us
 from pyredis.lab.world.storage import NodeDisk
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.client.replies import NO_ANSWER, Reply
+from pyredis.server.inmemory.disk import PowerCut
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Decision
     from pyredis.lab.world.trace import Trace
-    from pyredis.ports.machine import Decision
 
 _SHORT_BLOCK_US: Final = US_PER_MS
 _SYNCING: Final = frozenset(("sync", "sync_directory"))

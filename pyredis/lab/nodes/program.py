@@ -13,19 +13,19 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from pyredis.assembly import NodeKind, Ports, build_node, load_config
-from pyredis.client.replies import Push, ReplyReader
-from pyredis.clients.session import Session
+from pyredis.base.interfaces.machine import Address
 from pyredis.config.config import Config
 from pyredis.config.file import CommandLine
 from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
+from pyredis.engine.sessions.session import Session
 from pyredis.lab.nodes.calls import BlockingCall
 from pyredis.lab.nodes.children import SimChildren
 from pyredis.lab.nodes.host import ProcessEnd, SimHost
 from pyredis.lab.nodes.links import SimLinks, address_of
 from pyredis.lab.world.network import Endpoint
-from pyredis.ports.machine import Address
+from pyredis.protocol.client.replies import Push, ReplyReader
 from pyredis.protocol.resp import encode_command
+from pyredis.server.assembly import NodeKind, Ports, build_node, load_config
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.node import OnReply, SimNode

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.assembly import DataKind, NodeKind
 from pyredis.lab.nodes.children import SIGKILL
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.program import EngineProgram
@@ -22,6 +21,7 @@ from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.node.node import DataNode as Parts
 from pyredis.persistence.loading import LoadError
+from pyredis.server.assembly import DataKind, NodeKind
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

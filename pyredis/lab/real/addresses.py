@@ -20,10 +20,10 @@ import re
 import socket
 from typing import Final, NamedTuple
 
-from pyredis.client.replies import Reply, text
 from pyredis.lab.nodes.server import PORT as SIMULATED_PORT
 from pyredis.lab.scenario.groups import SENTINEL_PORT
 from pyredis.lab.scenario.model import Scenario
+from pyredis.protocol.client.replies import Reply, text
 
 HOSTS_MAX: Final = 126
 PORT: Final = 21379

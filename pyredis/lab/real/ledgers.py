@@ -11,10 +11,10 @@ responsible primaries has it. They are the first non-empty set of these:
 
 from __future__ import annotations
 
-from pyredis.client.replies import Failure
 from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.clients.client import SimClient, missing_writes
 from pyredis.lab.real.servers import Servers
+from pyredis.protocol.client.replies import Failure
 
 
 def lost_writes(servers: Servers, client: SimClient) -> list[LostWrites] | None:

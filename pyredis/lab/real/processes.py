@@ -19,11 +19,11 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from pyredis.client.blocking import Target
-from pyredis.client.replies import NO_ANSWER, Push, Reply, ReplyReader
 from pyredis.config.kinds import encode
 from pyredis.lab.real.addresses import PORT
 from pyredis.local import Process, State
+from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.replies import NO_ANSWER, Push, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
 
 _PR_SET_PDEATHSIG: Final = 1

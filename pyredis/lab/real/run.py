@@ -27,7 +27,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol, cast
 
-from pyredis.client.replies import NO_ANSWER, Failure, Reply
+from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.clients.counters import client_count
@@ -49,7 +49,7 @@ from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.local import PYREDIS, StartError
-from pyredis.system import IS_LINUX
+from pyredis.protocol.client.replies import NO_ANSWER, Failure, Reply
 
 _UNSUPPORTED: Final = {
     "clock": "all processes have the same clock",

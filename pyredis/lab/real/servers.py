@@ -14,14 +14,14 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from pyredis.client.info import parse_info
-from pyredis.client.replies import NO_ANSWER, Reply, Status, text
 from pyredis.lab.real.addresses import BUS_PORT, PORT
 from pyredis.lab.real.network import RealNetwork
 from pyredis.lab.real.processes import DirectConnection, ServerProcess
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, CLUSTER_DEFAULTS, LAB_DIRECTIVES
 from pyredis.lab.scenario.model import Scenario
 from pyredis.local import StartError
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.replies import NO_ANSWER, Reply, Status, text
 
 CONFIG_FILE: Final = "server.conf"
 START_S: Final = 60.0

@@ -9,7 +9,7 @@ a few long ones. Each server has its own persistence settings. A run has three p
    data of its primary again (``recovery.py``), without any repair by the operator.
 3. The operator gives every server a new role. Then all data must become equal, and be saved.
 
-In one seed of twenty (17, 37, ...) the clients also use the types of ``pyredis.modules``.
+In one seed of twenty (17, 37, ...) the clients also use the types of ``pyredis.commands.modules``.
 
 ``pyredis lab campaign --seeds 1..1000`` runs them; ``--show`` prints the scenario of a seed.
 """

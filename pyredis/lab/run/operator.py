@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
-from pyredis.client.replies import Failure, Reply
 from pyredis.lab.nodes.node import SimNode
 from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure, arguments
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.client.replies import Failure, Reply
 
 _REPLY_TIMEOUT_US: Final = 5 * US_PER_S
 

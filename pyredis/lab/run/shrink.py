@@ -23,13 +23,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
-from pyredis.assembly import StartError
 from pyredis.config.file import FatalConfigError
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import Load
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.server.assembly import StartError
 
 T = TypeVar("T")
 Run = Callable[[Scenario], Outcome]

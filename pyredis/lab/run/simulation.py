@@ -21,9 +21,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, Protocol
 
-from pyredis.client.replies import Failure, Reply, show
-from pyredis.compiling import portable_sizes
-from pyredis.keyspace.digest import data_digest
+from pyredis.base.compiling import portable_sizes
+from pyredis.data.keyspace.digest import data_digest
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
@@ -52,6 +51,7 @@ from pyredis.lab.world.dns import expand_addresses
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from pyredis.protocol.client.replies import Failure, Reply, show
 
 _POLL_US: Final = 100 * US_PER_MS
 _SAMPLES: Final = 12

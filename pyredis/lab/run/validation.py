@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import cache
 
-from pyredis.acl.users import Acl, AclError, check_config_user
+from pyredis.base.version import REDIS_VERSION
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config, ConfigError, LineError, encode
 from pyredis.config.file import CommandLine, FatalConfigError, Hook, Loader
+from pyredis.engine.acl.users import Acl, AclError, check_config_user
 from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.scenario.configuration import resolve
 from pyredis.lab.scenario.model import NodeDirective, Scenario, ScenarioError
 from pyredis.lab.world.files import SimFiles
-from pyredis.version import REDIS_VERSION
 
 _PATH = "/node.conf"
 

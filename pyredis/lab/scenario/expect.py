@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from pyredis.client.info import parse_info
-from pyredis.client.replies import NO_ANSWER, Failure, Reply, show, text
 from pyredis.lab.scenario import shards
 from pyredis.lab.scenario.groups import GroupQueries, count_events, describe, disagreement
 from pyredis.lab.scenario.model import DURATIONS
 from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.lab.world.world import US_PER_S
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.replies import NO_ANSWER, Failure, Reply, show, text
 
 
 class RunQueries(GroupQueries, Protocol):

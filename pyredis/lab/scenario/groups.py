@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
-from pyredis.client.replies import Reply, text
+from pyredis.protocol.client.replies import Reply, text
 
 SENTINEL_PORT: Final = 26379
 GROUP_CONDITIONS: Final = ("agree", "primary", "config-epoch")

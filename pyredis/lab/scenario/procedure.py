@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Final
 
-from pyredis.client.replies import Failure, Reply, show
+from pyredis.protocol.client.replies import Failure, Reply, show
 
 Request = tuple[str, ...]
 """The name of a node, then one or more commands. They are pipelined; the last reply counts."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pyredis.client.replies import Failure, Reply, text
 from pyredis.lab.scenario.groups import GroupQueries
+from pyredis.protocol.client.replies import Failure, Reply, text
 from pyredis.protocol.nodes import SLOTS, read_line
 
 

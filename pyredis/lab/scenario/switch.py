@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator
 from typing import Any, Final, TypeVar
 
-from pyredis.client.replies import text
 from pyredis.lab.scenario.groups import GroupQueries, as_fields
 from pyredis.lab.scenario.procedure import WAIT, WAIT_MS, Procedure, ProcedureError, Request
+from pyredis.protocol.client.replies import text
 
 LIMIT_MS: Final = 15_000
 """How long each wait may take. A Sentinel learns of a new replica within ten seconds."""

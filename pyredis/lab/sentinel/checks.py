@@ -22,13 +22,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.base.quorum import majority
 from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.scenario.model import GROUP_CHECKS
 from pyredis.lab.sentinel.liveness import SLACK_US, GroupLiveness, serves
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.quorum import majority
 from pyredis.sentinel.model.events import (
     ClearedSdown,
     Elected,

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.client.replies import Reply, text
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.scenario.groups import SENTINEL_PORT
+from pyredis.protocol.client.replies import Reply, text
 
 if TYPE_CHECKING:
     from pyredis.lab.world.network import Endpoint

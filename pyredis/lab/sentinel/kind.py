@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.interfaces.system import ManualClock
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.sentinel.campaign import random_scenario
 from pyredis.lab.sentinel.checks import GroupChecks
@@ -13,7 +14,6 @@ from pyredis.lab.sentinel.client import SimSentinelClient
 from pyredis.lab.sentinel.failover_model import SentinelFailoverModel
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
-from pyredis.ports.system import ManualClock
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
 

@@ -36,11 +36,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.client.info import parse_info
-from pyredis.client.replies import text
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.replies import text
 from pyredis.sentinel.model.events import (
     GroupEvent,
     GroupReset,

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.interfaces.machine import Decision
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.nodes.node import SimNode
 from pyredis.lab.nodes.program import EngineProgram
-from pyredis.ports.machine import Decision
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.server.kind import SentinelKind

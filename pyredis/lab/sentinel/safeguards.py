@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.quorum import majority
 from pyredis.lab.run.safeguards import Safeguard
-from pyredis.quorum import majority
 from pyredis.sentinel import configuration
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance

@@ -6,10 +6,10 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from pyredis.base.interfaces.machine import Origin
 from pyredis.lab.story.conditions import failover_conditions
 from pyredis.lab.story.decisions import MAJOR, DecisionRecord, source_at, source_file
 from pyredis.lab.story.inference import SUSPICIONS, CauseFinder, subject
-from pyredis.ports.machine import Origin
 
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Event, Source, State, StateChange, Story

@@ -18,9 +18,9 @@ from pyredis.lab.world.world import US_PER_MS
 from pyredis.sentinel.model import events as sentinel
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Decision
     from pyredis.lab.story.format import Source
     from pyredis.lab.story.journal import Names
-    from pyredis.ports.machine import Decision
 
 TEMPLATES: Final[dict[type[Decision], str]] = {
     sentinel.MonitoringStarted: "began to monitor {primary} as {group}, with quorum {quorum}",

@@ -11,10 +11,10 @@ from collections import deque
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from pyredis.client.replies import Failure, Reply, ReplyReader, show, text
 from pyredis.cluster.model import messages as bus
 from pyredis.cluster.model import packets, slots
 from pyredis.lab.story.wording import listed
+from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, show, text
 
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Event, Heartbeats

@@ -22,9 +22,9 @@ from pyredis.lab.checks.losses import ranges, seconds
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.clients.outages import longest_outage_us
 from pyredis.lab.nodes.server import SimDataNode
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.render import render, show_action
 from pyredis.lab.sentinel.process import SimSentinelNode
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story import views
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.decisions import to_record

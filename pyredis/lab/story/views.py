@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict
 
-from pyredis.client.replies import text
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model import slots
 from pyredis.cluster.rules.election import delay_end_ms
 from pyredis.cluster.server import explain as cluster_explain
@@ -17,11 +17,11 @@ from pyredis.cluster.server.migration.tasks import IMPORT
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.node.node import DataNode
+from pyredis.protocol.client.replies import text
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.rules.detection import down_at_ms
 from pyredis.sentinel.server import explain as sentinel_explain
 from pyredis.sentinel.server.service import SentinelNode
-from pyredis.timers import NEVER
 
 if TYPE_CHECKING:
     from pyredis.lab.story.journal import Names

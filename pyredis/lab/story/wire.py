@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from pyredis.client.replies import ReplyReader, show, text
 from pyredis.cluster.model import packets
 from pyredis.lab.story.messages import HELLO_CHANNEL, describe_packet
 from pyredis.lab.world.trace import Record, show_line, show_record
+from pyredis.protocol.client.replies import ReplyReader, show, text
 
 _ID: Final = re.compile(r"\b[0-9a-f]{40}\b")
 _MESSAGES_MAX: Final = 8  # on one line

@@ -30,10 +30,10 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.runner import KINDS, Runner
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import show_time
+from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.recorder import LiveRecording
 from pyredis.lab.web import editing
 from pyredis.lab.world.world import US_PER_S

@@ -11,12 +11,12 @@ from itertools import chain, count
 from string import ascii_lowercase
 from typing import Final
 
+from pyredis.base.quorum import majority
 from pyredis.lab.scenario.groups import monitored
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import show_time
 from pyredis.lab.story.wording import counted
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.quorum import majority
 
 SIZES: Final = {
     "sentinels": {"replicas": (1, 2, 4), "sentinels": (1, 3, 5)},

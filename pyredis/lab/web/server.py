@@ -26,8 +26,8 @@ from http.server import BaseHTTPRequestHandler
 from pathlib import PurePosixPath
 from typing import Any, Final
 
+from pyredis.base.system.sockets import NEEDS_REUSE_ADDRESS
 from pyredis.lab.web.page import POLICY, app_files
-from pyredis.system.sockets import NEEDS_REUSE_ADDRESS
 
 Handler = Callable[[dict[str, Any]], dict[str, Any]]
 """Answers a request. By convention, a failure is ``{"error": "one sentence"}``."""

@@ -18,7 +18,7 @@ import sys
 from contextlib import suppress
 from typing import Final
 
-from pyredis.lab.runner import reduced_gc
+from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.api import Json, RequestError, Sandbox
 from pyredis.lab.web.course import with_course
 

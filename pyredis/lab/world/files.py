@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.inmemory.files import MemoryFiles
 from pyredis.lab.world.storage import NodeDisk
+from pyredis.server.inmemory.files import MemoryFiles
 
 if TYPE_CHECKING:
-    from pyredis.ports.system import Rng
+    from pyredis.base.interfaces.system import Rng
 
 
 class SimFiles(MemoryFiles):

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.inmemory.disk import SimDisk, SimOutput
+from pyredis.server.inmemory.disk import SimDisk, SimOutput
 
 if TYPE_CHECKING:
-    from pyredis.ports.system import Output
+    from pyredis.base.interfaces.system import Output
 
 Step = Callable[[], None]
 

@@ -23,8 +23,8 @@ from typing import Any, Final
 
 import msgpack
 
-from pyredis.client.replies import Reply, show
-from pyredis.client.replies import text as reply_text
+from pyredis.protocol.client.replies import Reply, show
+from pyredis.protocol.client.replies import text as reply_text
 from pyredis.protocol.quoting import quote
 from pyredis.protocol.resp import ProtocolError, RequestReader
 

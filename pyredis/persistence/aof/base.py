@@ -10,9 +10,9 @@ from pyredis.persistence.aof import commands as aof_commands
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk, Report
     from pyredis.persistence.saver import Saver
     from pyredis.persistence.snapshot import Snapshot
-    from pyredis.ports.system import Disk, Report
 
 
 def write_base(

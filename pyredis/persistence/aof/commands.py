@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from pyredis.datatypes.registry import BY_CLASS
+from pyredis.data.datatypes.registry import BY_CLASS
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database
 
 _CHUNK_BYTES: Final = 1 << 16
 _KEYS_MAX: Final = 1000

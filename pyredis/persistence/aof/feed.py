@@ -36,9 +36,9 @@ from typing import TYPE_CHECKING, Final
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Output
     from pyredis.engine.engine import Engine
     from pyredis.persistence.child import ChildManager
-    from pyredis.ports.system import Output
 
 ALWAYS: Final = "always"
 EVERYSEC: Final = "everysec"

@@ -21,8 +21,8 @@ from pyredis.persistence.aof.loading import AofError
 from pyredis.persistence.aof.manifest import Manifest, ManifestError, ManifestSyncError
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk
     from pyredis.engine.engine import Engine
-    from pyredis.ports.system import Disk
 
 
 class AofFiles:

@@ -26,8 +26,9 @@ import contextlib
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Final
 
-from pyredis.clients.session import Session
+from pyredis.base.interfaces.machine import Address
 from pyredis.engine import general, hotpath
+from pyredis.engine.sessions.session import Session
 from pyredis.persistence.aof.manifest import BASE, Manifest
 from pyredis.persistence.aof.syntax import Malformed, Truncated, parse_item
 from pyredis.persistence.loading import (
@@ -40,13 +41,12 @@ from pyredis.persistence.loading import (
     progress_line,
 )
 from pyredis.persistence.rdb.format import MAGIC
-from pyredis.ports.machine import Address
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk, Input
     from pyredis.engine.engine import Engine
     from pyredis.persistence.saver import Saver
-    from pyredis.ports.system import Disk, Input
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 _CHUNK_BYTES: Final = 1 << 18
 _HOT_BYTES: Final = 1 << 15

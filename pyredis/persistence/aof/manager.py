@@ -33,11 +33,11 @@ from pyredis.persistence.aof.rewriter import AofRewriter
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
-    from pyredis.clients.session import Session
+    from pyredis.base.interfaces.system import Disk, Output
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import Saver
-    from pyredis.ports.system import Disk, Output
-    from pyredis.specs.registry import Entry
+    from pyredis.protocol.specs.registry import Entry
 
 OFF: Final = "off"
 ON: Final = "on"

@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.protocol.quoting import quote, split_args
 
 if TYPE_CHECKING:
-    from pyredis.ports.system import Disk
+    from pyredis.base.interfaces.system import Disk
 
 BASE: Final = "b"
 INCREMENT: Final = "i"

@@ -33,8 +33,8 @@ from pyredis.persistence.aof.manifest import ManifestError, ManifestSyncError
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import ChildEnd, Disk, Report
     from pyredis.persistence.aof.manager import AofManager
-    from pyredis.ports.system import ChildEnd, Disk, Report
 
 CHILD_TITLE: Final = "redis-aof-rewrite"
 FAILURES_MAX: Final = 3

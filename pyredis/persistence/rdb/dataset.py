@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from pyredis.codec.module_data import module_name
+from pyredis.data.codec.module_data import module_name
+from pyredis.data.structures.limits import Limits
 from pyredis.persistence.rdb.format import (
     Aux,
     FunctionCode,
@@ -23,11 +24,10 @@ from pyredis.persistence.rdb.format import (
     UnreadableError,
 )
 from pyredis.persistence.rdb.reader import Reader
-from pyredis.types.limits import Limits
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.database import Database, Value
-    from pyredis.keyspace.keyspace import Keyspace
+    from pyredis.data.keyspace.database import Database, Value
+    from pyredis.data.keyspace.keyspace import Keyspace
 
 NEVER: Final = -(1 << 63)
 

@@ -16,10 +16,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from pyredis.codec.codes import VERSION_FIELD_TTLS
-from pyredis.codec.encoding import Unsupported
-from pyredis.datatypes.field_ttls import decode_valkey
-from pyredis.datatypes.registry import DECODERS
+from pyredis.data.codec.codes import VERSION_FIELD_TTLS
+from pyredis.data.codec.encoding import Unsupported
+from pyredis.data.datatypes.field_ttls import decode_valkey
+from pyredis.data.datatypes.registry import DECODERS
 from pyredis.persistence.rdb.format import (
     FUNCTION_PRE_RELEASE,
     HEADER_BYTES,

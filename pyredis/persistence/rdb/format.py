@@ -18,10 +18,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.codec.encoding import Unsupported
+from pyredis.data.codec.encoding import Unsupported
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.database import Value
+    from pyredis.data.keyspace.database import Value
 
 MAGIC: Final = b"REDIS"
 MAGIC_VALKEY: Final = b"VALKEY"

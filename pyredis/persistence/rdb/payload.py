@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.codec.codes import VERSION_DEFAULT, version_of
-from pyredis.codec.crc import crc64
-from pyredis.codec.encoding import Encoder, Source, Truncated, Unsupported
-from pyredis.datatypes.registry import type_of
+from pyredis.data.codec.codes import VERSION_DEFAULT, version_of
+from pyredis.data.codec.crc import crc64
+from pyredis.data.codec.encoding import Encoder, Source, Truncated, Unsupported
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.structures.limits import Limits
 from pyredis.persistence.rdb.dialects import dialect_of
 from pyredis.persistence.rdb.format import CHECKSUM_BYTES, RdbError, to_rdb_error
-from pyredis.types.limits import Limits
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.database import Value
+    from pyredis.data.keyspace.database import Value
 
 _VERSION_BYTES: Final = 2
 

@@ -18,12 +18,14 @@ from itertools import islice
 from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.codec.codes import MODULE
-from pyredis.codec.crc import crc64
-from pyredis.codec.encoding import Source, Truncated, Unsupported, small_string_at, unknown
-from pyredis.codec.module_data import skip_fields
-from pyredis.datatypes.packed import KINDS, LOAD_ERRORS, Listpack, pack
-from pyredis.datatypes.registry import find_module_type
+from pyredis.data.codec.codes import MODULE
+from pyredis.data.codec.crc import crc64
+from pyredis.data.codec.encoding import Source, Truncated, Unsupported, small_string_at, unknown
+from pyredis.data.codec.module_data import skip_fields
+from pyredis.data.datatypes.packed import KINDS, LOAD_ERRORS, Listpack, pack
+from pyredis.data.datatypes.registry import find_module_type
+from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.limits import Limits
 from pyredis.persistence.rdb.dialects import Dialect, dialect_of, read_header
 from pyredis.persistence.rdb.format import (
     AUX,
@@ -56,11 +58,9 @@ from pyredis.persistence.rdb.format import (
     SlotInfo,
     to_rdb_error,
 )
-from pyredis.types.hashes import Hash
-from pyredis.types.limits import Limits
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.database import Value
+    from pyredis.data.keyspace.database import Value
 
 _UNKNOWN_SIZE: Final = 1 << 48  # no record is larger
 _MEMBER: Final = b"keydb-subexpire-key"

@@ -1,4 +1,4 @@
-"""Decoding one RDB value: dispatch by type number to the decoders of ``pyredis.datatypes``.
+"""Decoding one RDB value: dispatch by type number to the decoders of ``pyredis.data.datatypes``.
 
 A collection is stored element by element, or as a listpack, ziplist or intset (a *block*). The
 types of all RDB versions can be read. A loaded value gets the encoding that Redis 7.2 would give
@@ -17,12 +17,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from pyredis.codec import codes
-from pyredis.codec.encoding import Source, Unsupported, unknown
-from pyredis.datatypes.base import Decoder
-from pyredis.datatypes.registry import DECODERS
-from pyredis.keyspace.database import Value
-from pyredis.types.limits import Limits
+from pyredis.data.codec import codes
+from pyredis.data.codec.encoding import Source, Unsupported, unknown
+from pyredis.data.datatypes.base import Decoder
+from pyredis.data.datatypes.registry import DECODERS
+from pyredis.data.keyspace.database import Value
+from pyredis.data.structures.limits import Limits
 
 _UNREADABLE: Final = {
     29: "a hash with a template",

@@ -20,7 +20,7 @@ from itertools import islice
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from pyredis.codec.codes import (
+from pyredis.data.codec.codes import (
     NEWER_TYPES,
     VERSION_DEFAULT,
     VERSION_LISTPACK,
@@ -28,16 +28,16 @@ from pyredis.codec.codes import (
     VERSION_MIN,
     version_of,
 )
-from pyredis.codec.crc import crc64
-from pyredis.codec.encoding import (
+from pyredis.data.codec.crc import crc64
+from pyredis.data.codec.encoding import (
     COMPRESSIBLE_BYTES,
     HEADS,
     Encoder,
     encode_integer,
     encode_length,
 )
-from pyredis.datatypes.packed import KINDS, Listpack, unpacked
-from pyredis.datatypes.registry import type_of
+from pyredis.data.datatypes.packed import KINDS, Listpack, unpacked
+from pyredis.data.datatypes.registry import type_of
 from pyredis.persistence.rdb.format import (
     AUX,
     CHECKSUM_BYTES,
@@ -52,7 +52,7 @@ from pyredis.persistence.rdb.format import (
 )
 
 if TYPE_CHECKING:
-    from pyredis.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database
 
 _BATCH: Final = 1024
 _CHUNK_BYTES: Final = 1 << 16

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     import redis
     import redis.asyncio
 
-    from pyredis.assembly import Ports
     from pyredis.cluster.model.view import Cluster as View
     from pyredis.engine.engine import Engine
+    from pyredis.server.assembly import Ports
     from pyredis.testing.groups.network import Links
 
 _NODES_CONF: Final = "nodes.conf"

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from pyredis.assembly import DataKind, NodeKind
-from pyredis.client.replies import Failure, ReplyReader
 from pyredis.config.config import encode
-from pyredis.inmemory.disk import SimDisk
 from pyredis.node.node import DataNode, Node
+from pyredis.protocol.client.replies import Failure, ReplyReader
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.attached_replica import Phase
+from pyredis.server.assembly import DataKind, NodeKind
+from pyredis.server.inmemory.disk import SimDisk
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Fault
 from pyredis.testing.groups.network import FOREVER_MS, Lag, Links, Network, primary_address

@@ -1,7 +1,7 @@
 """The network between the nodes of a group: connections in memory, partitions and lag.
 
 This is the counterpart of ``net/driver.py``. It performs the link actions of each node's state
-machines (``ports/machine.py``) by queueing the bytes for the other node's next batch. So all
+machines (``interfaces/machine.py``) by queueing the bytes for the other node's next batch. So all
 traffic that a command causes has been handled when ``Runtime.run`` returns. Only clients use
 sockets, and TLS settings do not apply to these connections.
 
@@ -17,9 +17,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.node.node import DataNode
-from pyredis.ports.host import Line
-from pyredis.ports.machine import (
+from pyredis.base.interfaces.machine import (
     Accepted,
     Action,
     Address,
@@ -33,6 +31,8 @@ from pyredis.ports.machine import (
     Resume,
     Send,
 )
+from pyredis.engine.host import Line
+from pyredis.node.node import DataNode
 from pyredis.testing.node import HOST, InProcessHost
 
 if TYPE_CHECKING:

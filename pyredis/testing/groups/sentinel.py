@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.base.quorum import majority
 from pyredis.config.kinds import quoted
-from pyredis.quorum import majority
 from pyredis.sentinel.configuration import DIRECTIVES
 from pyredis.sentinel.model.actions import Resolved
 from pyredis.sentinel.server.kind import SentinelKind
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     import redis
     import redis.asyncio
 
-    from pyredis.assembly import Ports
     from pyredis.engine.engine import Engine
     from pyredis.sentinel.model.group import Group as View
+    from pyredis.server.assembly import Ports
 
 _SCRIPTS: Final = ("notification-script", "client-reconfig-script")
 _NOTIFICATIONS: Final = "maint_notifications_config"

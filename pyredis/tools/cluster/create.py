@@ -14,10 +14,10 @@ from contextlib import ExitStack
 from ipaddress import ip_address
 from typing import Final
 
-from pyredis.client.blocking import Client, Target, TransportError
 from pyredis.cluster.model.slots import describe, span
 from pyredis.local.cluster import is_converged
 from pyredis.local.waiting import WaitTimeoutError, wait_until
+from pyredis.protocol.client.blocking import Client, Target, TransportError
 from pyredis.protocol.nodes import SLOTS, divide_slots
 from pyredis.tools.cluster.views import View, read_view, uncovered
 from pyredis.tools.console import ToolError, confirm, format_table

@@ -11,10 +11,10 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from pyredis.client.blocking import Client, ClientError, ResponseError, Target
+from pyredis.base.quorum import majority
 from pyredis.cluster.model.slots import describe, of
+from pyredis.protocol.client.blocking import Client, ClientError, ResponseError, Target
 from pyredis.protocol.nodes import Line
-from pyredis.quorum import majority
 from pyredis.tools.cluster.open_slots import STAGES, Diagnosis, Step, diagnose, opened
 from pyredis.tools.cluster.views import View, disputed, read_view, uncovered
 from pyredis.tools.console import ToolError

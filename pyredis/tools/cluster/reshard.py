@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from pyredis.client.blocking import Target
 from pyredis.cluster.model.slots import describe, members, of
+from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.nodes import SLOTS, Line
 from pyredis.tools.cluster.create import wait_for
 from pyredis.tools.cluster.doctor import Inspector, repair

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
-from pyredis.quorum import majority
+from pyredis.base.quorum import majority
 from pyredis.tools.console import format_size
 from pyredis.tools.doctor.facts import Deployment, Group, Server
 

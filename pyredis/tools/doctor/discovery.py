@@ -14,9 +14,15 @@ from collections.abc import Iterable, Iterator
 from itertools import product
 from typing import Final
 
-from pyredis.client.blocking import Client, ClientError, ResponseError, Target, TransportError
-from pyredis.client.info import parse_pairs
-from pyredis.client.replies import Failure
+from pyredis.protocol.client.blocking import (
+    Client,
+    ClientError,
+    ResponseError,
+    Target,
+    TransportError,
+)
+from pyredis.protocol.client.info import parse_pairs
+from pyredis.protocol.client.replies import Failure
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import ToolError
 from pyredis.tools.doctor.facts import Deployment, Group, Server

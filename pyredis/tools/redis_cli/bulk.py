@@ -6,8 +6,8 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import BinaryIO, Final
 
-from pyredis.client.blocking import Client
-from pyredis.client.replies import Failure, Reply
+from pyredis.protocol.client.blocking import Client
+from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.protocol.resp import ProtocolError, RequestReader
 from pyredis.tools.console import ToolError, chunks
 

@@ -17,13 +17,13 @@ import os
 import sys
 from urllib.parse import unquote, urlsplit
 
-from pyredis.client.blocking import Target
-from pyredis.client.replies import Failure
+from pyredis.base.version import REDIS_VERSION
+from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.replies import Failure
 from pyredis.tools.console import Arguments, ToolError
 from pyredis.tools.redis_cli import bulk
 from pyredis.tools.redis_cli.reply_format import pretty, raw
 from pyredis.tools.redis_cli.session import Session
-from pyredis.version import REDIS_VERSION
 
 
 def _parser(program: str) -> argparse.ArgumentParser:

@@ -17,12 +17,12 @@ from prompt_toolkit.document import Document
 from prompt_toolkit.history import FileHistory
 from prompt_toolkit.layout.processors import AfterInput
 
-from pyredis.client.blocking import ClientError
+from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.quoting import split_args
-from pyredis.specs.synopsis import plain
+from pyredis.protocol.specs.synopsis import plain
 
 if TYPE_CHECKING:
-    from pyredis.specs.registry import Spec
+    from pyredis.protocol.specs.registry import Spec
     from pyredis.tools.redis_cli.session import Session
 
 _SECRET: Final = re.compile(

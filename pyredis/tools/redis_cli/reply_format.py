@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyredis.client.replies import Boolean, Double, Failure, Map, Push, Reply, Set
+from pyredis.protocol.client.replies import Boolean, Double, Failure, Map, Push, Reply, Set
 from pyredis.protocol.quoting import quote
 
 _AGGREGATES: Final[dict[type, tuple[bytes, bytes]]] = {

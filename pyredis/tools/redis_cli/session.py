@@ -8,8 +8,8 @@ import sys
 from collections.abc import Callable
 from typing import Final
 
-from pyredis.client.blocking import Client, ClientError, Target
-from pyredis.client.replies import Failure, Push, Reply, Status
+from pyredis.protocol.client.blocking import Client, ClientError, Target
+from pyredis.protocol.client.replies import Failure, Push, Reply, Status
 from pyredis.protocol.quoting import split_args
 from pyredis.tools.redis_cli.reply_format import pretty, raw
 

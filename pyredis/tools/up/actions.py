@@ -15,8 +15,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from pyredis.client import replies
-from pyredis.client.blocking import Client, ClientError
 from pyredis.lab.clients.client import Load
 from pyredis.lab.live.hub import Routes
 from pyredis.lab.live.links import BLOCKED
@@ -28,6 +26,8 @@ from pyredis.lab.scenario.scope import Scope
 from pyredis.lab.scenario.switch import switch
 from pyredis.lab.scenario.tokenizer import Words
 from pyredis.local import GROUP_NAME, Member, State, wait_until
+from pyredis.protocol.client import replies
+from pyredis.protocol.client.blocking import Client, ClientError
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.group import Group
 from pyredis.tools.up.options import LOAD, NETWORK_ACTIONS

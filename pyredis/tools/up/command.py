@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from pyredis.base.system.processes import start_detached
 from pyredis.local import WaitTimeoutError, wait_until
-from pyredis.system.processes import start_detached
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import control
 from pyredis.tools.up.layout import PORT_MAX, address_in_use

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, Final, TypedDict
 
-from pyredis.system import private_socket
+from pyredis.base.system import private_socket
 from pyredis.tools.console import ToolError, reason
 
 PREFIX: Final = "pyredis-up-"

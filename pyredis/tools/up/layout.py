@@ -11,12 +11,12 @@ import socket
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from pyredis.client.blocking import Target, is_listening
+from pyredis.base.system.sockets import allow_rebind
 from pyredis.config.kinds import quoted
 from pyredis.local import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, Node, Program, layout
 from pyredis.local.ports import can_bind
+from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
-from pyredis.system.sockets import allow_rebind
 from pyredis.tools.console import ToolError, reason
 
 SENTINEL_PORT_OFFSET: Final = 20_000

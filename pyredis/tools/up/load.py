@@ -15,12 +15,12 @@ import threading
 import time
 from typing import Final
 
-from pyredis.client.blocking import Client, ClientError, TransportError
-from pyredis.client.replies import Failure
 from pyredis.cluster.model.slots import tag_of
 from pyredis.lab.clients.client import Load
 from pyredis.lab.live.hub import Hub
 from pyredis.local import GROUP_NAME, Node
+from pyredis.protocol.client.blocking import Client, ClientError, TransportError
+from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.nodes import divide_slots
 from pyredis.tools.up.layout import Layout
 

@@ -17,11 +17,11 @@ from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from pyredis.client.blocking import ClientError
+from pyredis.base.system import signals
+from pyredis.base.system.watchdog import Watchdog
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.local import StartError, WaitTimeoutError
-from pyredis.system import signals
-from pyredis.system.watchdog import Watchdog
+from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import clients, control, screen
 from pyredis.tools.up.actions import Operator

@@ -14,9 +14,9 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from pyredis.client.blocking import Client, ClientError, ResponseError
-from pyredis.client.info import parse_info, parse_pairs
 from pyredis.local import GROUP_NAME, Node
+from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
+from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.nodes import read_line
 from pyredis.tools.up.layout import Layout
 

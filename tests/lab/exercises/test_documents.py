@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis import system
+from pyredis.base import system
 from pyredis.lab.cli import main
 from pyredis.lab.exercises.model import CATALOG
 from tests.lab.exercises.answers import ANSWERS

@@ -13,8 +13,8 @@ import pytest
 from pyredis.lab.exercises import grading
 from pyredis.lab.exercises.grading import grade
 from pyredis.lab.exercises.model import Case, ExerciseError, find_exercise
-from pyredis.lab.runner import Runner
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.format import dumps, loads
 from pyredis.replication.history import History
 from tests.lab.exercises.answers import ANSWERS

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from pyredis import system
+from pyredis.base import system
+from pyredis.base.system import limits
 from pyredis.lab.cli import main
 from pyredis.lab.exercises import batch
 from pyredis.lab.exercises.grading import grade, rejected
 from pyredis.lab.exercises.isolation import Limits, isolated
 from pyredis.lab.exercises.model import find_exercise
-from pyredis.system import limits
 from tests.lab.exercises.answers import ANSWERS
 
 SOLUTION = ANSWERS["hash-slots"].solution

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from pyredis import local, system
-from pyredis.client.blocking import TransportError
+from pyredis import local
+from pyredis.base import system
 from pyredis.lab.cli import main
 from pyredis.lab.cli.exercises import server_command
+from pyredis.protocol.client.blocking import TransportError
 from tests.lab.exercises.answers import ANSWERS
 
 # The built-in rule promotes b, and this function c.

@@ -12,7 +12,7 @@ import os, sys
 sys.dont_write_bytecode = True
 if os.path.isdir("own-course"):
     os.environ["PYREDIS_COURSE"] = os.path.abspath("own-course")
-from pyredis.lab.runner import reduced_gc
+from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.course import with_course
 (collector := reduced_gc()).__enter__()

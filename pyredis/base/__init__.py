@@ -1,0 +1,10 @@
+"""What every other package may use: the operating system, interfaces to it, and small helpers.
+
+system/        what differs between Linux, macOS and Windows; only the shell calls it
+interfaces/    clocks, random numbers, files and links, as the algorithms see them
+timers.py      deadlines and backoff, for Sentinel and the cluster
+quorum.py      vote counting, for Sentinel and the cluster
+defects.py     logs the server's own bugs
+compiling.py   what differs in the compiled build
+version.py     the version of pyredis, and that of Redis which it announces
+"""

@@ -1,0 +1,163 @@
+"""Files with the semantics of Linux on every system. All functions may raise OSError.
+
+The server relies on three properties: an open file can be renamed and deleted, a rename replaces
+its target atomically, and synced data survives a power failure. Windows provides the first two only
+on request, and macOS the third.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import sys
+import time
+from contextlib import suppress
+from typing import BinaryIO, Final
+
+if sys.platform == "win32":
+    from pyredis.base.system import win32
+
+_RENAME_PAUSES_S: Final = (0.001, 0.01, 0.05, 0.1, 0.2)
+_NOT_SUPPORTED: Final = (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL)
+
+
+def join(base: str, path: str) -> str:
+    """Return ``path`` relative to ``base``, unless it is absolute, with forward slashes."""
+    return with_slashes(os.path.join(base, path))
+
+
+def with_slashes(path: str) -> str:
+    """Return a path with forward slashes, which every system accepts.
+
+    Such a path needs no escaping in a configuration file, and is also valid on a simulated disk.
+    """
+    return path.replace(os.sep, "/")
+
+
+def open_descriptor(path: str, flags: int, mode: int = 0o666) -> int:
+    """Open a file like ``os.open``. It is binary, and can be renamed and deleted while open."""
+    if sys.platform == "win32":
+        return win32.open_shared(path, flags)
+    return os.open(path, flags, mode)
+
+
+def open_for_reading(path: str, buffering: int = -1) -> BinaryIO:
+    """Open a file for binary reading, without keeping a server from renaming or deleting it."""
+    return open(path, "rb", buffering, opener=open_descriptor)
+
+
+def rename(old: str, new: str) -> None:
+    """Rename a file or directory atomically, replacing any file named ``new``.
+
+    Windows raises PermissionError if another program keeps one of the files open for more than a
+    third of a second. On a file system other than NTFS, this program's own readers count too.
+    """
+    if sys.platform == "win32":
+        for pause_s in _RENAME_PAUSES_S:
+            with suppress(PermissionError):
+                return win32.move(old, new)
+            with suppress(OSError):
+                return win32.move_over_open_file(old, new)
+            time.sleep(pause_s)  # virus scanners and indexers open new files for a moment
+        win32.move(old, new)
+    else:
+        os.rename(old, new)
+
+
+def copy_mode(path: str, fd: int) -> None:
+    """Give an open file the permissions of ``path``. On Windows it inherits its directory's."""
+    if sys.platform != "win32":
+        os.fchmod(fd, os.stat(path).st_mode & 0o7777)
+
+
+def sync(fd: int) -> None:
+    """Block until a file's data is on stable storage.
+
+    On macOS, ``fsync`` leaves the data in the drive's cache, so ``F_FULLFSYNC`` is used instead.
+    """
+    if sys.platform == "darwin":
+        import fcntl
+
+        if hasattr(fcntl, "F_FULLFSYNC"):
+            try:
+                fcntl.fcntl(fd, fcntl.F_FULLFSYNC)
+                return
+            except OSError as error:
+                # After an I/O error, a second attempt could succeed although data was lost.
+                if error.errno not in _NOT_SUPPORTED:
+                    raise
+    os.fsync(fd)
+
+
+def sync_directory(path: str) -> None:
+    """Make the creations, renames and deletions in a directory durable."""
+    if sys.platform == "win32":
+        try:
+            win32.flush_directory(path)
+        except OSError as error:
+            # Not every file system can flush a directory; ``rename`` writes through in any case.
+            if error.errno not in (errno.EACCES, *_NOT_SUPPORTED):
+                raise
+        return
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        sync(fd)
+    finally:
+        os.close(fd)
+
+
+class FileLock:
+    """An exclusive, advisory lock on a file that its holder replaces from time to time.
+
+    On Unix it is ``flock`` on the file itself, which Redis respects too. Locks on Windows keep
+    others from reading, so there the lock is on a second file, whose name ends in ``.lock``.
+    The lock ends with the process.
+    """
+
+    def __init__(self, path: str) -> None:
+        """Lock a file, creating it if necessary. Raises BlockingIOError if it is locked."""
+        self._path = path
+        if sys.platform == "win32":
+            os.close(open_descriptor(path, os.O_RDWR | os.O_CREAT))
+            self._fd = _open_locked(f"{path}.lock")
+            return
+        while True:
+            self._fd = _open_locked(path)
+            with suppress(FileNotFoundError):
+                if os.path.samestat(os.fstat(self._fd), os.stat(path)):
+                    return
+            os.close(self._fd)  # the file was replaced between open and flock: try again
+
+    def replace_with(self, temporary: str) -> None:
+        """Rename ``temporary`` over the locked file, without a moment in which it is unlocked."""
+        if sys.platform == "win32":
+            rename(temporary, self._path)
+            return
+        fd = _open_locked(temporary)
+        try:
+            rename(temporary, self._path)
+            fd, self._fd = self._fd, fd
+        finally:
+            os.close(fd)
+
+    def close(self) -> None:
+        """Give up this process's share of the lock; a forked child has its own."""
+        os.close(self._fd)
+
+
+def _open_locked(path: str) -> int:
+    fd = open_descriptor(path, os.O_RDWR | os.O_CREAT, 0o644)
+    try:
+        if sys.platform == "win32":
+            try:
+                win32.lock(fd)
+            except PermissionError:
+                raise BlockingIOError(errno.EAGAIN, "The file is locked") from None
+        else:
+            import fcntl
+
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BaseException:
+        os.close(fd)
+        raise
+    return fd

@@ -1,0 +1,105 @@
+"""Starting, suspending and stopping other processes; detaching and restarting this one."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from collections.abc import Sequence
+from typing import IO, TYPE_CHECKING, Any, NoReturn
+
+if TYPE_CHECKING:
+    from subprocess import Popen
+
+if sys.platform == "win32":
+    from pyredis.base.system import win32
+    from pyredis.base.system.signals import terminate_event
+
+
+def spawn(command: Sequence[str], **options: Any) -> Popen[bytes]:
+    """Start a program with the options of ``subprocess.Popen``. Raises OSError.
+
+    ``process_group`` may be that of a ``Watchdog``.
+    """
+    import subprocess
+
+    if sys.platform == "win32":
+        if command[0] == sys.executable and sys.prefix != sys.base_prefix:
+            # The python.exe of a virtual environment only launches the real one, so its process
+            # cannot be suspended in the server's place. ``multiprocessing`` bypasses it like this.
+            command = [sys._base_executable, *command[1:]]  # type: ignore[attr-defined]
+            environment = options.get("env") or os.environ
+            options["env"] = {**environment, "__PYVENV_LAUNCHER__": sys.executable}
+        if (job := options.pop("process_group", None)) is not None:
+            options["creationflags"] = subprocess.CREATE_NEW_PROCESS_GROUP  # not reached by Ctrl-C
+        process = subprocess.Popen(command, **options)
+        if job:
+            win32.add_to_job(job, process.pid)
+        return process
+    return subprocess.Popen(command, **options)
+
+
+def suspend(process: Popen[bytes]) -> None:
+    """Stop a running process from being scheduled, as SIGSTOP does. Do not call this twice."""
+    if sys.platform == "win32":
+        win32.set_suspended(process.pid, True)
+    else:
+        process.send_signal(signal.SIGSTOP)
+
+
+def resume(process: Popen[bytes]) -> None:
+    """Let a suspended process continue. Does nothing to a running one."""
+    if sys.platform == "win32":
+        win32.set_suspended(process.pid, False)
+    else:
+        process.send_signal(signal.SIGCONT)
+
+
+def terminate(process: Popen[bytes]) -> None:
+    """Ask a process to shut down, as SIGTERM does. One without a handler is killed."""
+    if sys.platform == "win32":
+        try:
+            return win32.set_event(terminate_event(process.pid))
+        except FileNotFoundError:
+            pass
+    process.terminate()
+
+
+def restart(arguments: Sequence[str]) -> NoReturn:
+    """Replace this process with a new Python. On Windows, that has a new process ID."""
+    if sys.platform == "win32":
+        spawn([sys.executable, *arguments])  # ``execv`` would not quote the arguments
+        os._exit(0)
+    os.execv(sys.executable, [sys.executable, *arguments])
+
+
+def start_detached(command: Sequence[str], errors: IO[bytes]) -> Popen[bytes]:
+    """Start a process that outlives this one and its terminal. Its errors go to a file."""
+    import subprocess
+
+    options: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL}
+    if sys.platform == "win32":
+        # With a hidden console of its own, its children open no windows.
+        options["creationflags"] = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
+    else:
+        options["start_new_session"] = True
+    return spawn(command, stderr=errors, **options)
+
+
+def daemonize() -> None:
+    """Detach from the terminal: fork, exit the parent, and start a new session. Unix only."""
+    if sys.platform != "win32":
+        if os.fork():
+            os._exit(0)
+        os.setsid()
+        null = os.open(os.devnull, os.O_RDWR)
+        for fd in (0, 1, 2):
+            os.dup2(null, fd)
+        if null > 2:
+            os.close(null)
+
+
+def suspend_self() -> None:
+    """Stop this process until another one resumes it. Unix only."""
+    if sys.platform != "win32":
+        os.kill(os.getpid(), signal.SIGSTOP)

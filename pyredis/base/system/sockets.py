@@ -1,0 +1,151 @@
+"""Socket options, Unix sockets and selectors, and the best event loop of each system."""
+
+from __future__ import annotations
+
+import errno
+import os
+import selectors
+import socket
+import sys
+from collections.abc import Callable, Collection, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.base.system import NAME
+
+if TYPE_CHECKING:
+    import asyncio
+
+if sys.platform == "win32":
+    import ctypes
+    import time
+
+    from pyredis.base.system import win32
+
+UNIX_PATH_BYTES: Final = 108 if sys.platform == "linux" else 104
+"""The maximum size of a Unix socket path, including the terminating NUL."""
+
+NEEDS_REUSE_ADDRESS: Final = sys.platform != "win32"
+"""Whether a server needs ``SO_REUSEADDR`` to bind a port that has connections in TIME_WAIT. On
+Windows that is the default, and the option would let two servers share a port."""
+
+_JOINED_BYTES: Final = 1 << 18
+_WAIT_MAX_S: Final = 0.1
+
+
+# ``receive(handle, size)`` and ``transmit(handle, data)`` are ``recv`` and ``send`` for the result
+# of ``io_handle``. The functions of ``os`` have less overhead, but take no socket on Windows.
+receive: Callable[[Any, int], bytes] = socket.socket.recv if sys.platform == "win32" else os.read
+transmit: Callable[[Any, bytes], int] = socket.socket.send if sys.platform == "win32" else os.write
+
+
+def io_handle(sock: socket.socket) -> Any:
+    """Return what ``receive`` and ``transmit`` take for a socket. It is invalid after ``close``."""
+    return sock if sys.platform == "win32" else sock.fileno()
+
+
+def unix_socket(kind: int = socket.SOCK_STREAM) -> socket.socket:
+    """Return a new Unix domain socket. Raises OSError on Windows."""
+    if not hasattr(socket, "AF_UNIX"):
+        raise OSError(errno.EAFNOSUPPORT, f"Unix sockets are not available on {NAME}")
+    return socket.socket(socket.AF_UNIX, kind)
+
+
+def allow_rebind(sock: socket.socket) -> None:
+    """Let a socket bind a port that has connections in TIME_WAIT, but not one with a listener."""
+    if NEEDS_REUSE_ADDRESS:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def set_mark(sock: socket.socket, mark: int) -> None:
+    """Mark a socket's packets for routing and filters. Linux only; needs a privilege."""
+    if sys.platform == "linux":
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+
+
+def keep_alive(sock: socket.socket, interval_s: int) -> None:
+    """Enable TCP keepalive: probe after ``interval_s`` idle, give up after about twice that."""
+    if not interval_s:
+        return
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in (
+        ("TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE", interval_s),
+        ("TCP_KEEPINTVL", max(1, interval_s // 3)),
+        ("TCP_KEEPCNT", 3),
+    ):
+        if hasattr(socket, name):
+            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
+def send_pieces(sock: socket.socket, pieces: Sequence[bytes | memoryview]) -> int:
+    """Send a prefix of the concatenated pieces in one system call, and return its size."""
+    if sys.platform == "win32":  # no sendmsg
+        joined = bytearray()
+        for piece in pieces:
+            joined += memoryview(piece)[: _JOINED_BYTES - len(joined)]
+        return sock.send(joined)
+    return sock.sendmsg(pieces)
+
+
+def error_text(code: int) -> str:
+    """Return the message for a socket's error number, such as the value of ``SO_ERROR``."""
+    if sys.platform == "win32":
+        return ctypes.FormatError(code)
+    return os.strerror(code)
+
+
+def ready_now(readers: Collection[int], writers: Collection[int]) -> tuple[list[int], list[int]]:
+    """Return the readable and the writable sockets without waiting. Any number is allowed. O(n)."""
+    if not readers and not writers:
+        return [], []
+    if sys.platform == "win32":
+        return win32.select(readers, writers, 0)
+    # Not ``select``, which fails for descriptors from 1024 on.
+    with getattr(selectors, "PollSelector", selectors.DefaultSelector)() as selector:
+        for fd in {*readers, *writers}:
+            reads = selectors.EVENT_READ if fd in readers else 0
+            selector.register(fd, reads | (selectors.EVENT_WRITE if fd in writers else 0))
+        ready = selector.select(0)
+    return (
+        [key.fd for key, events in ready if events & selectors.EVENT_READ],
+        [key.fd for key, events in ready if events & selectors.EVENT_WRITE],
+    )
+
+
+def new_selector() -> selectors.BaseSelector:
+    """Return a selector for any number of sockets. Its ``select`` may return early and empty."""
+    if sys.platform == "win32":
+        return _WinsockSelector()
+    return selectors.DefaultSelector()
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """Return a new event loop that supports ``add_reader``: uvloop's if it is installed."""
+    import asyncio
+
+    if sys.platform == "win32":
+
+        class Loop(asyncio.SelectorEventLoop):
+            def time(self) -> float:
+                return time.perf_counter()  # before Python 3.13, ``monotonic`` has steps of 16 ms
+
+        loop = Loop(new_selector())
+        loop._clock_resolution = 1e-6  # type: ignore[attr-defined]
+        return loop
+    try:
+        import uvloop
+    except ImportError:
+        return asyncio.new_event_loop()
+    return uvloop.new_event_loop()
+
+
+if sys.platform == "win32":
+
+    class _WinsockSelector(selectors.SelectSelector):
+        """The standard selector of Windows, without its limit of 512 sockets."""
+
+        def _select(
+            self, readers: set[int], writers: set[int], _: object, timeout_s: float | None = None
+        ) -> tuple[list[int], list[int], list[int]]:
+            # No signal interrupts the wait, and Python runs signal handlers only after it.
+            wait_s = _WAIT_MAX_S if timeout_s is None else min(timeout_s, _WAIT_MAX_S)
+            return (*win32.select(readers, writers, wait_s), [])

@@ -1,0 +1,210 @@
+"""The merging t-digest, and its data type record."""
+
+from __future__ import annotations
+
+import copy
+import math
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator
+from itertools import chain, repeat
+from typing import Any, Final
+
+from pyredis.commands.modules.family import OpaqueType
+from pyredis.commands.modules.sketches import OBJECT_BYTES, from_bytes, require, to_bytes
+from pyredis.data.codec.module_data import Field, FieldReader
+from pyredis.data.datatypes.base import Text
+from pyredis.data.datatypes.registry import register
+
+COMPRESSION_MAX: Final = 10_000
+COUNT_MAX: Final = 1 << 52
+"""The most observations; up to here a float holds every rank and half rank exactly."""
+
+Centroid = tuple[float, int]
+"""A mean and a weight."""
+
+_NODE_BYTES: Final = 48  # with up to two points of the cached curve
+
+
+def _between(low: float, high: float, share: float) -> float:
+    """Interpolate without overflow, and without leaving the interval through rounding."""
+    return min(high, max(low, low * (1 - share) + high * share))
+
+
+class TDigest:
+    """A t-digest of ``count`` finite numbers. A *position* is a rank from 0 to ``count``."""
+
+    __slots__ = (
+        "_curve", "buffer", "compression", "count", "high", "low", "means", "merges", "weights",
+    )  # fmt: skip
+
+    def __init__(self, compression: int) -> None:
+        self.compression = compression
+        self.means, self.weights, self.buffer = array("d"), array("Q"), array("d")
+        self.low, self.high = math.inf, -math.inf
+        self.count = self.merges = 0
+        self._curve: tuple[array[float], array[float]] | None = None
+
+    @property
+    def buffer_max(self) -> int:
+        """The number of values at which the buffer is merged."""
+        return 5 * self.compression + 10
+
+    def centroids(self) -> Iterator[Centroid]:
+        """Iterate over the centroids and the buffered values, unsorted."""
+        return chain(zip(self.means, self.weights, strict=True), zip(self.buffer, repeat(1)))
+
+    def add(self, values: Iterable[float]) -> None:
+        """Add observations."""
+        self._curve = None
+        for value in values:
+            self.buffer.append(value)
+            self.count += 1
+            self.low, self.high = min(self.low, value), max(self.high, value)
+            if len(self.buffer) >= self.buffer_max:
+                self._merge(self.centroids())
+
+    @classmethod
+    def union(cls, compression: int, sources: dict[TDigest, int]) -> TDigest:
+        """Return a digest of the observations of all sources, each repeated a number of times."""
+        result = cls(compression)
+        result.count = sum(source.count * times for source, times in sources.items())
+        result.low = min(source.low for source in sources)
+        result.high = max(source.high for source in sources)
+        result._merge(
+            (mean, weight * times)
+            for source, times in sources.items()
+            for mean, weight in source.centroids()
+        )
+        return result
+
+    def _merge(self, centroids: Iterable[Centroid]) -> None:
+        """Replace the content with these centroids, joining neighbors while the bound allows."""
+        means, weights = array("d"), array("Q")
+        scale, total, before = math.pi / self.compression, self.count, 0
+        for mean, weight in sorted(centroids):
+            if weights:
+                joined = weights[-1] + weight
+                after = before + joined
+                # The bound is tightest at the end that is nearer to a tail.
+                product = min(before * (total - before), after * (total - after))
+                if joined <= scale * math.sqrt(product):
+                    means[-1], weights[-1] = _between(means[-1], mean, weight / joined), joined
+                    continue
+                before += weights[-1]
+            means.append(mean)
+            weights.append(weight)
+        self.means, self.weights, self.buffer = means, weights, array("d")
+        self.merges = min(self.merges + 1, COUNT_MAX)  # ``load`` accepts no more
+
+    def _points(self) -> tuple[array[float], array[float]]:
+        """Return the positions and values of the points of the quantile function, both sorted."""
+        if self._curve is None:
+            positions, values, before = array("d", [0]), array("d", [self.low]), 0
+            for mean, weight in sorted(self.centroids()):
+                # A single observation is exact, so it is a step, and is not interpolated.
+                ends = (before, before + 1) if weight == 1 else (before + weight / 2,)
+                positions.extend(ends)
+                values.extend([mean] * len(ends))
+                before += weight
+            positions.append(before)
+            values.append(self.high)
+            self._curve = positions, values
+        return self._curve
+
+    def value_at(self, position: float) -> float:
+        """Return the estimated value at a position. The digest must not be empty."""
+        if not 0 < position < self.count:
+            return self.low if position <= 0 else self.high
+        positions, values = self._points()
+        at = bisect_right(positions, position)
+        share = (position - positions[at - 1]) / (positions[at] - positions[at - 1])
+        return _between(values[at - 1], values[at], share)
+
+    def position_of(self, value: float) -> float:
+        """Estimate the number of smaller observations, plus half the number of equal ones."""
+        if not self.low <= value <= self.high:
+            return 0 if value < self.low else self.count
+        positions, values = self._points()
+        at, end = bisect_left(values, value), bisect_right(values, value)
+        if at < end:
+            return (positions[at] + positions[end - 1]) / 2
+        # Halves cannot overflow when subtracted, but those of the smallest floats may be equal.
+        span = values[at] / 2 - values[at - 1] / 2
+        share = (value / 2 - values[at - 1] / 2) / span if span else 0.5
+        return _between(positions[at - 1], positions[at], share)
+
+    def mean_between(self, start: int, stop: int) -> float:
+        """Estimate the mean of the observations between two different positions."""
+        result, seen, before = 0.0, 0, 0
+        for mean, weight in sorted(self.centroids()):
+            inside = min(stop, before + weight) - max(start, before)
+            before += weight
+            if inside > 0:
+                seen += inside
+                result = mean if seen == inside else _between(result, mean, inside / seen)
+        return result
+
+    @property
+    def memory_bytes(self) -> int:
+        """The memory of the digest, including what a read may cache."""
+        return 3 * OBJECT_BYTES + _NODE_BYTES * (len(self.means) + len(self.buffer))
+
+    def info(self) -> dict[bytes, int]:
+        """Return the fields of TDIGEST.INFO."""
+        return {
+            b"Compression": self.compression,
+            b"Capacity": self.compression + self.buffer_max,
+            b"Merged nodes": len(self.means),
+            b"Unmerged nodes": len(self.buffer),
+            b"Merged weight": self.count - len(self.buffer),
+            b"Unmerged weight": len(self.buffer),
+            b"Observations": self.count,
+            b"Total compressions": self.merges,
+            b"Memory usage": self.memory_bytes,
+        }
+
+
+class TDigestType(OpaqueType[TDigest]):
+    name = b"TDIS-TYPE"
+    stored_name = "pyr-tdig-"
+    classes = (TDigest,)
+
+    def length(self, value: TDigest) -> int:
+        return value.count
+
+    def copy(self, value: TDigest) -> TDigest:
+        twin = copy.copy(value)
+        twin.buffer = value.buffer[:]  # the other arrays are replaced, never changed
+        return twin
+
+    def memory_bytes(self, value: TDigest, samples: int = 0) -> int:
+        return value.memory_bytes
+
+    def save(self, value: TDigest) -> Iterator[Field]:
+        yield from (value.compression, value.merges, value.low, value.high)
+        yield from (to_bytes(value.means), to_bytes(value.weights), to_bytes(value.buffer))
+
+    def load(self, fields: FieldReader, version: int) -> TDigest:
+        value = TDigest(fields.unsigned())
+        value.merges, value.low, value.high = fields.unsigned(), fields.double(), fields.double()
+        value.means, value.weights, value.buffer = (
+            from_bytes(typecode, fields.string()) for typecode in "dQd"
+        )
+        require(0 < value.compression <= COMPRESSION_MAX, "compression of a t-digest")
+        require(len(value.means) == len(value.weights) <= value.buffer_max + 100, "t-digest size")
+        require(len(value.buffer) < value.buffer_max and all(value.weights), "t-digest size")
+        value.count = sum(value.weights) + len(value.buffer)
+        require(max(value.count, value.merges) <= COUNT_MAX, "weight of a t-digest")
+        low, high = value.low, value.high
+        is_finite = math.isfinite(low) and math.isfinite(high)
+        require(is_finite if value.count else (low, high) == (math.inf, -math.inf), "extremes")
+        require(all(low <= mean <= high for mean, _ in value.centroids()), "t-digest centroid")
+        return value
+
+    def to_json(self, value: TDigest, text: Text) -> Any:
+        centroids = [list(centroid) for centroid in sorted(value.centroids())]
+        return {"compression": value.compression, "centroids": centroids}
+
+
+register(TDigestType())

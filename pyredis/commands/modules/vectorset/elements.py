@@ -1,0 +1,221 @@
+"""The vector set, and its data type record. The saved fields are those of Redis:
+
+    dimensions; number of elements; M << 8 | quantization; flags
+    with a projection: its input dimensions, its matrix
+    for each element: name; attributes, if any element has some; vector; number of integers
+        ID; format << 24 | level
+        for each layer: number of links, capacity, the IDs of the neighbors; in format 1, the
+            position and distance of the farthest neighbor
+        two 32-bit floats: peak << 32 | norm
+
+This writes format 0, for which Redis finds the farthest neighbors itself.
+"""
+
+from __future__ import annotations
+
+import math
+import struct
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final
+
+from sortedcontainers import SortedDict
+
+from pyredis.commands.modules.family import OpaqueType
+from pyredis.commands.modules.sketches import require
+from pyredis.commands.modules.vectorset.graph import LEVEL_MAX, SKETCH_DIMENSIONS, Graph, Node
+from pyredis.commands.modules.vectorset.vectors import (
+    BYTES,
+    DIMENSIONS_MAX,
+    QUANTIZATIONS,
+    Projection,
+    Vector,
+)
+from pyredis.data.codec.module_data import Field, FieldReader
+from pyredis.data.datatypes.base import Text
+from pyredis.data.datatypes.digest import Digest
+from pyredis.data.datatypes.registry import register
+from pyredis.data.structures.weight import weight
+
+M_MIN: Final = 4
+M_DEFAULT: Final = 16
+M_MAX: Final = 4096
+UID_MAX: Final = (1 << 63) - 1
+
+_HAS_PROJECTION: Final = 1
+_HAS_ATTRIBUTES: Final = 2
+_FACTORS: Final = struct.Struct("<ff")
+
+_SET_BYTES: Final = 1800
+_NODE_BYTES: Final = 860  # its objects and table entries, with the links of the default M
+
+
+class VectorSet:
+    """The nodes of a graph, by name. An empty ``Node.attributes`` means that it has none."""
+
+    __slots__ = ("graph", "payload", "projection", "uids", "with_attributes")
+
+    def __init__(self, graph: Graph, projection: Projection | None) -> None:
+        self.graph, self.projection = graph, projection
+        self.uids = SortedDict({node.name: uid for uid, node in graph.nodes.items()})
+        self.payload = 0  # the memory of all byte strings
+        self.with_attributes = 0  # the number of elements that have attributes
+        for node in graph.nodes.values():
+            self._count(node, 1)
+
+    def find(self, name: bytes) -> Node | None:
+        """Return the element with this name, or None."""
+        return self.graph.nodes.get(self.uids.get(name))
+
+    def add(self, name: bytes, vector: Vector, attributes: bytes) -> None:
+        """Add an element whose name is new."""
+        uid = self.uids[name] = self.graph.insert(name, vector, attributes)
+        self._count(self.graph.nodes[uid], 1)
+
+    def remove(self, name: bytes) -> None:
+        """Remove an element. Raises KeyError if there is none."""
+        self._count(self.graph.remove(self.uids.pop(name)), -1)
+
+    def set_attributes(self, node: Node, attributes: bytes) -> None:
+        """Replace the attributes of an element."""
+        self._count(node, -1)
+        node.attributes = attributes
+        self._count(node, 1)
+
+    def _count(self, node: Node, sign: int) -> None:
+        strings = weight(node.name) + weight(node.attributes) + weight(node.vector.data)
+        self.payload += sign * strings
+        self.with_attributes += sign * bool(node.attributes)
+
+
+def _integers(uid: int, node: Node, m: int) -> list[int]:
+    numbers = [uid, len(node.links) - 1]
+    for layer, links in enumerate(node.links):
+        numbers += (len(links), max(len(links), m if layer else 2 * m), *links)
+    factors = _FACTORS.pack(node.vector.norm, node.vector.peak)
+    return [*numbers, int.from_bytes(factors, "little")]
+
+
+def _load_node(fields: FieldReader, graph: Graph, has_attributes: int) -> tuple[int, Node]:
+    name, attributes = fields.string(), fields.string() if has_attributes else b""
+    data, count = fields.string(), fields.unsigned()
+    require(
+        len(data) == graph.quantization.size_bytes(graph.dimensions) and count > 2,
+        "size of a vector",
+    )
+    uid, header, *middle, factors = [fields.unsigned() for _ in range(count)]
+    level, version = header & 0xFF, header >> 24
+    require(0 < uid <= UID_MAX and level <= LEVEL_MAX and version <= 1, "node of a graph")
+    numbers, layers = iter(middle), []
+    for _ in range(level + 1):
+        length, capacity = next(numbers, 0), next(numbers, -1)
+        require(length <= capacity <= 4 * M_MAX, "number of links")
+        layers.append(list(islice(numbers, length + version))[:length])
+    used = sum(2 + len(links) + version for links in layers)
+    require(used == len(middle), "number of links")
+    norm, peak = _FACTORS.unpack(factors.to_bytes(8, "little"))
+    vector = Vector(data, norm, peak if graph.quantization is BYTES else 0.0)  # else uninitialized
+    return uid, Node(name, vector, attributes, layers)
+
+
+def _check_links(nodes: dict[int, Node]) -> None:
+    """Require that every link is unique, leads to another node, and has a link back."""
+    for layer in range(max(len(node.links) for node in nodes.values())):
+        own = {uid: node.links[layer] for uid, node in nodes.items() if layer < len(node.links)}
+        sources: dict[int, list[int]] = {uid: [] for uid in own}  # ascending, like ``nodes``
+        for uid, links in own.items():
+            targets = set(links) - {uid}
+            require(len(targets) == len(links) and own.keys() >= targets, "links of a graph")
+            for other in links:
+                sources[other].append(uid)
+        require(all(sorted(own[uid]) == sources[uid] for uid in own), "links of a graph")
+
+
+class VectorSetType(OpaqueType[VectorSet]):
+    name = b"vectorset"
+    classes = (VectorSet,)
+    may_be_empty = False
+
+    def length(self, value: VectorSet) -> int:
+        return len(value.uids)
+
+    def copy(self, value: VectorSet) -> VectorSet:
+        old = value.graph
+        graph = Graph(old.dimensions, old.quantization, old.m)
+        graph.entry, graph.last_uid = old.entry, old.last_uid
+        for uid, node in old.nodes.items():
+            links = [each[:] for each in node.links]
+            graph.nodes[uid] = Node(node.name, node.vector, node.attributes, links)
+            graph.nodes[uid].sketch = node.sketch
+        return VectorSet(graph, value.projection)
+
+    def digest(self, value: VectorSet, digest: Digest) -> None:
+        """Add the elements in any order, and not the graph, as Redis does."""
+        nodes = value.graph.nodes.values()
+        sequences = [[b"%d" % len(nodes), b"%d" % value.graph.dimensions]]
+        sequences += ([n.vector.data, n.name, *filter(None, [n.attributes])] for n in nodes)
+        unordered = Digest()
+        for sequence in sequences:
+            ordered = Digest()
+            for text in sequence:
+                ordered.mix(text)
+            unordered.xor(ordered.value)
+        digest.xor(unordered.value)
+
+    def undigested_state(self, value: VectorSet) -> tuple[object, ...]:
+        factors = [_FACTORS.pack(*value.graph.nodes[uid].vector[1:]) for uid in value.uids.values()]
+        return (value.graph.m, value.projection, *factors)
+
+    def memory_bytes(self, value: VectorSet, samples: int = 0) -> int:
+        node_bytes = _NODE_BYTES + 4 * min(value.graph.dimensions, SKETCH_DIMENSIONS)
+        matrix_bytes = 0 if value.projection is None else len(value.projection.matrix)
+        return _SET_BYTES + matrix_bytes + node_bytes * len(value.uids) + value.payload
+
+    def free_effort(self, value: VectorSet) -> int:
+        return len(value.uids)
+
+    def save(self, value: VectorSet) -> Iterator[Field]:
+        graph, projection = value.graph, value.projection
+        yield from (graph.dimensions, len(graph.nodes))
+        yield graph.m << 8 | QUANTIZATIONS.index(graph.quantization)
+        yield _HAS_PROJECTION * bool(projection) | _HAS_ATTRIBUTES * bool(value.with_attributes)
+        if projection is not None:
+            yield projection.inputs
+            yield projection.matrix
+        for uid, node in graph.nodes.items():
+            yield node.name
+            if value.with_attributes:
+                yield node.attributes
+            numbers = _integers(uid, node, graph.m)
+            yield node.vector.data
+            yield from (len(numbers), *numbers)
+
+    def load(self, fields: FieldReader, version: int) -> VectorSet:
+        dimensions, count, settings, flags = (fields.unsigned() for _ in range(4))
+        m, kind = settings >> 8 or M_DEFAULT, settings & 0xFF  # the first versions stored no M
+        require(0 < dimensions <= DIMENSIONS_MAX and count > 0, "size of a vector set")
+        require(M_MIN <= m <= M_MAX and kind < len(QUANTIZATIONS), "settings of a vector set")
+        projection = None
+        if flags & _HAS_PROJECTION:
+            projection = Projection(fields.unsigned(), fields.string())
+            require(0 < 4 * projection.inputs * dimensions == len(projection.matrix), "projection")
+        graph = Graph(dimensions, QUANTIZATIONS[kind], m)
+        nodes = dict(_load_node(fields, graph, flags & _HAS_ATTRIBUTES) for _ in range(count))
+        graph.adopt({uid: nodes[uid] for uid in sorted(nodes)})
+        _check_links(graph.nodes)
+        value = VectorSet(graph, projection)
+        require(len(value.uids) == count, "names or IDs of a vector set")
+        return value
+
+    def to_json(self, value: VectorSet, text: Text) -> Any:
+        graph, content = value.graph, {}
+        for node in map(graph.nodes.__getitem__, value.uids.values()):
+            values = graph.quantization.decode(node.vector, graph.dimensions)
+            content[text(node.name)] = {
+                "vector": [each if math.isfinite(each) else str(each) for each in values],
+                "attributes": text(node.attributes) or None,
+            }
+        return content
+
+
+register(VectorSetType())

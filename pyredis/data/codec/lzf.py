@@ -1,0 +1,188 @@
+"""LZF, the small and fast compression algorithm by Marc Lehmann that RDB files use for strings.
+
+Compressed data is a sequence of literal runs and back references:
+
+    000lllll  data...            copy the l+1 bytes that follow (1 to 32)
+    LLLooooo  oooooooo           copy L+2 bytes (3 to 8) from o+1 bytes back in the output
+    111ooooo  llllllll oooooooo  copy l+9 bytes (9 to 264) from o+1 bytes back in the output
+
+A back reference reaches up to 8192 bytes back. It may overlap its own output: distance 1 with
+length 264 repeats one byte 264 times.
+
+``compress`` and ``decompress`` use liblzf, as Redis does, through the package python-neo-lzf. The
+rest of this module does the same in Python, 20 to 100 times slower, for where that extension cannot
+be loaded, as in a browser. The two compressors find different matches, so the simulator always uses
+the one here.
+
+Compression is greedy. A dict records where each three-byte sequence was last seen; if the next
+three bytes are in it, the match is extended as far as possible. Advancing byte by byte is slow in
+Python, so, as in LZ4, the step grows while nothing matches. To measure a match, both byte ranges
+are converted to integers and XORed: the highest set bit marks the first difference.
+
+Cost: decompression O(instructions + output); compression O(input).
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import Any, Final
+
+from pyredis.base.compiling import is_portable
+
+_REACH: Final = 8192
+_MATCH_MAX: Final = 264
+_LITERALS_MAX: Final = 32
+_LONG: Final = 0xE0
+_LENGTHS: Final = tuple((control >> 5) + 2 for control in range(256))
+_REACHES: Final = tuple(((control & 31) << 8) + 1 for control in range(256))
+_SMALL_BYTES: Final = 2048
+_WORST_FACTOR: Final = 2  # a single literal byte takes two bytes
+_BEST_FACTOR: Final = _MATCH_MAX // 3  # three bytes expand to at most 264
+_SKIP_SHIFT: Final = 4  # after 2**_PATIENCE misses in a row the steps grow by one
+_PROBE: Final = 64  # most matches are shorter
+_LIBRARY_BYTES_MAX: Final = 1 << 31  # liblzf counts in 32 bits
+_number: Final = int.from_bytes
+
+
+def _load_library() -> Any:
+    try:
+        return import_module("lzf")
+    except ImportError:
+        return None
+
+
+_library: Final = _load_library()
+
+
+def compress(data: bytes, size_max: int) -> bytes | None:
+    """Compress ``data``. Return None if the result would be about ``size_max`` bytes or larger."""
+    if _library is None or is_portable() or not 1 < size_max < len(data) < _LIBRARY_BYTES_MAX:
+        return python_compress(data, size_max)
+    packed: bytes | None = _library.compress(data, size_max - 1)  # it may exceed the limit by one
+    return packed
+
+
+def decompress(data: bytes, size: int) -> bytes:
+    """Decompress ``data`` to ``size`` bytes. Raises ValueError for invalid data or a wrong size."""
+    # The library allocates ``size`` bytes first, so a huge false size must not reach it.
+    if _library is not None and data and (0 < size <= _SMALL_BYTES or _is_plausible(data, size)):
+        try:
+            text: bytes | None = _library.decompress(data, size)
+        except ValueError:
+            text = None
+        if text is not None and len(text) == size:
+            return text
+    return python_decompress(data, size)  # also for its description of an error
+
+
+def _is_plausible(data: bytes, size: int) -> bool:
+    return len(data) < size <= _BEST_FACTOR * len(data) and size < _LIBRARY_BYTES_MAX
+
+
+def python_decompress(data: bytes, size: int) -> bytes:
+    """Decompress ``data`` to ``size`` bytes. Raises ValueError for invalid data or a wrong size.
+
+    An impossible ``size`` is rejected up front, and decompression stops once ``size`` is exceeded.
+    """
+    end = len(data)
+    if end > _WORST_FACTOR * size or size > _BEST_FACTOR * end:
+        raise ValueError("compressed string does not have its declared size")
+    # Concatenating bytes is faster for small outputs, but would be O(n * n) for large ones.
+    out: bytes | bytearray = b"" if size <= _SMALL_BYTES else bytearray()
+    at = 0
+    lengths, reaches = _LENGTHS, _REACHES
+    try:
+        while at < end:
+            control = data[at]
+            if control < _LITERALS_MAX:
+                start = at + 1
+                at = start + control + 1
+                out += data[start:at]
+                if at >= end:
+                    break
+                control = data[at]
+                if control < _LITERALS_MAX:
+                    continue
+            length = lengths[control]
+            if control >= _LONG:
+                at += 1
+                length += data[at]
+            back = reaches[control] + data[at + 1]
+            at += 2
+            have = len(out)
+            if have > size:
+                break
+            start = have - back
+            if start < 0:
+                raise ValueError("compressed string has a back-reference before its start")
+            if length <= back:
+                out += out[start : start + length]
+            else:
+                out += (out[start:] * (length // back + 1))[:length]
+    except IndexError:
+        raise ValueError("truncated compressed string") from None
+    if at != end or len(out) != size:
+        raise ValueError("compressed string does not have its declared size")
+    return bytes(out)
+
+
+def python_compress(data: bytes, size_max: int) -> bytes | None:
+    """Compress ``data``. Return None if the result would be larger than ``size_max`` bytes."""
+    out = bytearray()
+    seen: dict[bytes, int] = {}
+    at = plain = 0  # data[plain:at] is the pending literal run
+    misses = 0
+    last = len(data) - 3
+    while at <= last:
+        group = data[at : at + 3]
+        if group not in seen or at - (found := seen[group]) > _REACH:
+            seen[group] = at
+            at += 1 + (misses >> _SKIP_SHIFT)
+            misses += 1
+            continue
+        if len(out) > size_max:
+            return None
+        seen[group] = at
+        misses = 0
+        length = 3 if at == last or data[at + 3] != data[found + 3] else _match(data, found, at)
+        count = at - plain
+        if 0 < count <= _LITERALS_MAX:
+            out.append(count - 1)
+            out += data[plain:at]
+        elif count:
+            _copy(out, data, plain, at)
+        back = at - found - 1
+        if length < 9:
+            out.append(length - 2 << 5 | back >> 8)
+        else:
+            out.append(0xE0 | back >> 8)
+            out.append(length - 9)
+        out.append(back & 0xFF)
+        # Also index the match's second byte and a position near its end: they often recur.
+        seen[data[at + 1 : at + 4]] = at + 1
+        at += length
+        seen[data[at - 2 : at + 1]] = at - 2
+        plain = at
+    if len(out) + len(data) - plain > size_max:
+        return None
+    _copy(out, data, plain, len(data))
+    return bytes(out) if len(out) <= size_max else None
+
+
+def _match(data: bytes, early: int, late: int) -> int:
+    """Return the length of the match between offsets ``early`` and ``late``, at most 264."""
+    there = data[late : late + _PROBE]
+    here = data[early : early + len(there)]
+    if here == there:
+        there = data[late : late + _MATCH_MAX]
+        here = data[early : early + len(there)]
+        if here == there:
+            return len(there)
+    return len(there) - ((_number(here) ^ _number(there)).bit_length() + 7 >> 3)
+
+
+def _copy(out: bytearray, data: bytes, start: int, stop: int) -> None:
+    for at in range(start, stop, _LITERALS_MAX):
+        run = data[at : min(stop, at + _LITERALS_MAX)]
+        out.append(len(run) - 1)
+        out += run

@@ -1,0 +1,258 @@
+"""The interface that every data type implements, and the code shared by all collections.
+
+A ``DataType`` has no state. Its methods take the value as an argument, because a string is a plain
+``bytes`` or ``int`` object, which cannot have methods of ours. The counterpart in Redis is
+``RedisModuleTypeMethods``; for its built-in types, Redis switches on ``robj.type`` instead.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Protocol, Self, TypeVar
+
+from pyredis.data.codec.encoding import Encoder, Source
+from pyredis.data.structures.limits import Limits
+from pyredis.data.structures.weight import weights
+from pyredis.protocol.resp import encode_command
+
+if TYPE_CHECKING:
+    from pyredis.data.datatypes.digest import Digest
+
+V = TypeVar("V")
+
+Decoder = Callable[[Source, Limits], Any]
+"""Reads the body of an RDB value, and returns the value, or None for an empty collection.
+
+Raises Truncated if the data ends early, ValueError if it is corrupt, and Unsupported if it is
+intact but cannot be represented. The data may come from any client (RESTORE).
+"""
+
+Text = Callable[[bytes], str]
+"""Converts a byte string for JSON output."""
+
+INLINE_MAX: Final = 512
+"""The largest collection that the RDB writer encodes together with other keys."""
+
+ITEMS_MAX: Final = 64
+"""The most elements in one command of a rewritten AOF."""
+
+
+class DataType(ABC, Generic[V]):
+    """The generic operations, such as saving and copying, for values of the Python class ``V``.
+
+    A subclass must implement the abstract methods. The others have defaults that suit most types.
+    """
+
+    name: ClassVar[bytes]
+    """The name that TYPE reports."""
+    classes: ClassVar[tuple[type, ...]]
+    """The exact Python classes of the values. Subclasses do not match."""
+    object_type: ClassVar[int]
+    """Redis' ``OBJ_*`` number for the type, which is part of the digest."""
+    may_be_empty: ClassVar[bool] = True
+    """False if the commands delete a key when its last element is removed."""
+    decoders: ClassVar[Mapping[int, Decoder]] = {}
+    """The decoder for each RDB type number that the type has ever been stored with."""
+
+    # Generic commands
+
+    @abstractmethod
+    def encoding(self, value: V, limits: Limits) -> bytes:
+        """Return the name that OBJECT ENCODING reports, which may differ from the real storage."""
+
+    @abstractmethod
+    def length(self, value: V) -> int:
+        """Return the number of elements of a collection, or of bytes of a string. O(1)."""
+
+    @abstractmethod
+    def copy(self, value: V) -> V:
+        """Return a value with the same content and encoding that shares no mutable state."""
+
+    @abstractmethod
+    def digest(self, value: V, digest: Digest) -> None:
+        """Add the content to ``digest``. The result must not depend on the encoding."""
+
+    def undigested_state(self, value: V) -> tuple[object, ...]:
+        """Return the state that replication must preserve although DEBUG DIGEST ignores it."""
+        return ()
+
+    def linked_keys(self, value: V) -> Iterable[bytes]:
+        """Return the other keys that a command on this value may change without naming them."""
+        return ()
+
+    def renamed(
+        self, value: V, old: bytes, new: bytes, lookup: Callable[[bytes], object]
+    ) -> Iterable[bytes]:
+        """Update the values that refer to a key that has been renamed, and return their keys."""
+        return ()
+
+    # Memory
+
+    @abstractmethod
+    def memory_bytes(self, value: V, samples: int = 0) -> int:
+        """Return the memory size in bytes; if ``samples`` is nonzero, it may be an estimate.
+
+        Under ``maxmemory`` this is called after every batch that changed the value, so it should be
+        O(1), at the latest after ``track_memory``.
+        """
+
+    def track_memory(self, value: V) -> int:
+        """Return ``memory_bytes``, and make later calls for this value cheap."""
+        return self.memory_bytes(value)
+
+    def recount_bytes(self, value: V) -> int:
+        """Return ``memory_bytes`` without using any running total, to check that total."""
+        return self.memory_bytes(value)
+
+    def measure_effort(self, value: V) -> int:
+        """Return the number of elements that ``memory_bytes`` would have to visit."""
+        return 0
+
+    def free_effort(self, value: V) -> int:
+        """Return roughly how many objects the value consists of.
+
+        A value with many is freed lazily, and is sent in several commands by a slot migration.
+        """
+        return self.length(value)
+
+    # Persistence
+
+    @abstractmethod
+    def rdb_type(self, value: V, version: int) -> int:
+        """Return the RDB type number for the value in a file of the given RDB version."""
+
+    def dump_type(self, value: V, version: int) -> int:
+        """Return the RDB type number for the value in a DUMP payload."""
+        return self.rdb_type(value, version)
+
+    @abstractmethod
+    def encode(self, value: V, kind: int, encoder: Encoder) -> Iterable[bytes]:
+        """Return the body of the value as RDB type ``kind``, in one or more chunks."""
+
+    def inline_type(self, value: V, version: int) -> int:
+        """Return the RDB type number under which ``inline`` can write the value, or 0 if none.
+
+        This is the RDB writer's fast path for small collections. It applies only if loading the
+        elements one by one restores the value's encoding.
+        """
+        return 0
+
+    def inline(self, value: V, texts: list[bytes], leads: list[bytes]) -> bytes:
+        """Append the value's strings to ``texts``, and the raw bytes between them to ``leads``.
+
+        Return the raw bytes after the last string. The caller has written the element count.
+        """
+        raise NotImplementedError
+
+    @abstractmethod
+    def commands(self, key: bytes, value: V) -> Iterable[bytes]:
+        """Return the RESP-encoded commands that recreate the value under ``key``, without TTL."""
+
+    # DEBUG and the tools
+
+    @abstractmethod
+    def to_json(self, value: V, text: Text) -> Any:
+        """Return the content as objects that ``json.dumps`` accepts."""
+
+    def largest_element(self, value: V) -> int:
+        """Return the length of the longest element in bytes, or 0 if that does not apply."""
+        return 0
+
+    def debug_fields(self, value: V, limits: Limits) -> str:
+        """Return additional fields for DEBUG OBJECT, each preceded by a space."""
+        return ""
+
+    def listpack_entries(self, value: V, limits: Limits) -> list[bytes] | None:
+        """Return the entries for DEBUG LISTPACK, or None unless the encoding is a listpack."""
+        return None
+
+    def hash_table(self, value: V) -> dict[bytes, Any] | None:
+        """Return the dict for DEBUG HTSTATS-KEY, or None unless the encoding has a hash table."""
+        return None
+
+
+class Collection(Protocol):
+    """A data structure that can keep a running total of its elements' memory (``weight.py``)."""
+
+    payload: int | None
+
+    def __len__(self) -> int:
+        """Return the number of elements."""
+
+    def copy(self) -> Self:
+        """Return an independent copy."""
+
+    def encoding(self, limits: Limits) -> bytes:
+        """Return the label that OBJECT ENCODING reports."""
+
+    def elements_bytes(self) -> int:
+        """Compute the memory used by the elements' byte strings, from scratch. O(n)."""
+
+
+C = TypeVar("C", bound=Collection)
+
+
+class CollectionType(DataType[C]):
+    """The generic operations of a collection type. Its memory size is the sum of two parts.
+
+    The *frame* is the object and its tables, including spare capacity, plus a constant per element
+    for tuples, floats and so on. The *payload* is the memory of the elements' byte strings.
+    """
+
+    may_be_empty = False
+
+    @abstractmethod
+    def frame_bytes(self, value: C) -> int:
+        """Return the memory size of the collection without its elements' byte strings. O(1)."""
+
+    @abstractmethod
+    def columns(self, value: C) -> tuple[Iterable[bytes], ...]:
+        """Return the elements' byte strings, such as all fields and all values of a hash."""
+
+    def estimate_payload(self, value: C, samples: int) -> int:
+        """Estimate the memory of all elements' byte strings from the first ``samples`` elements."""
+        sampled = sum(weights(islice(column, samples)) for column in self.columns(value))
+        return sampled * len(value) // samples
+
+    def encoding(self, value: C, limits: Limits) -> bytes:
+        return value.encoding(limits)
+
+    def length(self, value: C) -> int:
+        return len(value)
+
+    def copy(self, value: C) -> C:
+        return value.copy()
+
+    def memory_bytes(self, value: C, samples: int = 0) -> int:
+        payload = value.payload
+        if payload is None:
+            is_sampled = 0 < samples < len(value)
+            payload = (
+                self.estimate_payload(value, samples) if is_sampled else value.elements_bytes()
+            )
+        return self.frame_bytes(value) + payload
+
+    def track_memory(self, value: C) -> int:
+        if value.payload is None:
+            value.payload = value.elements_bytes()
+        return self.frame_bytes(value) + value.payload
+
+    def recount_bytes(self, value: C) -> int:
+        return self.frame_bytes(value) + value.elements_bytes()
+
+    def measure_effort(self, value: C) -> int:
+        return len(value) if value.payload is None else 0
+
+    def largest_element(self, value: C) -> int:
+        return max(map(len, chain.from_iterable(self.columns(value))), default=0)
+
+
+def batched_commands(
+    name: bytes, key: bytes, items: Iterable[bytes], width: int = 1
+) -> Iterator[bytes]:
+    """Yield commands of up to ``ITEMS_MAX`` elements each, with ``width`` arguments per element."""
+    left = iter(items)
+    while batch := tuple(islice(left, ITEMS_MAX * width)):
+        yield encode_command((name, key, *batch))

@@ -1,0 +1,75 @@
+"""The base class for a data type that Redis implements as a module, such as JSON or Bloom filters.
+
+This is also the way to add a type of one's own, because the RDB format has room for any number of
+module types, and every reader can at least skip them. A new type is one file with its data
+structure and its record, which ends with ``register(MyType())``. ``tests/data/datatypes/tally.py``
+is a complete example.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, ClassVar
+
+from pyredis.data.codec import codes
+from pyredis.data.codec.encoding import Encoder, Source, Unsupported, encode_length
+from pyredis.data.codec.module_data import Field, FieldReader, encode_fields, module_id_of
+from pyredis.data.datatypes.base import DataType, V
+from pyredis.data.structures.limits import Limits
+
+if TYPE_CHECKING:
+    from pyredis.data.datatypes.digest import Digest
+
+
+class ModuleType(DataType[V]):
+    """A data type that is saved as a Redis module value."""
+
+    object_type = 5
+    stored_name: ClassVar[str] = ""
+    """The type's name in files, if it differs from ``name``. That name must have nine characters.
+
+    A type that shares ``name`` with a Redis module but not its encoding needs one, so that each
+    server refuses the other's values instead of misreading them.
+    """
+    version: ClassVar[int] = 0
+    """The encoding version that ``save`` writes. ``load`` also gets the earlier ones."""
+
+    def __init__(self) -> None:
+        """Check the type's name and version. Raises ValueError if an RDB file cannot store them."""
+        self.module_id = module_id_of(self.stored_name or self.name.decode(), self.version)
+
+    @abstractmethod
+    def save(self, value: V) -> Iterable[Field]:
+        """Return the value as a sequence of integers, floats and byte strings."""
+
+    @abstractmethod
+    def load(self, fields: FieldReader, version: int) -> V:
+        """Read what ``save`` wrote in this encoding version. Raises ValueError if it is invalid."""
+
+    def encoding(self, value: V, limits: Limits) -> bytes:
+        return b"raw"
+
+    def digest(self, value: V, digest: Digest) -> None:
+        """Add the value's saved fields to DEBUG DIGEST, in order.
+
+        Override this if equal values can be saved differently.
+        """
+        for chunk in encode_fields(self.save(value), Encoder(False)):
+            digest.mix(chunk)
+
+    def rdb_type(self, value: V, version: int) -> int:
+        return codes.MODULE
+
+    def encode(self, value: V, kind: int, encoder: Encoder) -> Iterator[bytes]:
+        yield encode_length(self.module_id)
+        yield from encode_fields(self.save(value), encoder)
+
+    def decode(self, source: Source, version: int) -> V:
+        """Read the fields that follow the module ID. Raises the errors of a ``Decoder``."""
+        if version > self.version:
+            raise Unsupported(f"version {version} of the type {self.name.decode()} cannot be read")
+        fields = FieldReader(source)
+        value = self.load(fields, version)
+        fields.finish()
+        return value

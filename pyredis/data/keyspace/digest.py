@@ -1,0 +1,50 @@
+"""The dataset digest of DEBUG DIGEST, which does not depend on the internal order of the data.
+
+Two servers with the same data have the same digest on any platform; replication and persistence
+tests compare them. For the core types, the result is bit for bit that of Redis 7.0. Later versions
+hash the shortest text of a score instead of 17 digits, so their digest of a sorted set differs from
+that of 7.0, and from ours, if it has a score such as 0.1 or 100000000.
+
+For a key, the name and the type are mixed in, the value's record adds the content, and a marker is
+added if the key has a TTL (the expiry time itself is ignored). For a database, its number is mixed
+in and then every key is added with XOR, so that their order does not matter.
+
+Cost: O(bytes of data), with one or two SHA1 computations per element.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.data.datatypes.digest import Digest
+from pyredis.data.datatypes.registry import type_of
+
+if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database, Value
+
+_TTL_MARKER: Final = b"!!expire!!"
+
+
+def value_digest(start: bytes, db: Database, key: bytes, value: Value) -> bytes:
+    """Return the digest ``start`` combined with a value, its type and whether its key has a TTL."""
+    digest, record = Digest(start), type_of(value)
+    digest.mix(record.object_type.to_bytes(4, "big"))
+    record.digest(value, digest)
+    if key in db.expires:
+        digest.xor(_TTL_MARKER)
+    return digest.value
+
+
+def data_digest(dbs: Iterable[Database]) -> bytes:
+    """Return the digest of all databases; all zeros if they are empty."""
+    digest = Digest()
+    for db in dbs:
+        if not db.data:
+            continue
+        digest.mix(db.index.to_bytes(4, "big"))
+        for key, value in db.data.items():
+            name = Digest()
+            name.mix(key)
+            digest.xor(value_digest(name.value, db, key, value))
+    return digest.value

@@ -1,0 +1,117 @@
+"""Lazy expiry of hash fields: an expired field is invisible, and is deleted when accessed.
+
+A field is expired ("past") when ``now > deadline``. As with keys, the handling depends on the role.
+A primary deletes the field, emits `hexpired` and propagates an HDEL per field. If that empties the
+hash, it deletes the key too (event `del`, propagated by the same HDEL). A replica only hides the
+field and waits for the primary's HDEL. Commands from the primary ignore expiry.
+
+Only fields that a command names are deleted this way. Commands that list a hash skip expired fields
+but leave them for the active expire cycle. As in Redis, HLEN therefore includes expired fields, and
+a hash can exist although all of its fields have expired.
+
+These functions are called only for hashes that have `deadlines`. Cost: O(1) to check a field and
+O(log n) to delete it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING
+
+from pyredis.data.structures.hashes import Hash
+
+if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
+
+NO_FIELDS: frozenset[bytes] = frozenset()
+
+
+def visible(db: Database, key: bytes, value: Hash, field: bytes) -> bytes | None:
+    """Return a field's value, or None if missing or expired. A primary deletes an expired one."""
+    if value.deadlines is not None and remove_expired(db, key, value, (field,)):
+        return None
+    return value.fields.get(field)
+
+
+def remove_expired(
+    db: Database, key: bytes, value: Hash, fields: Iterable[bytes]
+) -> frozenset[bytes]:
+    """Return those of ``fields`` that have expired, deleting them if this server may expire data.
+
+    On a replica they stay in the hash. If the last field is deleted, so is the key.
+    """
+    ks = db.ks
+    if value.deadlines is None or ks.ignore_expiry:
+        return NO_FIELDS
+    when, now_ms = value.deadlines.when, ks.now_ms
+    past: dict[bytes, None] = {}  # in order, without repeats
+    for field in fields:
+        if when.get(field, now_ms) < now_ms:
+            past[field] = None
+    if not past:
+        return NO_FIELDS
+    if ks.may_expire:
+        delete_expired(db, key, value, list(past))
+    return frozenset(past)
+
+
+def unexpired(db: Database, value: Hash) -> dict[bytes, bytes]:
+    """Return the unexpired fields, leaving the hash as is. O(n) if any has expired, else O(1)."""
+    deadlines = value.deadlines
+    if deadlines is None or db.ks.ignore_expiry:
+        return value.fields
+    next_ms, now_ms = deadlines.next_ms(), db.ks.now_ms
+    if next_ms is None or next_ms >= now_ms:
+        return value.fields
+    when = deadlines.when
+    return {
+        field: content
+        for field, content in value.fields.items()
+        if when.get(field, now_ms) >= now_ms
+    }
+
+
+def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
+    """Return a hash without expired fields for random sampling, or None if no field is left.
+
+    A primary deletes the expired fields; a server that may not expire data returns a filtered copy.
+    """
+    alive = unexpired(db, value)
+    if alive is value.fields:
+        return value
+    if db.ks.may_expire:
+        delete_expired(db, key, value, list(value.fields.keys() - alive.keys()))
+    else:
+        other = Hash()
+        other.fields = dict(alive)
+        other.hashtable = value.hashtable
+        value = other
+    return value if value.fields else None
+
+
+def delete_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:
+    """Delete expired fields and propagate an HDEL for each; delete the key if the hash is empty."""
+    ks = db.ks
+    for field in fields:
+        value.remove(field)
+        ks.propagate(db.index, (b"HDEL", key, field), implied=True)
+    ks.expired_fields += len(fields)
+    notify_expired(db, key, value, fields)
+
+
+def notify_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:
+    """Emit the "hexpired" notification, and delete the key if the hash is now empty."""
+    db.changed(key, "hexpired", 0, fields)
+    if not value.fields:
+        db.remove(key)
+        db.changed(key, "del", 0)
+
+
+def count_volatile(db: Database) -> int:
+    """Return the number of hashes that have fields with a TTL. O(such hashes)."""
+    data = db.data
+    return sum(
+        1
+        for key in db.field_deadlines.when
+        if type(value := data.get(key)) is Hash and value.deadlines
+    )

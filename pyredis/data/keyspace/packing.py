@@ -1,0 +1,150 @@
+"""When small collections are packed (``datatypes/packed.py``), and when they are not.
+
+Commands work on ordinary collections, so ``Database.read`` and ``write`` unpack a packed value in
+place. Most values are needed only briefly, but one that is used all the time should not be packed
+and unpacked for every command. An unpacked small collection is therefore in one of two states, as
+in the 2Q cache of Johnson and Shasha:
+
+    queued    It is new, or was unpacked for the first time in a while. Once the queue has
+              QUEUE_MAX keys, all but the newest are packed. So neither filling a database nor
+              reading all its keys once leaves much unpacked, and a small database is never packed.
+    hot       It was unpacked USES_HOT times, each soon after the last. It stays unpacked until the
+              current period of PERIOD_MS ends, and is then packed by the cron, a few hundred values
+              a time.
+
+A packed value's stamp has the period in which it was last in use, and the number of such uses.
+
+A small database should cost no time. So there the first megabyte that is unpacked (the *allowance*)
+is hot regardless of its stamps, and hot values are not packed until the allowance is used up. Each
+of these unpackings also shows that keys are being reused, so the next few new values begin hot.
+
+Under ``maxmemory``, values of both states are packed before a key is evicted or a write is refused.
+
+Values are packed only between commands, because a handler may hold any value it has looked up.
+Packing is no modification: it affects no WATCH, notification, access time or replica. It depends
+only on the commands and the cached clock, so it is deterministic in the simulator.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.data.datatypes.packed import NO_STAMP, Packed, pack
+
+if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
+
+QUEUE_MAX: Final = 256
+PERIOD_MS: Final = 10_000
+ALLOWANCE_BYTES: Final = 1 << 20
+SLICE_BYTES: Final = 100_000
+"""The packed bytes that one slice of work produces, in about two milliseconds."""
+
+SMALL_KEYS_MAX: Final = 1 << 15
+"""The most keys of a database that has an allowance."""
+USES_HOT: Final = 3
+
+_PERIODS: Final = 64  # a stamp is period * 4 + uses, and the periods repeat
+_STAMPS: Final = tuple(bytes((number,)) for number in range(256))
+_NEW_HOT: Final = 16  # new values that are hot after an unpacking within the allowance
+_NEW_BYTES: Final = 80  # what each is assumed to take of it
+_VISIT_BYTES: Final = 32  # the cost of looking at a key, in the unit of SLICE_BYTES
+
+
+class Packer:
+    """The keys of one database whose values are waiting to be packed.
+
+    Each is mapped to the stamp that its value will get. A key may have been deleted or overwritten
+    since it was listed.
+    """
+
+    __slots__ = ("_allowance", "_cooling", "_hot", "_new_hot", "_period", "_queue")
+
+    def __init__(self) -> None:
+        self._queue: dict[bytes, bytes] = {}
+        self._hot: dict[bytes, bytes] = {}
+        self._cooling: dict[bytes, bytes] = {}  # hot in an earlier period
+        self._period = 0
+        self._allowance = ALLOWANCE_BYTES  # what is left of it
+        self._new_hot = 0
+
+    def add(self, db: Database, key: bytes) -> None:
+        """Register a key whose value is a new collection."""
+        if self._new_hot:
+            self._new_hot -= 1
+            self._allowance -= _NEW_BYTES
+            self._hot[key] = NO_STAMP
+        else:
+            self._enqueue(db, key, NO_STAMP)
+
+    def _enqueue(self, db: Database, key: bytes, stamp: bytes) -> None:
+        """Queue a key for packing. If the queue is full, ask the engine to call ``pack_queue``."""
+        self._queue[key] = stamp
+        if len(self._queue) >= QUEUE_MAX:
+            db.ks.is_packing_due = db.ks.work_pending = True
+
+    def unpack(self, db: Database, key: bytes, packed: Packed) -> Any:
+        """Replace the packed value of a key by an ordinary collection, and return that."""
+        value = db.data[key] = packed.unpack()
+        if db.ledger is not None:
+            db.ledger.replaced(key, packed, value)
+        period, uses = divmod(packed[0], 4)
+        if (self._period - period) % _PERIODS > 2:
+            uses = 1
+        elif uses < USES_HOT:
+            uses += 1
+        stamp = _STAMPS[self._period % _PERIODS * 4 + uses]
+        self._allowance -= len(packed) if len(db.data) <= SMALL_KEYS_MAX else ALLOWANCE_BYTES
+        if self._allowance > 0:
+            self._hot[key] = stamp
+            self._new_hot = _NEW_HOT
+        elif uses == USES_HOT:
+            self._hot[key] = stamp
+        else:
+            self._enqueue(db, key, stamp)
+        return value
+
+    def pack_queue(self, db: Database) -> None:
+        """Pack the queued values if the queue is full. The newest may be incomplete, and stay."""
+        queue = self._queue
+        if len(queue) >= QUEUE_MAX:
+            newest = [queue.popitem() for _ in range(QUEUE_MAX // 16)]
+            while queue:
+                _pack_slice(db, queue)
+            queue.update(reversed(newest))
+
+    def cron(self, db: Database) -> None:
+        """Begin a new period if one is due, and pack a slice of the values that were hot before."""
+        period = db.ks.monotonic_ms // PERIOD_MS
+        if period != self._period:
+            self._period = period
+            if self._allowance <= 0 and not self._cooling:
+                self._cooling, self._hot, self._allowance = self._hot, {}, ALLOWANCE_BYTES
+        if self._cooling:
+            _pack_slice(db, self._cooling)
+
+    def pack_some(self, db: Database) -> bool:
+        """Pack a slice of the waiting values, the hot ones last. Return False if there are none."""
+        waiting = self._cooling or self._queue or self._hot
+        if not waiting:
+            return False
+        _pack_slice(db, waiting)
+        return True
+
+
+def _pack_slice(db: Database, waiting: dict[bytes, bytes]) -> None:
+    """Remove keys from ``waiting`` and pack their values, until SLICE_BYTES are reached."""
+    data, ledger = db.data, db.ledger
+    budget = SLICE_BYTES
+    while waiting and budget > 0:
+        key, stamp = waiting.popitem()
+        value = data.get(key)
+        packed = pack(value, stamp)
+        budget -= _VISIT_BYTES
+        if packed is not value:
+            budget -= len(packed)
+            data[key] = packed
+            if ledger is not None:
+                ledger.replaced(key, value, packed)
+    if not waiting:
+        waiting.clear()  # releases the table

@@ -1,0 +1,204 @@
+"""The effects of one command, transaction or script, recorded once for all their consumers.
+
+An execution unit is one command, one EXEC, one script, or one expired or evicted key, together with
+everything it causes. While it runs, the keyspace records two lists:
+
+* *changes* ``(db, key, event, subkeys)``, which drive WATCH, notifications and client tracking;
+* *commands* ``(db index, argv)``, which are propagated to the *feeds* (the AOF and the replicas).
+  By default this is the request itself, if it changed anything. A handler whose result depends on
+  time, randomness or blocking supplies a deterministic replacement (EXPIRE becomes PEXPIREAT,
+  SPOP becomes SREM).
+
+Without consumers nothing is recorded, and the keyspace only counts changes (``ks.dirty``). That
+counter shows whether a command changed anything, so the most common case, a request propagated
+verbatim, needs no recording either: the hot path forwards the client's own bytes. Closing a unit
+wraps multiple commands in MULTI and EXEC to keep them atomic, encodes them once, and gives the same
+bytes to every feed.
+
+Modeled on Redis 7's ``propagatePendingCommands``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Final, Protocol
+
+from pyredis.protocol.resp import encode_command
+
+if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
+
+Argv = tuple[bytes, ...]
+Subkeys = bytes | Sequence[bytes]
+"""The fields of a hash that a change concerns. A single one needs no container."""
+
+_MULTI: Final = encode_command((b"MULTI",))
+_EXEC: Final = encode_command((b"EXEC",))
+
+
+class Feed(Protocol):
+    """A consumer of propagated commands (AOF or replicas) that tracks its selected database."""
+
+    kind: str
+    """"aof" or "replicas": some commands are for one of them only."""
+
+    def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
+        """Append one or more complete RESP-encoded commands for the database ``db_index``.
+
+        ``head``, the MULTI of a transaction, is written before any SELECT.
+        """
+        ...
+
+
+# Which class of keyspace notifications (see notify-keyspace-events) an event is in.
+_CLASSES: Final = {
+    "g": "del expire persist rename_from rename_to move_from move_to copy_to restore",
+    "$": "set setrange append incrby incrbyfloat setbit pfadd",
+    "l": "lpush rpush lpop rpop linsert lset lrem ltrim sortstore",
+    "s": "sadd srem spop sinterstore sunionstore sdiffstore",
+    "h": "hset hincrby hincrbyfloat hdel hexpire hpersist hexpired",
+    "z": "zadd zincr zrem zremrangebyscore zremrangebyrank zremrangebylex zpopmin zpopmax"
+    " zinterstore zunionstore zdiffstore zrangestore geosearchstore georadiusstore",
+    "t": "xadd xdel xtrim xsetid xgroup-create xgroup-createconsumer xgroup-setid"
+    " xgroup-destroy xgroup-delconsumer",
+    "a": "arset armset ardel ardelrange arinsert arring arseek",
+    "x": "expired",
+    "e": "evicted",
+    "m": "keymiss",
+    "n": "new",
+    "o": "overwritten",
+    "c": "type_changed",
+    "-": "pfcount mkstream trimslot preview relink",  # of no class: they only touch watched keys
+}
+EVENT_CLASS: Final = {event: kind for kind, events in _CLASSES.items() for event in events.split()}
+MODULE_CLASS: Final = "d"
+"""The class of all other events: those of ``pyredis.commands.modules``, such as ``json.set``."""
+UNWATCHED: Final = frozenset(
+    (
+        "keymiss new overwritten type_changed xsetid xgroup-create xgroup-createconsumer "
+        "xgroup-setid xgroup-destroy xgroup-delconsumer"
+    ).split()
+)
+"""Events that WATCH and client-side caching do not treat as modifications."""
+
+
+@cache
+def ignored_events(notified: frozenset[str]) -> frozenset[str]:
+    """Return the events that matter only if their key is watched or tracked.
+
+    ``notified`` are the classes of keyspace notifications.
+    """
+    return frozenset([event for event, kind in EVENT_CLASS.items() if kind not in notified])
+
+
+class Unit:
+    """The effects of the running command, transaction or script. A server reuses one instance."""
+
+    __slots__ = (
+        "changes",
+        "commands",
+        "depth",
+        "explicit",
+        "implied",
+        "is_unwrapped",
+        "limits",
+        "mark",
+        "time_us",
+    )  # fmt: skip
+
+    def __init__(self) -> None:
+        self.changes: list[tuple[Database, bytes, str, Subkeys]] = []
+        self.commands: list[tuple[int, Argv]] = []
+        self.mark = 0  # the keyspace's count of changes when the running command began
+        self.explicit = False  # the running command has specified what to propagate
+        self.depth = 0  # EXEC and scripts hold the unit open
+        self.time_us = 0  # the result of TIME within this unit; 0 until it is called
+        self.limits: dict[int, str] = {}  # command index -> the only kind of feed that gets it
+        self.implied: set[int] = set()  # indexes of commands caused by expiry; all feeds get them
+        self.is_unwrapped = False  # the commands are propagated without MULTI and EXEC
+
+    def begin_command(self, dirty: int) -> None:
+        """Start recording the effects of a command. ``dirty`` is the current change counter."""
+        self.mark = dirty
+        self.explicit = False
+
+    def end_command(self, dirty: int, db_index: int, argv: Sequence[bytes]) -> None:
+        """Finish a command: record it for propagation if it changed data and set no replacement."""
+        if dirty != self.mark and not self.explicit:
+            self.commands.append((db_index, tuple(argv)))
+        self.mark = dirty
+        self.explicit = False
+
+    def take_replacement(self) -> bytes:
+        """Finish a command whose only effect is one replacement; remove that and return it encoded.
+
+        This is the case if ``commands`` is not empty although ``ks.work_pending`` is False.
+        """
+        self.explicit = False
+        return encode_command(self.commands.pop()[1])
+
+    def limit(self, since: int, kind: str) -> None:
+        """Propagate the commands from index ``since`` on only to the AOF, to replicas, or nowhere.
+
+        Commands caused by expiry still go to all feeds.
+        """
+        places = range(since, len(self.commands))
+        self.limits.update(dict.fromkeys((at for at in places if at not in self.implied), kind))
+
+    def propagate_separately(self) -> None:
+        """Propagate the recorded commands individually, unless inside a transaction or script.
+
+        This is for a command that only deleted the expired keys it came across: deletions of
+        unrelated keys should not form a transaction.
+        """
+        self.is_unwrapped = bool(self.commands) and not self.depth
+
+    def propagate_to(self, feeds: list[Feed]) -> None:
+        """Send the recorded commands to the AOF and replicas, as one transaction if several."""
+        apart, self.is_unwrapped = self.is_unwrapped, False
+        if self.implied:
+            self.implied.clear()
+        if len(self.commands) == 1 and not self.limits:
+            db_index, argv = self.commands.pop()
+            wire = encode_command(argv)
+            for feed in feeds:
+                feed.take(db_index, wire)
+            return
+        commands, self.commands = self.commands, []
+        limits, self.limits = self.limits, {}
+        if not limits:
+            pieces = _pieces(commands, apart)
+            for feed in feeds:
+                for piece in pieces:
+                    feed.take(*piece)
+            return
+        for feed in feeds:
+            kind = feed.kind
+            wanted = [each for at, each in enumerate(commands) if limits.get(at, kind) == kind]
+            for piece in _pieces(wanted, apart):
+                feed.take(*piece)
+
+
+def _pieces(commands: list[tuple[int, Argv]], apart: bool) -> list[tuple[int, bytes, bytes]]:
+    """Encode commands as ``(db index, RESP, head)`` tuples for ``Feed.take``.
+
+    A transaction is split wherever the database changes. With ``apart``, each command is one
+    tuple.
+    """
+    if apart or len(commands) <= 1:
+        return [(db_index, encode_command(argv), b"") for db_index, argv in commands]
+    pieces: list[tuple[int, bytes, bytes]] = []
+    wires: list[bytes] = []
+    head = _MULTI
+    at = commands[0][0]
+    for db_index, argv in commands:
+        if db_index != at:
+            pieces.append((at, b"".join(wires), head))
+            wires.clear()
+            head = b""
+            at = db_index
+        wires.append(encode_command(argv))
+    wires.append(_EXEC)
+    pieces.append((at, b"".join(wires), head))
+    return pieces

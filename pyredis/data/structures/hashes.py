@@ -1,0 +1,179 @@
+"""The hash type: a mapping from fields to values, in insertion order.
+
+The fields are stored in a dict. The `hashtable` flag determines what OBJECT ENCODING reports. It is
+set permanently once a field, a value or the number of fields exceeds the listpack limits.
+
+A field may have a *deadline*, its expiration time (HEXPIRE). The `deadlines` structure is created
+for the first one and then kept, so only hashes that use field expiration pay for it. This module
+only stores deadlines: an expired field remains an ordinary field until
+`pyredis.data.keyspace.field_expiry` removes it. Overwriting a field clears its deadline by default.
+
+All methods are O(1) unless stated otherwise.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from pyredis.data.structures.deadlines import Deadlines
+from pyredis.data.structures.keyed import Keyed
+from pyredis.data.structures.limits import Limits
+from pyredis.data.structures.weight import weight, weights
+
+
+class Hash(Keyed):
+    """A hash. Read `fields` directly, but modify it only through the methods."""
+
+    __slots__ = ("deadlines", "fields", "hashtable")
+
+    def __init__(self) -> None:
+        """Create an empty hash."""
+        self.index = self.payload = None
+        self.fields: dict[bytes, bytes] = {}
+        self.hashtable = False
+        self.deadlines: Deadlines[bytes] | None = None
+
+    @classmethod
+    def of(cls, fields: Mapping[bytes, bytes], limits: Limits) -> Hash:
+        """Return a hash of these fields, with the encoding that the limits call for. O(n)."""
+        made = cls()
+        held = made.fields = dict(fields)
+        longest = max(map(len, [*held, *held.values()]), default=0)
+        made.hashtable = (
+            len(held) > limits.hash_max_listpack_entries or longest > limits.hash_max_listpack_value
+        )
+        return made
+
+    def copy(self) -> Hash:
+        """Return an independent hash with the same fields, deadlines and encoding. O(n)."""
+        twin = Hash()
+        twin.fields = self.fields.copy()
+        twin.hashtable = self.hashtable
+        if self.deadlines is not None:
+            twin.deadlines = self.deadlines.copy()
+        return twin
+
+    def encoding(self, limits: Limits) -> bytes:
+        """Return the encoding name reported by OBJECT ENCODING."""
+        if self.hashtable:
+            return b"hashtable"
+        return b"listpack" if self.deadlines is None else b"listpackex"
+
+    def __len__(self) -> int:
+        """Return the number of fields."""
+        return len(self.fields)
+
+    # Writing
+
+    def set(self, field: bytes, value: bytes, limits: Limits, keep_deadline: bool = False) -> bool:
+        """Set a field; return whether it is new. Its deadline is cleared unless `keep_deadline`."""
+        fields = self.fields
+        new = field not in fields
+        if self.payload is not None:
+            self.payload += weight(value) + (weight(field) if new else -weight(fields[field]))
+        fields[field] = value
+        if not self.hashtable:
+            value_max = limits.hash_max_listpack_value
+            if (
+                len(fields) > limits.hash_max_listpack_entries
+                or len(value) > value_max
+                or len(field) > value_max
+            ):
+                self.hashtable = True
+        if new:
+            if self.index is not None:
+                self.index.add(field)
+        elif self.deadlines is not None and not keep_deadline:
+            self.deadlines.discard(field)
+        return new
+
+    def update(self, pairs: Sequence[bytes], limits: Limits) -> int:
+        """Set fields from a flat sequence field, value, ...; return how many are new. O(k).
+
+        Passing more than `hash-max-listpack-entries` pairs converts the hash to the hashtable
+        encoding, even if fields repeat.
+        """
+        entries_max, value_max = limits.hash_max_listpack_entries, limits.hash_max_listpack_value
+        fields = self.fields
+        before = len(fields)
+        words = iter(pairs)
+        if self.index is not None or self.deadlines is not None:
+            for field in words:
+                self.set(field, next(words), limits)
+        elif self.payload is None:
+            for field in words:
+                fields[field] = next(words)
+        else:
+            for field in words:
+                value, old = next(words), fields.get(field)
+                if old is None:
+                    self.payload += weight(field) + weight(value)
+                elif len(old) != len(value):
+                    self.payload += weight(value) - weight(old)
+                fields[field] = value
+        if len(fields) > entries_max or len(pairs) // 2 > entries_max:
+            self.hashtable = True
+        elif not self.hashtable:
+            for word in pairs:
+                if len(word) > value_max:
+                    self.hashtable = True
+        return len(fields) - before
+
+    def remove(self, field: bytes) -> bool:
+        """Remove a field; return whether it was there."""
+        if field not in self.fields:
+            return False
+        if self.payload is not None:
+            self.payload -= weight(field) + weight(self.fields[field])
+        del self.fields[field]
+        if self.index is not None:
+            self.index.discard(field)
+        if self.deadlines is not None:
+            self.deadlines.discard(field)
+        return True
+
+    # Deadlines
+
+    def deadline(self, field: bytes) -> int | None:
+        """Return the expiration time of a field as Unix time in ms, or None if it has none."""
+        return None if self.deadlines is None else self.deadlines.when.get(field)
+
+    def expect_deadlines(self) -> None:
+        """Switch to the encoding that supports field expiration (`listpackex` for a small hash).
+
+        Redis converts before it looks at the fields, so even if no deadline is set in the end.
+        """
+        if self.deadlines is None:
+            self.deadlines = Deadlines()
+
+    def set_deadline(self, field: bytes, when_ms: int) -> None:
+        """Set the expiration time of an existing field, as Unix time in ms. O(log n)."""
+        if self.deadlines is None:
+            self.deadlines = Deadlines()
+        self.deadlines.set(field, when_ms)
+
+    def persist(self, field: bytes) -> bool:
+        """Remove the expiration time of a field; return whether it had one."""
+        return self.deadlines is not None and self.deadlines.discard(field)
+
+    def elements_bytes(self) -> int:
+        """Compute the memory used by fields and values, in bytes. O(n)."""
+        return weights(self.fields) + weights(self.fields.values())
+
+    # Methods required by Keyed
+
+    def _keys(self) -> dict[bytes, bytes]:
+        return self.fields
+
+    def _small(self) -> bool:
+        return not self.hashtable
+
+    def _check(self) -> None:
+        """Assert that the hash's internal data structures are consistent."""
+        assert all(type(text) is bytes for pair in self.fields.items() for text in pair)
+        assert self.payload is None or self.payload == self.elements_bytes()
+        if self.index is not None:
+            self.index._check(self.fields.keys())
+        if self.deadlines is not None:
+            self.deadlines._check()
+            assert self.deadlines.when.keys() <= self.fields.keys()

@@ -1,0 +1,96 @@
+"""The base class of sets and hashes: scanning and random sampling over the keys of a dict.
+
+The dict preserves insertion order. A small collection is scanned in one page and sampled by
+iterating to a random position. A large one builds a `KeyIndex` in O(n) on the first scan or sample,
+and keeps it. "Small" refers to the encoding, not only to the current size, because iterating over a
+dict that was once large stays slow after it has shrunk.
+
+A subclass implements `_keys` and `_small`, may override `listing`, and reports every added or
+removed key to `index` unless that is None.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import islice
+from random import Random
+from typing import Any, Final
+
+from pyredis.data.structures.index import KeyIndex
+
+_FEW: Final = 512  # up to this many keys, iterating is cheaper than building an index
+
+
+class Keyed:
+    """A collection of distinct keys that can be scanned and randomly sampled."""
+
+    __slots__ = ("index", "payload")
+
+    def __init__(self) -> None:
+        self.index: KeyIndex | None = None
+        self.payload: int | None = None  # bytes used by the elements; see weight.py
+
+    def sample(self, rng: Random) -> bytes:
+        """Return a uniformly random key. The collection must not be empty. O(1)."""
+        index = self.index_for_sampling()
+        if index is None:
+            return self._nth(int(rng.random() * len(self._keys())))
+        key = index.sample(rng)
+        assert key is not None
+        return key
+
+    def sample_many(self, rng: Random, count: int) -> list[bytes]:
+        """Return `count` random keys, sampled with replacement. O(count)."""
+        index = self.index_for_sampling()
+        if index is None:
+            return rng.choices(list(self._keys()), k=count)
+        return index.sample_many(rng, count)
+
+    def sample_distinct(self, rng: Random, count: int) -> list[bytes]:
+        """Return `count` distinct random keys, or all keys if there are fewer. O(count)."""
+        keys = self._keys()
+        if count >= len(keys):
+            return self.listing()
+        index = self.index_for_sampling()
+        if index is None or count * 3 > len(keys):
+            return rng.sample(list(keys), count)
+        # count <= len / 3, so at least two draws in three yield a key not yet in `drawn`.
+        drawn: dict[bytes, None] = {}
+        while len(drawn) < count:
+            drawn.update(dict.fromkeys(index.sample_many(rng, count - len(drawn))))
+        return list(drawn)
+
+    def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
+        """Return the next cursor (0 at the end) and a page of keys. `count` must be at least 1.
+
+        A small collection is returned whole, regardless of the cursor. A large one uses
+        `KeyIndex.scan`, which provides the SCAN guarantees. The first call builds the index in
+        O(n); later calls are O(count).
+        """
+        if self._small():
+            return 0, self.listing()
+        if self.index is None:
+            self.index = KeyIndex(self._keys())
+        return self.index.scan(cursor, count)
+
+    def index_for_sampling(self) -> KeyIndex | None:
+        """Return the index for random sampling, built on demand; None for a small collection."""
+        if self.index is None and not (self._small() and len(self._keys()) <= _FEW):
+            self.index = KeyIndex(self._keys())
+        return self.index
+
+    def _nth(self, place: int) -> bytes:
+        return next(islice(self._keys(), place, None))
+
+    # Implemented by subclasses
+
+    def listing(self) -> list[bytes]:
+        """Return the keys in the order in which Redis lists them. O(n)."""
+        return list(self._keys())
+
+    def _keys(self) -> Mapping[bytes, Any]:
+        raise NotImplementedError
+
+    def _small(self) -> bool:
+        """Return whether the collection has a compact encoding, and thus was never large."""
+        raise NotImplementedError

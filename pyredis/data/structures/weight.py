@@ -1,0 +1,69 @@
+"""The memory footprint (*weight*) of byte strings and other objects in CPython.
+
+A ``bytes`` object has 33 bytes of overhead and the allocator works in units of 16, so a string of n
+bytes uses n + 33 rounded up to a multiple of 16. Strings of length 0 or 1 are shared within the
+process and count as 0.
+
+Collections track the total weight of their elements in ``payload`` for
+``pyredis.engine.memory.ledger``. It is None until first computed; from then on every method that
+adds or removes elements updates it. While it is None, the only cost is one comparison.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import cache
+from typing import Any, Final
+
+from pyredis.base.compiling import instance_size, size_of
+
+UNIT_BYTES: Final = 16
+OBJECT_BYTES: Final = 56
+"""The maximum overhead of a byte string stored in a list, in bytes."""
+INT_BYTES: Final = 32
+_REQUEST_BYTES: Final = 160  # an empty list, a 2-tuple that holds it, and a queue slot
+
+
+def weight(data: bytes) -> int:
+    """Return the memory used by a byte string, in bytes."""
+    size = len(data)
+    return size + 48 & -16 if size > 1 else 0
+
+
+def weights(items: Iterable[bytes]) -> int:
+    """Return the total memory used by the byte strings, in bytes. O(n)."""
+    total = 0
+    for size in map(len, items):
+        if size > 1:
+            total += size + 48 & -16
+    return total
+
+
+def request_weight(argv: Sequence[bytes]) -> int:
+    """Return the memory used by a queued command, in bytes. O(arguments)."""
+    return _REQUEST_BYTES + 8 * len(argv) + weights(argv)
+
+
+def object_bytes(obj: object) -> int:
+    """Return the shallow size of an object, rounded up to the allocator's granularity."""
+    return size_of(obj) + 15 & -16
+
+
+@cache
+def instance_bytes(kind: type) -> int:
+    """Return ``object_bytes`` of every instance of a class with slots, which is much faster."""
+    return instance_size(kind) + 15 & -16
+
+
+def string_bytes(value: bytes | bytearray | int) -> int:
+    """Return the memory size of a string value."""
+    if type(value) is bytes:
+        return weight(value)
+    return INT_BYTES if type(value) is int else object_bytes(value)
+
+
+def index_bytes(index: Any) -> int:
+    """Return the memory size of a ``KeyIndex`` without its keys, or 0 for None."""
+    if index is None:
+        return 0
+    return object_bytes(index) + object_bytes(index.order) + object_bytes(index.stale)

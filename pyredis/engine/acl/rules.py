@@ -1,0 +1,422 @@
+"""ACL rules: parsing them, printing them, and checking a request against them.
+
+*Rules* are applied from left to right: ``+get``, ``-@dangerous``, ``~cache:*``, ``%R~log:*``,
+``&news.*`` and so on. A *selector* is the result of a list of rules: it allows some commands
+on some keys and channels. A selector can always be printed as rules that recreate it. For keys
+and channels it keeps the patterns in order. For commands it keeps the rules themselves, since
+``-@set +sadd`` differs from ``+sadd -@set``. A rule for a command replaces earlier rules for
+that command and its subcommands; ``+@all`` and ``-@all`` replace all earlier command rules.
+
+A selector also keeps the set of allowed command names, so a command check is one lookup. The
+command table never changes, so ``+@all`` is simply the set of all names; its flag is needed only
+for printing.
+
+The permission needed for a key comes from the command's key spec: read for *access*, write for
+*insert*, *update* or *delete*. If it has none of these flags, as with EXISTS, any matching
+pattern is enough. A PSUBSCRIBE pattern is not glob-matched: it must equal an allowed pattern.
+
+As in Valkey, ``db=0,1``, ``resetdbs`` and ``alldbs`` (the default) limit a selector to databases.
+A command needs those that it names, and the selected one if it accesses data. Differs from Valkey:
+MOVE and COPY also need their source, and ``alldbs`` is never printed, as Redis cannot load it.
+
+Source: redis.io, "ACL" and "ACL SETUSER". A check costs O(patterns * keys), mostly in C: the
+patterns that grant a permission are compiled into one matcher when it is first needed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.protocol.glob import compile_glob, compile_union
+from pyredis.protocol.quoting import quote
+from pyredis.protocol.specs.families import FAMILIES
+from pyredis.protocol.specs.keys import FINDERS, find_keys, has_keys, named_databases
+
+if TYPE_CHECKING:
+    from pyredis.protocol.specs.registry import Catalog, Entry, Spec, Table
+
+CATEGORIES: Final = (
+    *("keyspace", "read", "write"),
+    *("set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream"),
+    *("pubsub", "admin", "fast", "slow", "blocking", "dangerous"),
+    *("connection", "transaction", "scripting"),
+    *(family.name for family in FAMILIES),
+)
+"""All ACL categories, in the order in which ACL CAT lists them."""
+
+READ: Final = 1
+WRITE: Final = 2
+_BOTH: Final = READ | WRITE
+_NEEDS: Final = {"access": READ, "insert": WRITE, "update": WRITE, "delete": WRITE}
+_PREFIXES: Final = {READ: b"%R~", WRITE: b"%W~", _BOTH: b"~"}
+
+# For each Pub/Sub command: (all arguments are channels, not just the first; they are patterns).
+_CHANNELS: Final = {
+    "SUBSCRIBE": (True, False),
+    "SSUBSCRIBE": (True, False),
+    "PSUBSCRIBE": (True, True),
+    "PUBLISH": (False, False),
+    "SPUBLISH": (False, False),
+}
+_DATA_CATEGORIES: Final = frozenset(("keyspace", "read", "write"))
+_DATABASES: Final = re.compile(rb"-?[0-9]{1,19}(,-?[0-9]{1,19})*")
+_SPACE: Final = re.compile(rb"[\0 \t-\r]")
+
+UNKNOWN_COMMAND: Final = "Unknown command or category name in ACL"
+SYNTAX: Final = "Syntax error"
+_FIRST_ARG_OF_SUBCOMMAND: Final = "Allowing first-arg of a subcommand is not supported"
+_AFTER_ALL: Final = (
+    "Adding a pattern after the * pattern (or the '{0}' flag) is not valid and does not have "
+    "any effect. Try '{1}' to start with an empty list of {2}"
+)
+_AFTER_ALL_KEYS: Final = _AFTER_ALL.format("allkeys", "resetkeys", "patterns")
+_AFTER_ALL_CHANNELS: Final = _AFTER_ALL.format("allchannels", "resetchannels", "channels")
+
+
+class RuleError(ValueError):
+    """An invalid ACL rule. The message is the one that Redis gives."""
+
+
+class Denial(NamedTuple):
+    """The reason a request is denied, and the index of the offending argument (0: the command)."""
+
+    reason: str  # "command", "database", "key" or "channel"; in order of increasing specificity
+    at: int
+
+
+def has_space(text: bytes) -> bool:
+    """Return whether a user name or pattern contains whitespace or a NUL byte."""
+    return _SPACE.search(text) is not None
+
+
+def quoted_word(word: bytes) -> bytes:
+    """Quote a word if it is empty or contains quotes, so that it can be parsed back."""
+    return quote(word) if not word or b'"' in word or b"'" in word else word
+
+
+class Vocabulary:
+    """The command names and categories that ACL rules can refer to.
+
+    ``by_name`` maps a name as rules spell it (``config``, ``config|get``) to the spec names that it
+    covers: that of the command itself, then those of its subcommands.
+    """
+
+    def __init__(self, catalog: Catalog) -> None:
+        self.by_name: dict[bytes, tuple[str, ...]] = {}
+        covered: dict[str, set[str]] = {category: set() for category in CATEGORIES}
+        for spec in catalog.specs():
+            names = tuple(each.name for each in catalog.built_in.get(spec.name, (spec,)))
+            self.by_name[spec.wire_name.encode()] = names
+            for category in spec.categories & covered.keys():
+                covered[category].update(names)
+        for family in catalog.families:
+            self.by_name.update({name.lower().encode(): (name,) for name in family.commands()})
+            for category, commands in family.categories().items():
+                covered[category].update(commands)
+        self.all = frozenset(names[0] for names in self.by_name.values())
+        self.categories = {name.encode(): frozenset(names) for name, names in covered.items()}
+
+    @staticmethod
+    def of(table: Table) -> Vocabulary:
+        """Return the vocabulary of a command table, which all servers of one kind share."""
+        return _vocabulary(table.catalog)
+
+
+_vocabulary: Final = cache(Vocabulary)
+
+
+Matcher = Callable[[bytes], object]
+"""A function whose result is true for the keys that it accepts."""
+
+
+class KeyNeed(NamedTuple):
+    """The index of a key in a request, and the permission that the request needs for it."""
+
+    at: int
+    permission: int
+
+
+def key_needs(entry: Entry, argv: Sequence[bytes]) -> list[KeyNeed]:
+    """Return the index and required permission of each key in a request, in order."""
+    return [KeyNeed(key.at, _permission(key.flags)) for key in find_keys(entry.spec, argv)]
+
+
+def _permission(flags: Iterable[str]) -> int:
+    need = 0
+    for flag in flags:
+        need |= _NEEDS.get(flag, 0)
+    return need
+
+
+def _uses_selected_database(spec: Spec) -> bool:
+    accesses_data = has_keys(spec) or not _DATA_CATEGORIES.isdisjoint(spec.categories)
+    return accesses_data and spec.name != "SWAPDB"
+
+
+def _parse_databases(text: bytes) -> frozenset[int]:
+    if not _DATABASES.fullmatch(text):
+        raise RuleError(SYNTAX)
+    numbers = frozenset(map(int, text.split(b",")))
+    if min(numbers) < 0 or max(numbers) >= 2**31:
+        raise RuleError("The provided database ID is out of range")
+    return numbers
+
+
+class Selector:
+    """An ACL selector: a set of commands, and the keys and channels that they may access.
+
+    A new selector allows nothing, except all channels if ``all_channels`` is set.
+    """
+
+    __slots__ = (
+        "_matchers",
+        "_parts",
+        "_vocabulary",
+        "all_channels",
+        "all_keys",
+        "channels",
+        "commands",
+        "databases",
+        "first_args",
+        "future",
+        "keys",
+        "rules",
+    )
+
+    def __init__(self, vocabulary: Vocabulary, all_channels: bool = False) -> None:
+        self._vocabulary = vocabulary
+        self.commands: frozenset[str] = frozenset()
+        self.first_args: dict[str, dict[bytes, None]] = {}  # from rules like +select|0
+        self.future = False  # the command rules start from +@all, not -@all
+        self.rules: dict[bytes, bytes] = {}  # later command rules: name -> "+" or "-"
+        self._parts: dict[bytes, dict[bytes, None]] = {}  # command -> its "command|sub" rules
+        self.all_keys = False
+        self.keys: dict[bytes, int] = {}  # pattern -> READ, WRITE or both
+        self._matchers: dict[int, Matcher] = {}  # by permission; cached
+        self.all_channels = all_channels
+        self.channels: dict[bytes, Callable[[bytes], bool]] = {}
+        self.databases: frozenset[int] | None = None  # None allows all
+
+    def copy(self) -> Selector:
+        """Return an independent copy of the selector."""
+        twin = Selector(self._vocabulary, self.all_channels)
+        twin.commands = self.commands
+        twin.first_args = {name: dict(args) for name, args in self.first_args.items()}
+        twin.future = self.future
+        twin.rules = dict(self.rules)
+        twin._parts = {name: dict(parts) for name, parts in self._parts.items()}
+        twin.all_keys = self.all_keys
+        twin.keys = dict(self.keys)
+        twin.channels = dict(self.channels)
+        twin.databases = self.databases
+        return twin
+
+    # Rules
+
+    def apply(self, rule: bytes) -> None:
+        """Apply one rule. If it is invalid, raise RuleError and leave the selector unchanged."""
+        word = rule.lower()
+        self._matchers.clear()
+        if word in (b"allkeys", b"~*", b"resetkeys"):
+            self.all_keys = word != b"resetkeys"
+            self.keys.clear()
+        elif word in (b"allchannels", b"&*", b"resetchannels"):
+            self.all_channels = word != b"resetchannels"
+            self.channels.clear()
+        elif word in (b"allcommands", b"+@all", b"nocommands", b"-@all"):
+            self.future = word in (b"allcommands", b"+@all")
+            self.commands = self._vocabulary.all if self.future else frozenset()
+            self.rules.clear()
+            self._parts.clear()
+            self.first_args.clear()
+        elif word in (b"alldbs", b"resetdbs"):
+            self.databases = None if word == b"alldbs" else frozenset()
+        elif word.startswith(b"db="):
+            self.databases = _parse_databases(word[3:])
+        elif rule[:1] in (b"~", b"%"):
+            self._add_keys(rule)
+        elif rule[:1] == b"&":
+            self._add_channels(rule[1:])
+        elif rule[:1] in (b"+", b"-"):
+            self._change_commands(rule[:1] == b"+", word[1:])
+        else:
+            raise RuleError(SYNTAX)
+
+    def _add_keys(self, rule: bytes) -> None:
+        if self.all_keys:
+            raise RuleError(_AFTER_ALL_KEYS)
+        permission, pattern = _BOTH, rule[1:]
+        if rule[:1] == b"%":
+            letters, _, pattern = pattern.partition(b"~")
+            letters = letters.upper()
+            if letters not in (b"R", b"W", b"RW", b"WR"):
+                raise RuleError(SYNTAX)
+            permission = READ * (b"R" in letters) | WRITE * (b"W" in letters)
+        if has_space(pattern):
+            raise RuleError(SYNTAX)
+        self.keys[pattern] = self.keys.get(pattern, 0) | permission
+
+    def _add_channels(self, pattern: bytes) -> None:
+        if self.all_channels:
+            raise RuleError(_AFTER_ALL_CHANNELS)
+        if has_space(pattern):
+            raise RuleError(SYNTAX)
+        self.channels.setdefault(pattern, compile_glob(pattern))
+
+    def _change_commands(self, allow: bool, name: bytes) -> None:
+        if name[:1] == b"@":
+            names = self._vocabulary.categories.get(name[1:])
+            if names is None:
+                raise RuleError(UNKNOWN_COMMAND)
+            self._set(allow, names)
+        elif name in self._vocabulary.by_name:
+            self._set(allow, self._vocabulary.by_name[name])
+        elif allow and b"|" in name:
+            self._allow_first_arg(name)
+        else:
+            raise RuleError(UNKNOWN_COMMAND)
+        self._note(b"+" if allow else b"-", name)
+
+    def _set(self, allow: bool, names: Iterable[str]) -> None:
+        self.commands = self.commands.union(names) if allow else self.commands.difference(names)
+        for name in names if self.first_args else ():
+            self.first_args.pop(name, None)
+
+    def _allow_first_arg(self, rule: bytes) -> None:
+        """Apply a rule like ``+select|0``: allow a command only with this first argument."""
+        name, _, argument = rule.rpartition(b"|")
+        if name not in self._vocabulary.by_name:
+            raise RuleError(UNKNOWN_COMMAND)
+        command, *subcommands = self._vocabulary.by_name[name]
+        if " " in command:
+            raise RuleError(_FIRST_ARG_OF_SUBCOMMAND)
+        if not argument:
+            raise RuleError(SYNTAX)
+        if subcommands:
+            raise RuleError(UNKNOWN_COMMAND)
+        self.first_args.setdefault(command, {})[argument] = None
+
+    def _note(self, sign: bytes, name: bytes) -> None:
+        """Record a command rule for printing, and drop earlier rules that it fully overrides."""
+        for overridden in (name, *self._parts.pop(name, ())):
+            self.rules.pop(overridden, None)
+        self.rules[name] = sign
+        command, bar, _ = name.partition(b"|")
+        if bar:
+            self._parts.setdefault(command, {})[name] = None
+
+    # Printing
+
+    def describe_commands(self) -> bytes:
+        """Return the command rules, starting with ``+@all`` or ``-@all``."""
+        rules = (sign + name for name, sign in self.rules.items())
+        return b" ".join([b"+@all" if self.future else b"-@all", *rules])
+
+    def describe_keys(self) -> bytes:
+        """Return the key rules; empty if no key is allowed."""
+        if self.all_keys:
+            return b"~*"
+        return b" ".join(_PREFIXES[granted] + pattern for pattern, granted in self.keys.items())
+
+    def describe_channels(self) -> bytes:
+        """Return the channel rules; empty if no channel is allowed."""
+        if self.all_channels:
+            return b"&*"
+        return b" ".join(b"&" + pattern for pattern in self.channels)
+
+    def describe_databases(self) -> bytes:
+        """Return the database rule; empty if all databases are allowed."""
+        if not self.databases:
+            return b"" if self.databases is None else b"resetdbs"
+        return b"db=" + b",".join(b"%d" % number for number in sorted(self.databases))
+
+    def describe(self) -> bytes:
+        """Return the space-separated rules that recreate this selector."""
+        reset = b"" if self.all_channels else b"resetchannels"
+        parts = (self.describe_keys(), reset, self.describe_channels(), self.describe_databases())
+        return b" ".join([*filter(None, parts), self.describe_commands()])
+
+    # Permission checks
+
+    @property
+    def unrestricted(self) -> bool:
+        """Whether the selector allows every request."""
+        everywhere = self.all_keys and self.all_channels and self.databases is None
+        return everywhere and len(self.commands) == len(self._vocabulary.all)
+
+    def denies(
+        self, entry: Entry, argv: Sequence[bytes], needs: Sequence[KeyNeed], db: int | None
+    ) -> Denial | None:
+        """Return why a request is denied, or None if allowed.
+
+        ``needs`` comes from `key_needs`. ``db`` is the selected database; None is not checked.
+        """
+        name = entry.spec.name
+        if name not in self.commands and "no_auth" not in entry.spec.flags:
+            allowed = self.first_args.get(name, ())
+            if len(argv) < 2 or argv[1].lower() not in allowed:
+                return Denial("command", 0)
+        if self.databases is not None:
+            used = named_databases(name, argv)
+            if db is not None and _uses_selected_database(entry.spec):
+                used.append((0, db))
+            if name == "FLUSHALL":
+                return Denial("database", 0)
+            for at, number in used:
+                if number not in self.databases:
+                    return Denial("database", at)
+        if not self.all_keys:
+            for at, permission in needs:
+                if not self.allows_key(argv[at], permission):
+                    return Denial("key", at)
+        if not self.all_channels and name in _CHANNELS:
+            several, are_patterns = _CHANNELS[name]
+            for at in range(1, len(argv) if several else 2):
+                if not self.allows_channel(argv[at], are_patterns):
+                    return Denial("channel", at)
+        return None
+
+    def allows_key(self, key: bytes, permission: int) -> bool:
+        """Return whether a single pattern matches the key and grants all of ``permission``."""
+        return self.all_keys or bool(self._matcher(permission)(key))
+
+    def _matcher(self, permission: int) -> Matcher:
+        found = self._matchers.get(permission)
+        if found is None:
+            found = self._matchers[permission] = compile_union(
+                [each for each, granted in self.keys.items() if granted & permission == permission]
+            )
+        return found
+
+    def sufficient_test(self, spec: Spec) -> Matcher | bool:
+        """Return a test of a command's keys that proves a request allowed if they all pass.
+
+        True means that every request for the command is allowed, and False that only ``denies``
+        can tell. The test demands of each key all that the command can need for any key.
+        """
+        if spec.name not in self.commands or (spec.name in _CHANNELS and not self.all_channels):
+            return False
+        if self.databases is not None:
+            return False
+        if self.all_keys or not has_keys(spec):
+            return True
+        needed = _permission(flag for key in spec.keys for flag in key.flags)
+        return self._matcher(_BOTH if spec.name in FINDERS else needed)
+
+    def allows_channel(self, channel: bytes, is_pattern: bool) -> bool:
+        """Return whether a channel is allowed. A pattern must equal an allowed pattern exactly."""
+        if self.all_channels:
+            return True
+        if is_pattern:
+            return channel in self.channels
+        return any(matches(channel) for matches in self.channels.values())
+
+    def allows_all_keys(self, permission: int) -> bool:
+        """Return whether ``permission`` is granted for every possible key."""
+        if self.all_keys:
+            return True
+        granted = self.keys.get(b"*")
+        return granted is not None and granted & permission == permission

@@ -1,0 +1,227 @@
+"""Measurement of the server's memory usage, for INFO, MEMORY and eviction.
+
+As in Redis, ``used_memory`` excludes the program itself: the interpreter and the server's code
+appear only in ``used_memory_rss``. It is the sum of:
+
+    the command table and its counters    ``startup_bytes``: the usage of an empty server
+    keys, values and TTLs                 ``ledger.py``
+    clients                               ``client_memory.py``
+    keys tracked for client-side caching
+    memory of other components            ``reporters``: scripts, the replication backlog ...
+    replica and AOF output buffers        ``not_counted``
+
+The last item does not count toward ``maxmemory``, because eviction itself makes it grow: each
+evicted key adds a DEL to those buffers.
+
+With ``maxmemory``, the size of keys and values is tracked incrementally. Without it, tracking is
+off, because it would slow down every write. A small dataset is then measured on demand, so that a
+limit set relative to the reported usage leaves exactly the expected headroom. Above _MEASURED_MAX
+keys and elements that would take too long, and the growth of the process' private memory (resident
+pages that are not file-backed) since startup is reported instead. The two methods agree within a
+few percent while the data grows. CPython does not report how many bytes of its arenas are in use,
+so after deletions the process figure falls later than the tracked one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cache
+from operator import call
+from typing import TYPE_CHECKING, Final
+
+from pyredis.base.compiling import portable_sizes
+from pyredis.data.structures.weight import object_bytes
+from pyredis.engine.memory.ledger import (
+    EXPIRY_BYTES,
+    KEY_BYTES,
+    MemoryAccounting,
+    counted_bytes,
+)
+from pyredis.protocol.specs.registry import Catalog, Table
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+
+_REFRESH_MS: Final = 100
+_MEASURED_MAX: Final = 10_000  # keys and elements that can be measured in about a millisecond
+_RELEASE_KEYS_MIN: Final = 10_000
+_TRACKED_BYTES: Final = 200  # approximate size of a key in the tracking table
+
+
+@dataclass(slots=True)
+class Tables:
+    """The overhead in bytes of one database's main and expiration tables."""
+
+    db: int
+    main_bytes: int
+    expires_bytes: int
+
+
+@dataclass(slots=True)
+class Reading:
+    """One memory measurement, in bytes.
+
+    ``used`` is used_memory, ``held`` the memory that the process holds for it (at least ``used``),
+    and ``resident`` the RSS. ``clients``, ``not_counted`` and ``tables_bytes`` are shares of
+    ``used``. ``tables`` describes the databases that are not empty, and ``keys`` counts their keys.
+    """
+
+    used: int
+    held: int
+    resident: int
+    clients: int
+    not_counted: int
+    tables_bytes: int
+    tables: list[Tables]
+    keys: int
+
+
+@cache
+def _table_bytes(catalog: Catalog) -> int:
+    """Return the size of a command table in which every entry has been created."""
+    parts = [(each, each.latency, each.children) for each in Table(catalog).all()]
+    with portable_sizes():  # simulated servers share this cached result
+        return sum(object_bytes(part) for entry in parts for part in entry)
+
+
+class MemoryMeter:
+    """The component that measures the server's startup, current and peak memory usage."""
+
+    __slots__ = (
+        "_account",
+        "_counted",
+        "_counted_state",
+        "_engine",
+        "_fixed_bytes",
+        "_private_bytes",
+        "_program_bytes",
+        "_refresh_ms",
+        "_release_at_keys",
+        "not_counted",
+        "peak_bytes",
+        "reporters",
+        "startup_bytes",
+    )
+
+    def __init__(self, engine: Engine, account: MemoryAccounting) -> None:
+        """Create the meter, taking the process' current memory as the baseline."""
+        self._engine = engine
+        self._account = account
+        self.startup_bytes = self.peak_bytes = 0
+        # Other components append functions that return how many bytes they hold.
+        self.reporters: list[Callable[[], int]] = []
+        self.not_counted: list[Callable[[], int]] = []
+        self._fixed_bytes = 0
+        self._release_at_keys = _RELEASE_KEYS_MIN
+        self._counted: int | None = None
+        self._counted_state: tuple[int, ...] = ()
+        self._refresh_ms = -_REFRESH_MS
+        self._program_bytes = self._private_bytes = engine.host.memory().private_bytes
+        engine.cron_jobs.append(self.cron)
+
+    def begin(self) -> None:
+        """Take the baseline again and compute ``startup_bytes``, just before data is loaded."""
+        self._program_bytes = self._private_bytes = self._engine.host.memory().private_bytes
+        self.startup_bytes = _table_bytes(self._engine.table.catalog)
+        self.peak_bytes = max(self.peak_bytes, self.startup_bytes)
+
+    def used_bytes(self) -> int:
+        """Return the current memory usage (used_memory) and update the peak."""
+        return self.read().used
+
+    def cron(self) -> None:
+        """Update the peak usage. A new peak is assumed only if the process has grown."""
+        private_bytes = self._engine.host.memory().private_bytes
+        if private_bytes > self._private_bytes:
+            self._private_bytes = private_bytes
+            self.read()
+            self._release_outgrown_tables()
+
+    def _release_outgrown_tables(self) -> None:
+        """Return free heap pages to the system whenever the number of keys has grown by a tenth.
+
+        The tables that the key dict has outgrown would otherwise cost up to 50 bytes per key.
+        """
+        keys = sum([len(db.data) for db in self._engine.ks.dbs])
+        if keys > self._release_at_keys:
+            self._release_at_keys = keys + keys // 10
+            self._engine.host.release_memory()
+
+    def read(self) -> Reading:
+        """Measure the memory usage and update the peak.
+
+        This takes O(clients + databases + changed keys), and may visit up to _MEASURED_MAX keys.
+        """
+        engine = self._engine
+        use = engine.host.memory()
+        self._refresh_ms = -_REFRESH_MS
+        clients = engine.client_memory.measure_all()
+        not_counted = self.not_counted_bytes()
+        others = self._other_bytes(clients) + not_counted
+        grown = self.startup_bytes + max(0, use.private_bytes - self._program_bytes)
+        tables, keys, expires = [], 0, 0
+        for db in engine.ks.dbs:
+            if db.data:
+                keys += len(db.data)
+                expires += len(db.expires)
+                tables.append(
+                    Tables(db.index, len(db.data) * KEY_BYTES, len(db.expires) * EXPIRY_BYTES)
+                )
+        tables_bytes = keys * KEY_BYTES + expires * EXPIRY_BYTES
+        data = self._account.current_bytes() if self._account.complete else self._measure(keys)
+        if data is None:
+            used = max(grown, others + tables_bytes)
+        else:
+            used = others + data + expires * EXPIRY_BYTES
+        if used > self.peak_bytes:
+            self.peak_bytes = used
+        held = max(used, grown)
+        return Reading(
+            used, held, use.resident_bytes, clients, not_counted, tables_bytes, tables, keys
+        )
+
+    def not_counted_bytes(self) -> int:
+        """Return the memory that does not count toward maxmemory (mem_not_counted_for_evict)."""
+        return sum(map(call, self.not_counted))
+
+    def excess_bytes(self, limit: int) -> int:
+        """Return the usage that counts toward maxmemory, minus ``limit``; negative if below it.
+
+        This takes O(changed keys): the figures of other components are refreshed only every 100 ms.
+        The account must be complete.
+        """
+        data = self.data_bytes()
+        assert data is not None
+        return data + self._other_bytes(self._engine.client_memory.total) - limit
+
+    def data_bytes(self) -> int | None:
+        """Return the size of all keys, values and TTLs, or None if too many to measure now."""
+        engine = self._engine
+        if self._account.complete:
+            data: int | None = self._account.current_bytes()
+        else:
+            data = self._measure(sum([len(db.data) for db in engine.ks.dbs]))
+        if data is None:
+            return None
+        return data + sum([len(db.expires) for db in engine.ks.dbs]) * EXPIRY_BYTES
+
+    def _measure(self, keys: int) -> int | None:
+        """Measure a small dataset. The result is reused for up to 100 ms if no key changes."""
+        ks = self._engine.ks
+        state = ks.dirty, ks.expired, ks.expired_fields, keys, ks.monotonic_ms // _REFRESH_MS
+        if state != self._counted_state:
+            self._counted_state, self._counted = state, counted_bytes(ks.dbs, _MEASURED_MAX)
+        return self._counted
+
+    def _other_bytes(self, clients: int) -> int:
+        """Return the usage apart from the dataset, given the bytes used by ``clients``."""
+        engine = self._engine
+        if engine.ks.monotonic_ms - self._refresh_ms >= _REFRESH_MS:
+            self._refresh_ms = engine.ks.monotonic_ms
+            self._fixed_bytes = (
+                self.startup_bytes
+                + len(engine.tracking.keys) * _TRACKED_BYTES
+                + sum(map(call, self.reporters))
+            )
+        return self._fixed_bytes + clients

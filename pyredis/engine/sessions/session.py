@@ -1,0 +1,308 @@
+"""The state of one client connection: identity, protocol version, modes and pending output.
+
+A session has no socket. The event loop feeds the client's bytes to the engine, and after each batch
+sends what the engine left in ``out``. The modes of a connection (unauthenticated, inside MULTI,
+subscribed under RESP2, monitor, blocked, replies off) are stored here and enforced by the engine,
+mostly through admission checks (``gates.py``). An ordinary session has no such checks and pays for
+none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
+
+from mypy_extensions import mypyc_attr
+
+from pyredis.base.compiling import instance_size
+from pyredis.base.interfaces.machine import Address
+from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
+from pyredis.protocol.resp import RequestReader
+
+if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
+    from pyredis.engine.sessions.tracking import Tracker
+    from pyredis.protocol.specs.registry import Entry
+
+REPLY_ON, REPLY_OFF, REPLY_SKIP_NEXT, REPLY_SKIP = range(4)
+_LIST_BYTES: Final = 56  # of ``out`` without its items
+_QUEUE_BYTES: Final = 300  # approximate size of a client's entry in a key's wait queue
+
+
+@dataclass(slots=True)
+class Block:
+    """The value that a command handler returns to block its client.
+
+    - ``keys``: wake the client when one of these gets a value of type ``kind`` (any type if None).
+      The command then runs again, with ``argv`` if given and otherwise with the same arguments.
+    - ``deadline_ms``: the monotonic time of the timeout, or 0 for none.
+    - ``on_timeout``: the timeout reply, or a function that returns it. It is also sent at once
+      where blocking is impossible (MULTI, scripts).
+    - ``on_removal``: also wake the client when a key is deleted (along with its consumer group).
+    - ``retry_ms``: a monotonic time at which to retry even if no key has changed, or 0 for none.
+    - ``on_ack``: wake the client whenever a replica acknowledges an offset.
+    - ``on_sync``: wake it on such acknowledgments and also after a local fsync.
+    - ``freed``: wait until this many databases have been lazily freed
+    (``LazyFree.freed_databases``).
+    - ``parsed``: the parsed arguments, which the handler may use again when it is retried.
+    """
+
+    keys: tuple[bytes, ...]
+    deadline_ms: int
+    on_timeout: Any
+    kind: type | None = None
+    on_removal: bool = False
+    argv: tuple[bytes, ...] | None = None
+    retry_ms: int = 0
+    on_ack: bool = False
+    on_sync: bool = False
+    freed: int = 0
+    parsed: Any = None
+
+    def timeout_reply(self) -> Any:
+        """Return the reply that the client gets if its blocking command times out."""
+        return self.on_timeout() if callable(self.on_timeout) else self.on_timeout
+
+
+@dataclass(slots=True)
+class Blocked:
+    """The state of a blocked session: its command, what it waits for, and since when."""
+
+    block: Block
+    entry: Entry
+    argv: list[bytes]
+    db: Database
+    since_ns: int
+    number: int  # the sequence number of this wait
+    group: dict[Session, None]  # the ``Waiters.for_*`` group that the session is in
+    weight: int = -1  # memory used by the wait, in bytes; computed on first use
+
+
+class ReplicaState(Protocol):
+    """The state of a connected replica, as seen by code outside the replication package."""
+
+    acked_ms: int  # the monotonic time of its last sign of life
+    buffered_bytes: int  # stream bytes buffered until its snapshot has been transferred
+
+    @property
+    def attached(self) -> bool:
+        """Whether the client has requested synchronization, and so is a replica."""
+        ...
+
+    @property
+    def receives_snapshot(self) -> bool:
+        """Whether the session's output is an RDB file, while the stream is buffered."""
+        ...
+
+    @property
+    def name(self) -> str:
+        """The name of the replica in log messages."""
+        ...
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Session:
+    """State of one client. Created and owned by the engine."""
+
+    in_script: ClassVar[bool] = False  # True for the pseudo-client that runs a script's commands
+
+    __slots__ = (
+        "address",
+        "asking",
+        "authenticated",
+        "blocked",
+        "channels",
+        "closing",
+        "created_ms",
+        "db",
+        "dirty_exec",
+        "follows_redirects",
+        "from_primary",
+        "gates",
+        "held",
+        "id",
+        "is_import_source",
+        "is_preempted",
+        "is_special",
+        "last_command",
+        "last_ms",
+        "lib_name",
+        "lib_ver",
+        "measured_bytes",
+        "measured_pieces",
+        "monitor",
+        "moved",
+        "multi",
+        "multi_sizes",
+        "name",
+        "names_bytes",
+        "no_evict",
+        "no_touch",
+        "obuf_soft_since_ms",
+        "out",
+        "patterns",
+        "postponed",
+        "query_peak_bytes",
+        "queued",
+        "reader",
+        "readonly",
+        "refill",
+        "replica",
+        "reply_mode",
+        "resp3",
+        "restricted",
+        "shard_channels",
+        "tracker",
+        "trusted",
+        "unsent_bytes",
+        "unsent_pieces",
+        "user",
+        "wanted_bytes",
+        "wants_notifications",
+        "watching",
+        "wire",
+        "write_offset",
+    )
+
+    def __init__(self, number: int, db: Database, address: Address, monotonic_ms: int) -> None:
+        self.id = number
+        self.address = address
+        self.created_ms = monotonic_ms
+        self.last_ms = monotonic_ms
+        self.name = b""
+        self.lib_name = b""
+        self.lib_ver = b""
+        self.user: bytes | None = b"default"  # None means no ACL restrictions
+        self.authenticated = True
+        self.trusted = False  # the primary or the AOF loader: its commands were already accepted
+        self.restricted: Gate | None = None  # the ACL check of a user with limited permissions
+        self.resp3 = False
+        self.db = db
+        self.reader = RequestReader()
+        self.held = False  # the reader holds bytes of an unfinished request
+        self.is_preempted = (
+            False  # time slice used up: the rest of its input runs in the next batch
+        )
+        self.out: list[bytes] = []
+        self.queued = False  # already among the engine's sessions with output
+        self.measured_bytes = 0  # what output_bytes() has counted of out
+        self.measured_pieces = 0
+        self.unsent_bytes = 0  # output that the socket has not accepted yet
+        self.unsent_pieces = 0
+        self.obuf_soft_since_ms: int | None = None
+        self.closing = ""  # "", "reply" (close once the output is sent) or "now"
+        self.gates: tuple[Gate, ...] = ()
+        self.is_special = False  # it is in a mode that needs the general path: see gates.py
+        self.reply_mode = REPLY_ON
+        self.wants_notifications = False  # failover notices: CLIENT MAINT_NOTIFICATIONS
+        self.moved: Gate | None = None  # a gate for a client that should move to another node
+        self.follows_redirects = False  # CLIENT CAPA redirect
+        self.is_import_source = False
+        self.no_touch = False
+        self.readonly = False  # it has sent READONLY
+        self.asking: bool | None = None  # True from ASKING on, False while the next command runs
+        self.no_evict = False
+        self.monitor = False
+        self.tracker: Tracker | None = None  # its CLIENT TRACKING options
+        self.multi: list[tuple[Entry, list[bytes]]] | None = None
+        self.multi_sizes = (0, 0, 0)  # commands measured so far, their length and their weight
+        self.dirty_exec = ""  # "" , "cas" (a watched key changed) or "error" (bad queued command)
+        self.watching: dict[tuple[Database, bytes], bool] = {}
+        self.channels: dict[bytes, None] = {}
+        self.patterns: dict[bytes, None] = {}
+        self.shard_channels: dict[bytes, None] = {}
+        self.names_bytes = 0  # memory used by subscriptions, watched keys and tracked prefixes
+        self.blocked: Blocked | None = None
+        self.postponed = False  # its next command waits for the end of CLIENT PAUSE
+        self.last_command: Entry | None = None
+        self.wanted_bytes = 0  # bytes still missing from the argument being read
+        self.query_peak_bytes = 0
+        self.wire: Any = None  # the event loop's connection object
+        self.replica: ReplicaState | None = None  # its state, if it is a replica of this server
+        self.from_primary = False  # it carries the primary's replication stream
+        self.refill: Callable[[], None] | None = None  # appends to ``out`` when all is sent
+        self.write_offset = 0  # the offset of the replication stream after its last write
+
+    def output_bytes(self) -> int:
+        """Return the size of ``out`` in bytes. Amortized O(1) per chunk: each is measured once."""
+        out = self.out
+        pieces = len(out)
+        if pieces == self.measured_pieces:
+            return self.measured_bytes
+        if pieces < self.measured_pieces:
+            self.measured_bytes = self.measured_pieces = 0
+        if pieces == self.measured_pieces + 1:  # a subscriber is measured after each message
+            self.measured_bytes += len(out[-1])
+        else:
+            self.measured_bytes += sum(map(len, out[self.measured_pieces :]))
+        self.measured_pieces = pieces
+        return self.measured_bytes
+
+    def transaction_bytes(self) -> tuple[int, int]:
+        """Return the length of the queued arguments, and the memory that the queue uses.
+
+        Amortized O(1) per argument: each is measured once.
+        """
+        if self.multi is None:
+            return 0, 0
+        measured, length, weight = self.multi_sizes
+        for _, argv in self.multi[measured:]:
+            length += sum(map(len, argv))
+            weight += request_weight(argv)
+        self.multi_sizes = len(self.multi), length, weight
+        return length, weight
+
+    def end_transaction(self) -> None:
+        """Drop the queued commands."""
+        self.multi = None
+        self.multi_sizes = (0, 0, 0)
+
+    def memory_bytes(self) -> int:
+        """Estimate the client's memory use: state, input, queued commands and output. O(1).
+
+        Per-object overhead is included, since it far exceeds the content of small objects.
+        """
+        total = _STATE_BYTES + self.names_bytes + self.reader.memory_bytes(OBJECT_BYTES)
+        if self.name or self.lib_name or self.lib_ver:
+            total += len(self.name) + len(self.lib_name) + len(self.lib_ver)
+        if self.out:
+            total += self.output_bytes() + OBJECT_BYTES * len(self.out)
+        if self.unsent_bytes:
+            total += self.unsent_bytes + OBJECT_BYTES * self.unsent_pieces
+        if self.multi is not None:
+            total += self.transaction_bytes()[1]
+        blocked = self.blocked
+        if blocked is not None:
+            if blocked.weight < 0:
+                keys = len(blocked.block.keys)
+                blocked.weight = request_weight(blocked.argv) + _QUEUE_BYTES * keys
+            total += blocked.weight
+        return total
+
+    @property
+    def subscriptions(self) -> int:
+        """The number of subscribed channels and patterns, as reported in SUBSCRIBE replies."""
+        return len(self.channels) + len(self.patterns)
+
+    @property
+    def receives_stream(self) -> bool:
+        """Whether the client receives a stream of commands, as a replica or a monitor."""
+        return self.monitor or (self.replica is not None and self.replica.attached)
+
+    @property
+    def kind(self) -> str:
+        """The client type: "normal", "replica", "pubsub", or "master" for the primary's link."""
+        if self.replica is not None and self.replica.attached:
+            return "replica"
+        if self.from_primary:
+            return "master"
+        if self.channels or self.patterns or self.shard_channels:
+            return "pubsub"
+        return "normal"
+
+
+_STATE_BYTES: Final = instance_size(Session) + instance_size(RequestReader) + _LIST_BYTES
+
+Gate = Callable[..., Any]
+BulkGate = Callable[[Session, "Entry", list[list[bytes]]], bool]

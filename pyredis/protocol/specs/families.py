@@ -1,0 +1,145 @@
+"""The index of the command families that are imported on first use, such as JSON.
+
+A *family* is one data type with its commands, in the package ``pyredis.commands.modules.<name>``.
+This index has what a server must know without importing a family: enough to recognize its commands
+and its values in a file, to apply ACL rules, and to answer MODULE LIST.
+``pyredis/commands/modules/README.md`` explains how to add one.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final, NamedTuple
+
+
+class Family(NamedTuple):
+    """One family. Command names are separated by spaces, and are given without ``prefix``."""
+
+    name: str
+    """The name of the package, and of the ACL category."""
+    module: str
+    """The Redis module that has these commands, as MODULE LIST names it; "" for a core type."""
+    stored_name: str
+    """The name of a module type in RDB files and DUMP payloads; "" for a core type."""
+    prefix: str
+    reads: str
+    writes: str
+    fast: str = ""
+    """The commands among ``reads`` and ``writes`` that are in the ACL category ``fast``."""
+
+    @property
+    def path(self) -> str:
+        """The Python module that defines the commands and, when imported, registers the type."""
+        return f"pyredis.commands.modules.{self.name}.commands"
+
+    def commands(self) -> list[str]:
+        """Return the full names of all commands, in upper case."""
+        return [self.prefix + word for word in f"{self.reads} {self.writes}".split()]
+
+    def categories(self) -> dict[str, list[str]]:
+        """Return the full names of the commands in each ACL category that has some."""
+        read, write, fast = (
+            [self.prefix + word for word in words.split()]
+            for words in (self.reads, self.writes, self.fast)
+        )
+        slow = [name for name in read + write if name not in fast]
+        return {self.name: read + write, "read": read, "write": write, "fast": fast, "slow": slow}
+
+
+ARRAYS: Final = Family(
+    "array",
+    module="",
+    stored_name="",
+    prefix="AR",
+    reads="GET MGET GETRANGE SCAN GREP OP LEN COUNT NEXT LASTITEMS INFO",
+    writes="SET MSET DEL DELRANGE INSERT RING SEEK",
+    fast="GET MGET LEN COUNT NEXT SET MSET DEL INSERT SEEK",
+)
+
+VECTOR_SETS: Final = Family(
+    "vectorset",
+    module="vectorset",
+    stored_name="vectorset",
+    prefix="V",
+    reads="SIM EMB GETATTR ISMEMBER LINKS RANDMEMBER RANGE CARD DIM INFO",
+    writes="ADD REM SETATTR",
+    fast="EMB GETATTR LINKS CARD DIM INFO SETATTR",
+)
+
+FAMILIES: Final = (
+    ARRAYS,
+    VECTOR_SETS,
+    Family(
+        "json",
+        module="ReJSON",
+        stored_name="pyr-json-",
+        prefix="JSON.",
+        reads="GET MGET TYPE RESP DEBUG STRLEN ARRLEN ARRINDEX OBJLEN OBJKEYS",
+        writes="SET MSET MERGE DEL FORGET CLEAR TOGGLE NUMINCRBY NUMMULTBY NUMPOWBY STRAPPEND "
+        "ARRAPPEND ARRINSERT ARRPOP ARRTRIM",
+    ),
+    Family(
+        "bloom",
+        module="bf",
+        stored_name="pyr-bloom",
+        prefix="BF.",
+        reads="EXISTS MEXISTS CARD INFO DEBUG SCANDUMP",
+        writes="RESERVE ADD MADD INSERT LOADCHUNK",
+        fast="CARD INFO",
+    ),
+    Family(
+        "cuckoo",
+        module="bf",
+        stored_name="pyr-cucko",
+        prefix="CF.",
+        reads="EXISTS MEXISTS COUNT INFO DEBUG SCANDUMP",
+        writes="RESERVE ADD ADDNX INSERT INSERTNX DEL COMPACT LOADCHUNK",
+        fast="INFO",
+    ),
+    Family(
+        "cms",
+        module="bf",
+        stored_name="pyr-cmsk-",
+        prefix="CMS.",
+        reads="QUERY INFO",
+        writes="INITBYDIM INITBYPROB INCRBY MERGE",
+        fast="INFO",
+    ),
+    Family(
+        "topk",
+        module="bf",
+        stored_name="pyr-topk-",
+        prefix="TOPK.",
+        reads="QUERY COUNT LIST INFO",
+        writes="RESERVE ADD INCRBY",
+        fast="INFO",
+    ),
+    Family(
+        "tdigest",
+        module="bf",
+        stored_name="pyr-tdig-",
+        prefix="TDIGEST.",
+        reads="MIN MAX QUANTILE CDF RANK REVRANK BYRANK BYREVRANK TRIMMED_MEAN INFO",
+        writes="CREATE RESET ADD MERGE",
+        fast="MIN MAX INFO",
+    ),
+    Family(
+        "timeseries",
+        module="timeseries",
+        stored_name="pyr-tsdb-",
+        prefix="TS.",
+        reads="GET RANGE REVRANGE INFO QUERYINDEX MGET MRANGE MREVRANGE",
+        writes="CREATE ALTER ADD MADD INCRBY DECRBY DEL CREATERULE DELETERULE",
+    ),
+)
+
+MODULES: Final = tuple(dict.fromkeys(family.module for family in FAMILIES if family.module))
+"""The names of all modules. ``Release.modules`` has those that a server reports."""
+
+_UPPER_CASE: Final = frozenset(VECTOR_SETS.commands())
+
+
+@cache
+def wire_name(name: str) -> str:
+    """Return a command's name as Redis prints it: ``config|get``, but ``VADD`` for vector sets."""
+    return name if name in _UPPER_CASE else name.lower().replace(" ", "|")

@@ -1,0 +1,552 @@
+"""Command specifications, declared next to their handlers, and the command table built from them.
+
+A handler is a function that takes a context and the arguments after the command name::
+
+    @command("LPOP", arity=-2, flags="write fast", keys=first("RW access delete"), ...)
+    def lpop(ctx: Context, key: bytes, count: bytes | None = None) -> Reply: ...
+
+The decorator only records a :class:`Spec`. ``Table.of(module, ...)`` collects the handlers of
+several modules into a table of :class:`Entry` objects. Each server has its own table, so two
+servers in one process keep separate statistics. The same key specs serve COMMAND GETKEYS, ACL,
+client tracking and cluster redirection.
+
+Terms follow the documentation of COMMAND. *Arity* includes the command name, and a negative arity
+is a minimum. A *container* (CONFIG, CLIENT) has subcommands, which are written here with a space
+(``"CONFIG GET"``) and named ``config|get`` in replies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from importlib import import_module
+from types import ModuleType
+from typing import Any, Final
+
+from mypy_extensions import mypyc_attr
+
+from pyredis.base.compiling import docstring
+from pyredis.protocol.specs.families import Family, wire_name
+from pyredis.protocol.specs.keys import KeyPosition, key_position, keys_at
+from pyredis.protocol.specs.releases import NEWEST
+from pyredis.protocol.specs.secrets import Secrets
+
+Handler = Callable[..., Any]
+BulkHandler = Callable[[Any, list[list[bytes]]], list[Any] | None]
+"""A bulk handler for a pipeline of one command. It takes a context and the arguments by position.
+
+It returns all replies, provided that every request succeeds, none sets ``work_pending``, and every
+write changes data. Otherwise it does nothing and returns None.
+"""
+
+_ARITY_MAX: Final = (1 << 30) - 1  # CPython compares larger integers more slowly
+# The commands in a replication stream that are not writes.
+_ALSO_PROPAGATED: Final = ("SELECT", "MULTI", "EXEC", "PING", "REPLCONF", "PUBLISH", "SPUBLISH")
+
+
+@dataclass(frozen=True, slots=True)
+class KeySpec:
+    """A Redis key specification: where the keys of a request begin, and how to find the rest.
+
+    ``begin``: ("index", position) | ("keyword", word, start) | ("unknown",). ``find``: ("range",
+    last, step, limit) | ("keynum", numkeys_at, first_at, step) | ("unknown",). ``last`` is relative
+    to the first key, or to the end of the request if negative.
+    """
+
+    flags: tuple[str, ...]
+    begin: tuple[Any, ...]
+    find: tuple[Any, ...]
+    notes: str = ""
+
+
+def first(flags: str, at: int = 1) -> tuple[KeySpec, ...]:
+    """Return the key spec of a single key at index ``at``, by default the first argument."""
+    return (KeySpec(tuple(flags.split()), ("index", at), ("range", 0, 1, 0)),)
+
+
+def span(
+    flags: str, at: int = 1, last: int = -1, step: int = 1, limit: int = 0
+) -> tuple[KeySpec, ...]:
+    """Return the key spec of the keys from index ``at`` to ``last`` (see ``KeySpec``)."""
+    return (KeySpec(tuple(flags.split()), ("index", at), ("range", last, step, limit)),)
+
+
+def counted(flags: str, at: int) -> tuple[KeySpec, ...]:
+    """Return the key spec of a key count at index ``at``, followed by that many keys."""
+    return (KeySpec(tuple(flags.split()), ("index", at), ("keynum", 0, 1, 1)),)
+
+
+def after(flags: str, word: str, start: int) -> tuple[KeySpec, ...]:
+    """Return the key spec of one key after the keyword ``word``, searched from index ``start``."""
+    return (KeySpec(tuple(flags.split()), ("keyword", word, start), ("range", 0, 1, 0)),)
+
+
+@dataclass(frozen=True, slots=True)
+class Spec:
+    """The static description of one command: its handler, arity, flags, keys and documentation.
+
+    ``name`` is upper case, with a space before a subcommand.
+    """
+
+    name: str
+    arity: int
+    flags: frozenset[str]
+    keys: tuple[KeySpec, ...]
+    categories: frozenset[str]
+    tips: tuple[str, ...]
+    group: str
+    since: str
+    complexity: str
+    usage: str
+    handler: Handler
+    history: tuple[tuple[str, str], ...]
+    doc_flags: tuple[str, ...] = ()
+    replaced_by: str = ""
+    deprecated_since: str = ""
+    secrets: Secrets | None = None
+    bulk: BulkHandler | None = None
+
+    @property
+    def summary(self) -> str:
+        """What the command does: the first paragraph of its handler's docstring."""
+        return " ".join(docstring(self.handler).split("\n\n")[0].split())
+
+    @property
+    def wire_name(self) -> str:
+        """The name in COMMAND replies and error texts: ``config|get``."""
+        return wire_name(self.name)
+
+
+_IMPLIED = {
+    "write": ("write",),
+    "readonly": ("read",),
+    "admin": ("admin", "dangerous"),
+    "pubsub": ("pubsub",),
+    "blocking": ("blocking",),
+}
+
+
+def _categories(flags: frozenset[str], given: str) -> frozenset[str]:
+    names = set(given.split())
+    for flag in flags:
+        names.update(_IMPLIED.get(flag, ()))
+    names.add("fast" if "fast" in flags else "slow")
+    if "scripting" in names:
+        names.discard("read" if "noscript" in flags else "")
+    return frozenset(names)
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class CommandGroup:
+    """The ``@command`` decorator of one module, with its default group and ACL categories.
+
+    A table that has this group also has the commands of ``families``.
+    """
+
+    def __init__(self, name: str, acl: str = "", families: Sequence[Family] = ()) -> None:
+        self.name = name
+        self.acl = acl
+        self.families = families
+        self.specs: list[Spec] = []
+
+    def __call__(
+        self,
+        name: str,
+        *,
+        arity: int,
+        flags: str = "",
+        keys: tuple[KeySpec, ...] = (),
+        acl: str | None = None,
+        tips: str = "",
+        since: str,
+        complexity: str,
+        usage: str = "",
+        history: Sequence[tuple[str, str]] = (),
+        deprecated: str = "",
+        deprecated_since: str = "",
+        internal: bool = False,
+        group: str | None = None,
+        secrets: Secrets | None = None,
+        bulk: BulkHandler | None = None,
+    ) -> Callable[[Handler], Handler]:
+        """Return a decorator that records a ``Spec`` for a handler.
+
+        ``deprecated`` names the replacement command. ``acl`` overrides the module's ACL categories.
+        ``internal`` marks commands meant for servers and tests (``syscmd`` in COMMAND DOCS).
+        ``secrets`` locates the arguments to redact.
+        """
+
+        def attach(handler: Handler) -> Handler:
+            flag_set = frozenset(flags.split())
+            spec = Spec(
+                name=name,
+                arity=arity,
+                flags=flag_set,
+                keys=keys,
+                categories=_categories(flag_set, self.acl if acl is None else acl),
+                tips=tuple(tips.split()),
+                group=self.name if group is None else group,
+                since=since,
+                complexity=complexity,
+                usage=usage,
+                handler=handler,
+                history=tuple(history),
+                doc_flags=("deprecated",) * bool(deprecated) + ("syscmd",) * internal,
+                replaced_by=deprecated,
+                deprecated_since=deprecated_since,
+                secrets=secrets,
+                bulk=bulk,
+            )
+            self.specs.append(spec)
+            return handler
+
+        return attach
+
+
+@dataclass(slots=True)
+class Entry:
+    """One command in one server's table: its spec, its handler and its statistics.
+
+    ``latency`` is a histogram of calls by the bit length of their duration in nanoseconds. Its sum
+    is the number of calls, and it gives percentiles to within a factor of two. ``constant_time``
+    commands never block and cost about the same for any data. These are the commands with Redis'
+    *fast* flag, with a few exceptions, plus the forms of SET, which lack the flag only because they
+    may free large old values.
+    """
+
+    spec: Spec
+    handler: Handler
+    name_words: int  # 2 for a subcommand
+    arity_min: int
+    arity_max: int
+    write: bool
+    reads_keys: bool  # client tracking remembers its keys
+    key_position: KeyPosition
+    constant_time: bool
+    is_queued: bool  # inside MULTI; other commands run at once, or are refused
+    latency: list[int]
+    duration_ns: int = 0
+    rejected: int = 0
+    failed: int = 0
+    children: dict[bytes, Entry] = field(default_factory=dict)
+
+    @property
+    def name(self) -> str:
+        """The name used in replies and statistics: ``get``, ``config|get``."""
+        return self.spec.wire_name
+
+    @property
+    def calls(self) -> int:
+        """The number of times the command has run."""
+        return sum(self.latency)
+
+    def keys(self, argv: list[bytes]) -> list[bytes]:
+        """Return the keys, or the shard channels, of a request with a valid number of arguments."""
+        return keys_at(self.key_position, self.spec, argv)
+
+    def reset(self) -> None:
+        """Reset the statistics (CONFIG RESETSTAT)."""
+        self.latency[:] = _NO_CALLS
+        self.duration_ns = self.rejected = self.failed = 0
+
+
+NOT_QUEUED: Final = frozenset("EXEC DISCARD MULTI WATCH QUIT RESET".split())
+"""The commands that run at once inside MULTI."""
+LATENCY_BUCKETS: Final = 65
+_NO_CALLS: Final = [0] * LATENCY_BUCKETS
+# PUBLISH tries every pattern, and a vector can have 65,536 dimensions.
+_SOMETIMES_SLOW: Final = ("LOLWUT", "PUBLISH", "SPUBLISH", "VEMB", "VLINKS")
+_SELF_AFFECTING: Final = ("CLIENT REPLY", "CONFIG SET", "HOTKEYS START")
+"""The subcommands that can change how their own call is answered or observed."""
+_SPELLINGS_MAX: Final = 2048  # a name of n letters has 2**n of them
+_STORES: Final = ("SET", "SETEX", "PSETEX", "MSET")
+
+
+def _is_constant_time(spec: Spec) -> bool:
+    fast = "fast" in spec.flags and "blocking" not in spec.flags
+    return (fast and spec.name not in _SOMETIMES_SLOW) or spec.name in _STORES
+
+
+class _Template:
+    """The fields of an ``Entry`` that follow from its spec, computed once for all servers."""
+
+    __slots__ = (
+        "arity_max",
+        "arity_min",
+        "constant_time",
+        "key_position",
+        "reads_keys",
+        "spec",
+        "word",
+        "write",
+    )
+
+    def __init__(self, spec: Spec) -> None:
+        self.spec = spec
+        self.word = spec.name.partition(" ")[2].encode()  # of a subcommand
+        self.arity_min = abs(spec.arity)
+        self.arity_max = spec.arity if spec.arity > 0 else _ARITY_MAX
+        self.write = "write" in spec.flags
+        self.reads_keys = "readonly" in spec.flags and "scripting" not in spec.categories
+        self.key_position = key_position(spec)
+        self.constant_time = _is_constant_time(spec)
+
+    def entry(self) -> Entry:
+        return Entry(
+            self.spec,
+            self.spec.handler,
+            2 if self.word else 1,
+            self.arity_min,
+            self.arity_max,
+            self.write,
+            self.reads_keys,
+            self.key_position,
+            self.constant_time,
+            self.spec.name not in NOT_QUEUED and "no_multi" not in self.spec.flags,
+            [0] * LATENCY_BUCKETS,
+        )
+
+
+class Catalog:
+    """The constant part of a command table: the specs, which all servers of one kind share.
+
+    ``built_in`` maps each top-level name to its spec, followed by the specs of its subcommands. Of
+    two subcommands with the same name, the later one wins. Of the commands of ``families`` only the
+    names are known until a spec is needed. Raises ValueError for a command that is defined twice,
+    and for a subcommand without a container.
+    """
+
+    def __init__(self, specs: Iterable[Spec], families: Sequence[Family] = ()) -> None:
+        built_in: dict[str, dict[str, Spec]] = {}
+        for spec in sorted(specs, key=lambda spec: " " in spec.name):
+            parent, _, child = spec.name.partition(" ")
+            if child and parent not in built_in:
+                raise ValueError(f"{spec.name}: no container {parent}")
+            if not child and parent in built_in:
+                raise ValueError(f"{parent} is defined twice")
+            built_in.setdefault(parent, {})[spec.name] = spec
+        self.built_in = {name: tuple(each.values()) for name, each in built_in.items()}
+        self.families = families
+        self.family_of = {name: family for family in families for name in family.commands()}
+        self.positions = {name: at for at, name in enumerate([*built_in, *self.family_of])}
+        self.names = {name.encode(): name for name in self.positions}
+        self._templates: dict[str, list[_Template]] = {}
+
+    def specs_of(self, name: str) -> tuple[Spec, ...]:
+        """Return the specs of a top-level command and its subcommands. Raises KeyError.
+
+        If the command belongs to a family, the family is imported.
+        """
+        if name in self.built_in:
+            return self.built_in[name]
+        return catalog_of(import_module(self.family_of[name].path)).built_in[name]
+
+    def new_entry(self, name: str) -> Entry:
+        """Return a new entry, with its subcommands, for a top-level name. Raises KeyError."""
+        templates = self._templates.get(name)
+        if templates is None:
+            templates = self._templates[name] = [_Template(spec) for spec in self.specs_of(name)]
+        entry = templates[0].entry()
+        for template in templates[1:]:
+            entry.children[template.word] = template.entry()
+        return entry
+
+    def specs(self) -> list[Spec]:
+        """Return every built-in spec, each container before its subcommands."""
+        return [spec for specs in self.built_in.values() for spec in specs]
+
+
+@cache
+def catalog_of(*modules: ModuleType) -> Catalog:
+    """Return the catalog of all command handlers that these modules define, built only once."""
+    values = [value for module in modules for value in vars(module).values()]
+    groups = [value for value in values if isinstance(value, CommandGroup)]
+    return Catalog(
+        [spec for group in groups for spec in group.specs],
+        [family for group in groups for family in group.families],
+    )
+
+
+class Entries:
+    """One server's top-level commands by name. Each entry is created when it is first needed."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self.created: dict[str, Entry] = {}
+
+    def __getitem__(self, name: str) -> Entry:
+        entry = self.created.get(name)
+        if entry is None:
+            entry = self.created[name] = self._catalog.new_entry(name)
+        return entry
+
+
+class Table:
+    """The command table of one server. Creating one takes microseconds, as it starts empty.
+
+    The first time ``find`` looks a command up, it adds the command to ``in_use``, so that
+    statistics need to visit only those. It also adds the upper-case and lower-case spellings to
+    ``by_token`` and, if the command has no subcommands, to ``plain``, the hot path's lookup table.
+    Other spellings of those commands are added as they are seen, up to a limit.
+
+    Clients see only the commands that ``release`` has. ``find`` also finds the others, for the
+    primary's stream and the AOF, but does not add them to ``plain``.
+    """
+
+    def __init__(self, catalog: Catalog) -> None:
+        self.catalog = catalog
+        self.entries = Entries(catalog)
+        self.release = NEWEST  # may be changed before the first request
+        self._names = catalog.names  # what clients send, in upper case -> the original name
+        self.memo: dict[object, Any] = {}  # a cache of data derived from the entries
+        self.in_use: list[Entry] = []
+        self._names_in_use: set[str] = set()
+        self.by_token: dict[bytes, Entry] = {}
+        self.plain: dict[bytes, Entry] = {}
+        self._plain_children: dict[bytes, dict[bytes, Entry]] = {}
+
+    def rename(self, old: bytes, new: bytes) -> None:
+        """Rename a command, or disable it if ``new`` is empty (``rename-command``).
+
+        Must be called before the first request. The entry stays in ``entries`` under its original
+        name, which ACL rules and statistics use. Raises ValueError with Redis' message, and changes
+        nothing, if the command does not exist or the new name is taken.
+        """
+        if old.upper() not in self._names:
+            raise ValueError("No such command in rename-command")
+        if new.upper() in self._names:
+            raise ValueError("Target command name already exists")
+        self._names = dict(self._names)  # the catalog's own is shared with other servers
+        name = self._names.pop(old.upper())
+        if new:
+            self._names[new.upper()] = name
+
+    def names(self) -> Iterator[tuple[bytes, Entry]]:
+        """Iterate over (upper-case name, entry) for each built-in command that clients can call."""
+        for called, name in self._names.items():
+            if name in self.catalog.built_in:
+                yield called, self.entries[name]
+
+    def served(self) -> Iterator[Entry]:
+        """Iterate over the top-level entries that clients can call, importing all families."""
+        reachable = set(self._names.values())
+        for name in self.catalog.positions:
+            if name in reachable and self.shows(self.entries[name]):
+                yield self.entries[name]
+
+    @classmethod
+    def of(cls, *modules: ModuleType) -> Table:
+        """Build a table from all command handlers that these modules define."""
+        return cls(catalog_of(*modules))
+
+    def find(self, argv: Sequence[bytes]) -> Entry | None:
+        """Return the entry for a request's command or subcommand, or None if it is unknown.
+
+        If the subcommand is missing or unknown, the container's entry is returned, which can be
+        recognized by its ``children``.
+        """
+        entry = self.by_token.get(argv[0])
+        if entry is None:
+            name = argv[0].upper()
+            original = self._names.get(name)
+            if original is None:
+                return None
+            entry = self.entries[original]
+            if name not in self.by_token:
+                self._register_first_use(name, entry)
+            elif name in self.plain and len(self.plain) < _SPELLINGS_MAX:
+                self.plain[argv[0]] = self.by_token[argv[0]] = entry  # in mixed case
+        if entry.children and len(argv) > 1:
+            return entry.children.get(argv[1].upper(), entry)
+        return entry
+
+    def find_propagated(self, argv: Sequence[bytes]) -> Entry | None:
+        """Look up a command of the primary's stream, the AOF or a slot migration, like ``find``.
+
+        Differs from Redis: a renamed or disabled write is also found by its original name. Servers
+        propagate some effects under that name, such as an expiry as DEL and SPOP as SREM. Other
+        commands stay disabled, so that a hostile primary cannot run CONFIG or MIGRATE.
+        """
+        entry = self.find(argv)
+        if entry is not None or (name := self.catalog.names.get(argv[0].upper())) is None:
+            return entry
+        entry = self.entries[name]
+        if name not in _ALSO_PROPAGATED and (not entry.write or name == "MIGRATE"):
+            return None
+        self._mark_in_use(entry)
+        return entry
+
+    def shows(self, entry: Entry) -> bool:
+        """Return whether the announced release has this command."""
+        release, spec = self.release, entry.spec
+        if release is NEWEST:
+            return True
+        if spec.name in self.catalog.family_of and not release.has_modules:
+            return False
+        return release.has_command(spec.name, spec.since)
+
+    def find_shown(self, argv: Sequence[bytes]) -> Entry | None:
+        """Look up a client's request like ``find``, but treat hidden commands as unknown."""
+        entry = self.find(argv)
+        if entry is None or self.release is NEWEST or self.shows(entry):
+            return entry
+        return self.find_shown(argv[:1]) if entry.name_words > 1 else None
+
+    def _register_first_use(self, name: bytes, entry: Entry) -> None:
+        """Add a command to ``in_use`` and to the hot path's lookup tables on its first use."""
+        self._mark_in_use(entry)
+        lower = name.lower()
+        self.by_token[name] = self.by_token[lower] = entry
+        if entry.children and self.shows(entry):
+            self._plain_children[name] = self._plain_children[lower] = {
+                word: child
+                for word, child in entry.children.items()
+                if self.shows(child) and child.spec.name not in _SELF_AFFECTING
+            }
+        elif self.shows(entry):
+            self.plain[name] = self.plain[lower] = entry
+
+    def _mark_in_use(self, entry: Entry) -> None:
+        if entry.name not in self._names_in_use:
+            self._names_in_use.add(entry.name)
+            self.in_use += (entry, *entry.children.values())
+
+    def plain_subcommand(self, argv: list[bytes]) -> Entry | None:
+        """Return the entry of a valid request for a subcommand that the hot path may run."""
+        children = self._plain_children.get(argv[0])
+        count = len(argv)
+        if children is None or count < 2:
+            return None
+        entry = children.get(argv[1].upper())
+        if entry is None or count < entry.arity_min or count > entry.arity_max:
+            return None
+        return entry
+
+    def all(self, with_families: bool = False) -> Iterator[Entry]:
+        """Yield every built-in entry, each container before its subcommands.
+
+        ``with_families`` imports all families, and adds their commands.
+        """
+        if with_families:
+            return self._with_children(self.catalog.positions)
+        return self._with_children(self.catalog.built_in)
+
+    def counted(self) -> list[Entry]:
+        """Return the entries with any statistics, in no order, without reading their histograms."""
+        return [
+            entry
+            for entry in self.in_use
+            if entry.duration_ns or entry.latency[0] or entry.rejected or entry.failed
+        ]
+
+    def created(self) -> Iterator[Entry]:
+        """Yield the command entries created so far, which include all commands that were called."""
+        positions = self.catalog.positions
+        return self._with_children(sorted(self.entries.created, key=lambda name: positions[name]))
+
+    def _with_children(self, names: Iterable[str]) -> Iterator[Entry]:
+        for name in names:
+            entry = self.entries[name]
+            yield entry
+            yield from entry.children.values()

@@ -1,0 +1,69 @@
+"""The process of a data node: loading in slices, log role, OOM score and garbage collector."""
+
+from __future__ import annotations
+
+import gc
+from typing import ClassVar
+
+from pyredis.config.config import Config
+from pyredis.node.node import DataNode
+from pyredis.server.assembly import DataKind, NodeKind
+from pyredis.server.net.startup import load_data
+from pyredis.server.process.process import OomScore
+from pyredis.server.program import Program
+
+
+class DataServer(Program):
+    """The server process that holds a dataset, as a primary or a replica."""
+
+    kind: ClassVar[type[NodeKind[DataNode]]] = DataKind
+
+    node: DataNode
+
+    @classmethod
+    def letter(cls, config: Config) -> str:
+        """Return the role letter for log lines: M for a primary, S for a replica."""
+        return "M" if config.replicaof is None else "S"
+
+    def prepare(self) -> None:
+        """Follow the node's role in the log and the OOM score, and tune the garbage collector."""
+        node = self.node
+        self.log("notice", "Server initialized")
+        node.replication.on_role_change = self._on_role
+        if self.engine.role != "master":
+            self._on_role()
+        _tame_garbage_collector()
+        node.memory.begin()
+
+    def begin(self) -> None:
+        """Start loading the dataset; ``ready`` is called when that is done."""
+        load_data(self.loop, self.server, self.node, self.log, self.ready)
+
+    def ready(self) -> None:
+        """Announce readiness and start the node, once the dataset is loaded."""
+        for kind in self.server.listener_kinds():
+            self.log("notice", f"Ready to accept connections {kind}")
+        super().ready()
+        self.server.batch(self.node.start)
+
+    def drop_temporary(self) -> None:
+        """Remove the temporary file of a snapshot that is being written."""
+        self.node.saver.drop_temporary()
+
+    def _on_role(self) -> None:
+        is_primary = self.engine.role == "master"
+        self.log.role = "M" if is_primary else "S"
+        self.oom_score.apply(OomScore.PRIMARY if is_primary else OomScore.REPLICA)
+
+
+def _tame_garbage_collector() -> None:
+    """Tune the cyclic garbage collector so that it does not stall clients.
+
+    Values contain no reference cycles, so reference counting frees them. A full collection would
+    walk every container in the dataset. Objects created at startup are therefore frozen, and the
+    oldest generation is practically never collected. The middle generation is kept small, because
+    clients and each fork wait for its collection.
+    """
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(50_000, 4, 1_000_000)

@@ -1,0 +1,415 @@
+"""An in-memory disk that, in a power cut, loses whatever a real disk may lose.
+
+The guarantees to a program:
+
+* A file's data is durable up to its last sync. Of the bytes written since then, a power cut keeps
+  the first n, for any n. Zeros may follow, up to the length that the file had, because a file
+  system can record the length before the data.
+* A file that was truncated and not synced since then has either its old or its new content.
+* Directory changes (create, rename, remove) are recorded in order in a journal. Syncing a directory
+  makes its changes durable, and all earlier ones. Of the rest, a power cut keeps the first n. If a
+  file's removal is lost, its data is still there.
+
+``power_cut`` makes these choices with the given random generator, so the seed determines them. To
+cut the power in the middle of an operation, set ``cut_in``: after that many further changes, the
+next one raises ``PowerCut``, and so does every call until ``power_cut``. ``faults`` maps actions to
+the errno with which they fail. ``room_bytes`` is the free space: a longer write is partial, as on a
+full disk.
+
+A sync started by ``sync_in_background`` completes when the simulation calls ``finish_syncs``.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Rng
+
+
+class PowerCut(BaseException):
+    """A loss of power. It is not an ``Exception``, so the server's handlers do not catch it."""
+
+
+class _File:
+    """A file's content: ``data`` as programs see it, and ``safe`` as of the last sync."""
+
+    __slots__ = ("data", "safe", "stale")
+
+    def __init__(self, data: bytes = b"") -> None:
+        self.data = bytearray(data)
+        self.safe = data
+        self.stale = False  # truncated since the last sync: ``safe`` is no prefix of ``data``
+
+    def sync(self) -> None:
+        """Make the current content durable."""
+        self.synced(bytes(self.data))
+
+    def synced(self, data: bytes) -> None:
+        """Complete a sync that started when the file contained ``data``."""
+        if not self.stale and len(data) < len(self.safe):
+            return  # a sync that began later has ended before
+        self.safe = data
+        self.stale = not self.data.startswith(data)
+
+    def after_power_cut(self, rng: Rng) -> bytes:
+        """Return a random content that a power cut could leave."""
+        data, safe = bytes(self.data), self.safe
+        if self.stale:
+            if rng.random() < 0.5:
+                return safe
+            safe = b""
+        if len(data) <= len(safe):
+            return safe
+        kept = rng.randint(len(safe), len(data))
+        zeros = rng.randint(0, len(data) - kept) if rng.random() < 0.3 else 0
+        return data[:kept] + bytes(zeros)
+
+
+_Names = dict[str, _File]
+
+
+class SimOutput:
+    """A simulated file that is open for writing."""
+
+    def __init__(self, disk: SimDisk, file: _File) -> None:
+        self._disk = disk
+        self._file = file
+        self._life = disk.lives
+        self.syncing = False
+        self.sync_error: OSError | None = None
+
+    @property
+    def size(self) -> int:
+        """The file size in bytes."""
+        return len(self._file.data)
+
+    def _act(self, action: str) -> None:
+        if self._life != self._disk.lives:
+            raise PowerCut
+        self._disk.act(action)
+
+    def write(self, data: bytes) -> None:
+        """Append data. On a full disk, write the part that fits and raise OSError (ENOSPC)."""
+        self._act("write")
+        room = self._disk.room_bytes
+        if room is None or room >= len(data):
+            self._file.data += data
+            if room is not None:
+                self._disk.room_bytes = room - len(data)
+            return
+        self._file.data += data[:room]
+        self._disk.room_bytes = 0
+        raise _failure(errno.ENOSPC)
+
+    def sync(self) -> None:
+        """Make the file's content durable (fsync)."""
+        self._act("sync")
+        self._file.sync()
+
+    def sync_in_background(self) -> None:
+        """Start a background sync of the current content; ``finish_syncs`` completes it."""
+        assert not self.syncing
+        self.syncing = True
+        data = bytes(self._file.data)
+
+        def finish() -> None:
+            self.syncing = False
+            try:
+                self._act("sync")
+            except OSError as error:
+                self.sync_error = error
+            else:
+                self.sync_error = None
+                self._file.synced(data)
+
+        self._disk.pending.append(finish)
+
+    def truncate(self, size: int) -> None:
+        """Truncate the file to ``size`` bytes."""
+        self._act("truncate")
+        file = self._file
+        if self._disk.room_bytes is not None:
+            self._disk.room_bytes += len(file.data) - size
+        del file.data[size:]
+        file.stale = file.stale or size < len(file.safe)
+
+    def close(self) -> None:
+        """Close the file without syncing it."""
+        self._act("close")
+
+
+class SimInput:
+    """A simulated file that is open for reading."""
+
+    def __init__(self, data: bytes) -> None:
+        self.size = len(data)
+        self._data = data
+        self._at = 0
+
+    def read(self, size: int) -> bytes:
+        """Read up to ``size`` bytes; return b"" at the end of the file."""
+        data = self._data[self._at : self._at + size]
+        self._at += len(data)
+        return data
+
+    def close(self) -> None:
+        """Do nothing: an input file holds no resources."""
+
+
+class SimDisk:
+    """An in-memory ``Disk``. A file in a subdirectory is stored under the name "dir/file"."""
+
+    def __init__(self, folder: str = "/data") -> None:
+        self.folder = folder
+        self.lives = 0  # power cuts so far
+        self.faults: dict[str, int] = {}
+        self.room_bytes: int | None = None
+        self.cut_in: int | None = None
+        self.actions = 0  # the number of modifying operations so far
+        self.pending: list[Callable[[], None]] = []
+        self._dead = False
+        self._names: _Names = {}
+        self._safe_names: _Names = {}
+        self._folders: set[str] = set()
+        self._safe_folders: set[str] = set()
+        self._journal: list[tuple[tuple[str, ...], Callable[[_Names, set[str]], None]]] = []
+
+    # Faults
+
+    def act(self, action: str) -> None:
+        """Apply the injected faults before a change to the disk. Raises OSError or PowerCut."""
+        if self._dead:
+            raise PowerCut
+        if self.cut_in is not None:
+            if self.cut_in <= 0:
+                self._dead = True
+                raise PowerCut
+            self.cut_in -= 1
+        self.actions += 1
+        if action in self.faults:
+            raise _failure(self.faults[action])
+
+    def power_cut(self, rng: Rng) -> None:
+        """Lose a random part of the unsynced changes, invalidate open files, restore power."""
+        kept = rng.randint(0, len(self._journal))
+        for _, change in self._journal[:kept]:
+            change(self._safe_names, self._safe_folders)
+        self._journal.clear()
+        lost: dict[int, _File] = {}
+        for name, file in self._safe_names.items():
+            if id(file) not in lost:
+                lost[id(file)] = _File(file.after_power_cut(rng))
+            self._safe_names[name] = lost[id(file)]
+        self._names = dict(self._safe_names)
+        self._folders = set(self._safe_folders)
+        self.pending.clear()
+        self.lives += 1
+        self.cut_in = None
+        self._dead = False
+
+    def kill(self) -> None:
+        """Invalidate the open files of a killed process. No written data is lost."""
+        self.pending.clear()
+        self.lives += 1
+        self.cut_in = None
+        self._dead = False
+
+    def finish_syncs(self) -> None:
+        """Complete all syncs that ``sync_in_background`` has started."""
+        pending, self.pending = self.pending, []
+        for finish in pending:
+            finish()
+
+    def files(self) -> dict[str, bytes]:
+        """Return the current content of all files, by name."""
+        return {name: bytes(file.data) for name, file in self._names.items()}
+
+    # The ``Disk`` interface
+
+    def sub(self, name: str) -> SimFolder:
+        """Return a ``Disk`` for the subdirectory ``name``."""
+        return SimFolder(self, name)
+
+    def fixed(self) -> SimDisk:
+        """Return this disk: it does not follow changes of the working directory anyway."""
+        return self
+
+    def make(self) -> None:
+        """Do nothing: the root directory always exists."""
+
+    def make_folder(self, name: str) -> None:
+        """Create the subdirectory ``name`` unless it exists. Raises OSError."""
+        if name in self._names:
+            raise _failure(errno.ENOTDIR)
+        if name not in self._folders:
+            self.act("make")
+            self._change(("",), lambda names, folders: folders.add(name))
+
+    def names(self, inside: str = "") -> list[str]:
+        """Return the sorted entries of the root directory, or of the subdirectory ``inside``."""
+        if inside:
+            prefix = f"{inside}/"
+            return sorted(n.removeprefix(prefix) for n in self._names if n.startswith(prefix))
+        return sorted([*(name for name in self._names if "/" not in name), *self._folders])
+
+    def exists(self, name: str) -> bool:
+        """Return whether a file or directory has this name."""
+        return name in self._names or name in self._folders
+
+    def size(self, name: str) -> int:
+        """Return the size of a file in bytes. Raises OSError if it does not exist."""
+        return len(self._find(name).data)
+
+    def create(self, name: str) -> SimOutput:
+        """Open a file for writing, creating or truncating it."""
+        self._check_folder(name)
+        self.act("create")
+        file = self._names.get(name)
+        if file is None:
+            file = self._new(name)
+        else:
+            file.data.clear()
+            file.stale = bool(file.safe)
+        return SimOutput(self, file)
+
+    def append(self, name: str) -> SimOutput:
+        """Open a file for appending, creating it if necessary."""
+        self._check_folder(name)
+        self.act("append")
+        return SimOutput(self, self._names.get(name) or self._new(name))
+
+    def open(self, name: str) -> SimInput:
+        """Open a file for reading. Later writes are not visible to the reader."""
+        if self._dead:
+            raise PowerCut
+        if "open" in self.faults:
+            raise _failure(self.faults["open"])
+        return SimInput(bytes(self._find(name).data))
+
+    def rename(self, old: str, new: str) -> None:
+        """Rename a file, replacing any file named ``new``."""
+        self._find(old)
+        self._check_folder(new)
+        self.act("rename")
+
+        def change(names: _Names, folders: set[str]) -> None:
+            names[new] = names.pop(old)
+
+        self._change((_parent(old), _parent(new)), change)
+
+    def remove(self, name: str) -> None:
+        """Delete a file. Raises OSError if it does not exist."""
+        self._find(name)
+        self.act("remove")
+
+        def change(names: _Names, folders: set[str]) -> None:
+            del names[name]
+
+        self._change((_parent(name),), change)
+
+    def sync_directory(self, name: str = "") -> None:
+        """Make a directory's entries durable, together with all earlier changes in the journal."""
+        self.act("sync_directory")
+        last = max((at for at, (where, _) in enumerate(self._journal) if name in where), default=-1)
+        for _, change in self._journal[: last + 1]:
+            change(self._safe_names, self._safe_folders)
+        del self._journal[: last + 1]
+
+    def _change(self, where: tuple[str, ...], change: Callable[[_Names, set[str]], None]) -> None:
+        change(self._names, self._folders)
+        self._journal.append((where, change))
+
+    def _new(self, name: str) -> _File:
+        file = _File()
+
+        def change(names: _Names, folders: set[str]) -> None:
+            names[name] = file
+
+        self._change((_parent(name),), change)
+        return file
+
+    def _find(self, name: str) -> _File:
+        if name not in self._names:
+            raise _failure(errno.ENOENT)
+        return self._names[name]
+
+    def _check_folder(self, name: str) -> None:
+        parent = _parent(name)
+        if parent and parent not in self._folders:
+            raise _failure(errno.ENOENT)
+
+
+class SimFolder:
+    """A subdirectory of a ``SimDisk``, which itself implements ``Disk``."""
+
+    def __init__(self, disk: SimDisk, name: str) -> None:
+        self._disk = disk
+        self._name = name
+
+    @property
+    def folder(self) -> str:
+        """The full path of this directory."""
+        return f"{self._disk.folder}/{self._name}"
+
+    def _path(self, name: str) -> str:
+        return f"{self._name}/{name}"
+
+    def sub(self, name: str) -> SimFolder:
+        """Raise OSError: simulated directories cannot be nested."""
+        raise _failure(errno.EINVAL)
+
+    def fixed(self) -> SimFolder:
+        """Return this directory: it does not follow changes of the working directory anyway."""
+        return self
+
+    def make(self) -> None:
+        """Create this directory unless it exists."""
+        self._disk.make_folder(self._name)
+
+    def names(self) -> list[str]:
+        """Return the sorted names of the files in this directory."""
+        return self._disk.names(self._name)
+
+    def exists(self, name: str) -> bool:
+        """Return whether this directory has a file with this name."""
+        return self._disk.exists(self._path(name))
+
+    def size(self, name: str) -> int:
+        """Return the size of a file in bytes."""
+        return self._disk.size(self._path(name))
+
+    def create(self, name: str) -> SimOutput:
+        """Open a file for writing, creating or truncating it."""
+        return self._disk.create(self._path(name))
+
+    def append(self, name: str) -> SimOutput:
+        """Open a file for appending, creating it if necessary."""
+        return self._disk.append(self._path(name))
+
+    def open(self, name: str) -> SimInput:
+        """Open a file for reading."""
+        return self._disk.open(self._path(name))
+
+    def rename(self, old: str, new: str) -> None:
+        """Rename a file within this directory."""
+        self._disk.rename(self._path(old), self._path(new))
+
+    def remove(self, name: str) -> None:
+        """Delete a file from this directory."""
+        self._disk.remove(self._path(name))
+
+    def sync_directory(self) -> None:
+        """Make this directory's entries durable."""
+        self._disk.sync_directory(self._name)
+
+
+def _parent(name: str) -> str:
+    return name.rpartition("/")[0]
+
+
+def _failure(code: int) -> OSError:
+    return OSError(code, os.strerror(code))

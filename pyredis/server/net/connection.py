@@ -1,0 +1,262 @@
+"""A client's socket: reads input for its session and writes the session's output.
+
+Sockets are non-blocking. ``flush`` writes what the engine has put in ``session.out``. Output that
+the kernel does not accept stays in ``unsent``, and no write is attempted until the socket is
+writable again, so a subscriber that never reads costs only the queueing of its messages.
+
+TLS connections run OpenSSL on memory buffers, independently of the socket. A TLS ``close_notify``
+from the peer is treated like a TCP half-close.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import ssl
+import sys
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from itertools import islice
+from typing import Any
+
+from pyredis.base.system.sockets import io_handle, receive, send_pieces, transmit
+from pyredis.engine.sessions.session import Session
+from pyredis.protocol.pipelines import has_long_value
+from pyredis.protocol.resp import SMALL
+
+READ_BYTES = 16384
+READ_MAX_BYTES = 1 << 20
+_MORE_BYTES = 1 << 18
+_TLS_READ_BYTES = 1 << 16  # several records
+_TLS_RECORD_BYTES = 1 << 14  # the most that one record holds
+_PIECES_MAX = 256
+_WRITE_MAX_BYTES = 1 << 20
+"""What one connection may write before the others get their turn."""
+
+
+class Connection:
+    """A client connection over TCP or a Unix socket, without TLS.
+
+    ``read()`` returns the available input, or b"" if the connection has ended. It raises OSError as
+    ``recv`` does. It is an attribute, because a method would add a call to every request.
+    """
+
+    def __init__(self, sock: socket.socket, session: Session) -> None:
+        self.sock = sock
+        self.fd = sock.fileno()
+        self.session = session
+        self.want_write = False  # the poller is watching for writability
+        self.broken = False
+        self.full_bytes = READ_BYTES  # a shorter read has emptied the socket
+        self.unsent: deque[bytes | memoryview] = deque()
+        self._handle = io_handle(sock)
+        self.read: Callable[[], bytes] = partial(receive, self._handle, READ_BYTES)
+
+    def read_more(self, data: bytes) -> bytes:
+        """Extend an input that filled the buffer, if it is part of a long value.
+
+        Reading at most ``READ_BYTES`` of short requests at a time keeps other clients' latency low.
+        A long value takes no longer to run than a short one, and is cheaper to parse in one piece.
+        """
+        wanted = self.session.wanted_bytes if self.session.held else 0
+        if wanted < SMALL and not has_long_value(data):
+            return data
+        try:
+            return data + self.sock.recv(min(max(wanted - len(data), _MORE_BYTES), READ_MAX_BYTES))
+        except OSError:
+            return data  # the next read reports it again
+
+    def flush(self, writable: bool = False) -> int:
+        """Write as much output as possible without blocking, and return the number of bytes.
+
+        While earlier output is waiting for the socket, new output is only queued, unless
+        ``writable`` is true. Afterwards ``session.unsent_bytes`` is the amount left, and ``broken``
+        is true if the write failed.
+        """
+        out = self.session.out
+        if not self.unsent:
+            if not out:
+                return 0
+            data = b"".join(out)
+            out.clear()
+            try:
+                sent = transmit(self._handle, data)
+            except (BlockingIOError, InterruptedError):
+                sent = 0
+            except OSError:
+                self.broken = True
+                return 0
+            if sent < len(data):
+                self.unsent.append(memoryview(data)[sent:])
+                self._count_unsent(len(data) - sent)
+            return sent
+        self.unsent.extend(out)
+        self._count_unsent(sum(map(len, out)))
+        out.clear()
+        if self.want_write and not writable:
+            return 0
+        total = 0
+        try:
+            while self.unsent and total < _WRITE_MAX_BYTES:
+                sent = send_pieces(self.sock, list(islice(self.unsent, _PIECES_MAX)))
+                total += sent
+                self._consume(sent)
+        except (BlockingIOError, InterruptedError):
+            pass
+        except OSError:
+            self.broken = True
+        self._count_unsent(-total)
+        return total
+
+    def _consume(self, count: int) -> None:
+        unsent = self.unsent
+        while count:
+            piece = unsent[0]
+            if count < len(piece):
+                unsent[0] = memoryview(piece)[count:]
+                return
+            count -= len(piece)
+            unsent.popleft()
+
+    def _count_unsent(self, more_bytes: int) -> None:
+        self.session.unsent_bytes += more_bytes
+        self.session.unsent_pieces = len(self.unsent)
+
+    @property
+    def drained(self) -> bool:
+        """Whether all output has been written to the socket."""
+        return not self.unsent and not self.session.out
+
+    def close(self) -> None:
+        """Close the socket; output not sent is lost."""
+        self.unsent.clear()
+        self.sock.close()
+        self._handle = io_handle(self.sock)  # the descriptor may be given to another file
+        self.read = partial(receive, self._handle, READ_BYTES)
+
+
+class TLSConnection(Connection):
+    """A client connection that is encrypted with TLS.
+
+    ``on_certificate`` gets the client's verified certificate, if any, before its first request.
+    """
+
+    def __init__(
+        self,
+        sock: socket.socket,
+        session: Session,
+        context: ssl.SSLContext,
+        on_certificate: Callable[[Session, Mapping[str, Any]], None],
+    ) -> None:
+        super().__init__(sock, session)
+        self._on_certificate = on_certificate
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._ready = False
+        self.error = ""
+        self.read = self._decrypt
+
+    def _decrypt(self) -> bytes:
+        """Return decrypted input. Raises BlockingIOError if there is none yet.
+
+        Return b"" if the connection has ended or TLS has failed; ``error`` describes a failure.
+        """
+        try:
+            data = self.sock.recv(_TLS_READ_BYTES)
+        except (BlockingIOError, InterruptedError):
+            raise
+        except OSError:
+            data = b""
+        # The decrypted size does not show whether the socket is empty.
+        self.full_bytes = 0 if len(data) == _TLS_READ_BYTES else sys.maxsize
+        if data:
+            self._incoming.write(data)
+        else:
+            self._incoming.write_eof()
+        pieces: list[bytes] = []
+        try:
+            if not self._ready:
+                self._tls.do_handshake()
+                self._ready = True
+                if certificate := self._tls.getpeercert():
+                    self._on_certificate(self.session, certificate)
+            # Reading until that fails would cost an exception for each request.
+            while not (pieces and data) or self._incoming.pending or self._tls.pending():
+                piece = self._tls.read(_TLS_RECORD_BYTES)
+                if not piece:
+                    end_input(self.sock)
+                    break
+                pieces.append(piece)
+        except ssl.SSLWantReadError:
+            if not data:
+                return b""
+        except ssl.SSLError as error:
+            action = "Reading from client" if self._ready else "Error accepting a client connection"
+            self.error = f"{action}: {error.reason or error}"
+            self._push()
+            return b""
+        self._push()
+        if data and not pieces:
+            raise BlockingIOError
+        return b"".join(pieces)
+
+    def read_more(self, data: bytes) -> bytes:
+        """Return the input unchanged, because ``read`` has already taken several records."""
+        return data
+
+    def flush(self, writable: bool = False) -> int:
+        """Encrypt the output, write as much as possible, and return the bytes written."""
+        out = self.session.out
+        if out and self._ready:
+            data = b"".join(out)
+            out.clear()
+            try:
+                self._tls.write(data)
+            except ssl.SSLError as error:
+                self.error = error.reason or str(error)
+                self.broken = True
+                return 0
+        return self._push(writable)
+
+    def close(self) -> None:
+        """Close the socket, after sending TLS ``close_notify`` unless output is being discarded."""
+        if self._ready and not self.unsent:
+            with contextlib.suppress(OSError):
+                self.sock.send(close_notify(self._tls, self._outgoing))
+        super().close()
+
+    def _push(self, writable: bool = False) -> int:
+        """Write what OpenSSL has produced. Output that is not yet encrypted stays in ``out``."""
+        if not (self._outgoing.pending or self.unsent):
+            return 0
+        session = self.session
+        held = session.out
+        session.out = [self._outgoing.read()] if self._outgoing.pending else []
+        try:
+            return super().flush(writable)
+        finally:
+            session.out = held
+
+
+def end_input(sock: socket.socket) -> None:
+    """Shut down the read side of a socket after the peer's TLS ``close_notify``.
+
+    The socket becomes readable and returns EOF, as after a TCP half-close. The server therefore
+    sees the end only after it has processed the preceding input.
+    """
+    with contextlib.suppress(OSError):
+        sock.shutdown(socket.SHUT_RD)
+
+
+def close_notify(tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -> bytes:
+    """Return the TLS ``close_notify`` alert, which tells the peer that no data was truncated."""
+    with contextlib.suppress(ssl.SSLError):  # the peer's own may be missing
+        tls.unwrap()
+    return outgoing.read()
+
+
+def format_address(host: str, port: int) -> str:
+    """Return ``host:port`` as CLIENT LIST shows it, with brackets around an IPv6 address."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

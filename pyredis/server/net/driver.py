@@ -1,0 +1,553 @@
+"""Links to other nodes: performs the network actions of the state machines on real sockets.
+
+A state machine (replication, Sentinel or cluster) requests ``Connect``, ``Send``, ``Hold``,
+``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``;
+``pyredis/base/interfaces/machine.py`` defines the contract. Each event is delivered in its own
+batch, from an event loop callback. It is never delivered from inside ``perform``, which runs at the
+end of a batch and must not start another.
+
+Host names are resolved in the background (``resolver.py``), again for each link, and all addresses
+of a name are tried in turn. A lookup outlives its link: if an attempt times out because DNS is
+slow, the next attempt uses the answer. Older answers are never used, even if a lookup fails:
+another server may have the address by then, and a replica would copy that server's data.
+
+Output that the kernel does not accept at once is buffered without limit. Links carry requests and
+acknowledgements, and each state machine is responsible for limiting what it sends.
+
+Links are watched with ``poller.py``, as clients are, because uvloop stops calling a reader if the
+peer resets the connection while unread data remains.
+
+With TLS, OpenSSL works on memory buffers between the socket and the state machine, and
+``Connected`` is delivered after the handshake.
+
+``Driver.listen`` accepts inbound links. They are numbered -1, -2, -3 and so on, and are
+reported with ``Accepted``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import socket
+import ssl
+from collections import deque
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.base.interfaces.machine import (
+    Accepted,
+    Action,
+    Address,
+    Close,
+    Connect,
+    Connected,
+    Event,
+    Hold,
+    Lost,
+    Received,
+    Send,
+)
+from pyredis.base.system.sockets import error_text, keep_alive
+from pyredis.server.net.connection import close_notify, end_input, format_address
+from pyredis.server.net.listeners import Listener
+from pyredis.server.net.poller import SMALL_BATCH, WRITABLE, Ready, best_poller
+from pyredis.server.net.resolver import Resolver
+from pyredis.server.net.tls import TLSError, client_context, server_context
+
+if TYPE_CHECKING:
+    from pyredis.config.config import Config
+    from pyredis.engine.engine import LogFn
+
+READ_BYTES: Final = 28 << 10
+"""The read size: together with a partial request from the last read, it fits the fast path."""
+
+ACCEPTS_MAX: Final = 100
+"""The maximum number of links accepted in one event loop iteration."""
+
+LATE_ANSWER_S: Final = 2.0
+"""How long the answer of a lookup that has outlived its link waits for the next attempt."""
+
+_LOG_AGAIN_S: Final = 60
+"""The minimum interval between logs of an accept error, which recurs in every loop iteration."""
+
+_CLOSED: Final = "Connection closed by peer"
+
+AddressInfo = tuple[Any, ...]
+"""One answer of ``getaddrinfo``: family, kind, protocol, canonical name, address."""
+
+
+class Driver:
+    """The owner of the sockets of one state machine's links to other nodes."""
+
+    def __init__(
+        self,
+        config: Config,
+        loop: asyncio.AbstractEventLoop,
+        deliver: Callable[[Event], None],
+        log: LogFn,
+    ) -> None:
+        """Create a driver that passes each link event to ``deliver``, outside of any batch."""
+        self.config = config
+        self.loop = loop
+        self.deliver = deliver
+        self.log = log
+        self.resolver = Resolver(loop)
+        self.late_answers: dict[str, tuple[str, ...]] = {}  # by name; see ``LATE_ANSWER_S``
+        self._links: dict[int, Link] = {}
+        self._poller = best_poller(loop, self._on_ready)
+        self._watched: dict[int, Link] = {}  # by descriptor
+        self._listeners: list[Listener] = []
+        self._is_drained = True  # the last batch had room for all links that were ready
+        self._unserved = 0  # events to serve until every link has had a turn; see ``has_caught_up``
+        self._accepted = 0
+        self._log_again_s = 0.0  # when an accept error may be logged again
+
+    def listen(self, listeners: Iterable[Listener]) -> None:
+        """Accept inbound links on these listeners. The driver closes them when it is closed."""
+        for listener in listeners:
+            self._listeners.append(listener)
+            self.loop.add_reader(listener.sock.fileno(), self._accept, listener)
+
+    def _accept(self, listener: Listener) -> None:
+        for _ in range(ACCEPTS_MAX):  # the rest waits for the loop's next turn
+            try:
+                sock, _ = listener.sock.accept()
+            except (BlockingIOError, InterruptedError):
+                return
+            except OSError as error:
+                self._not_accepted(error.strerror or str(error))
+                return
+            self._accepted -= 1
+            action = Connect(self._accepted, "", 0, listener.tls)
+            try:  # a new context for each link, so that a new certificate applies at once
+                context = server_context(self.config, for_nodes=True) if listener.tls else None
+            except TLSError as error:
+                self._not_accepted(str(error))
+                sock.close()
+                continue
+            link = Link(self, action) if context is None else TLSLink(self, action, context, True)
+            self._links[link.number] = link
+            link.adopt(sock)
+
+    def _not_accepted(self, reason: str) -> None:
+        now_s = self.loop.time()
+        if now_s >= self._log_again_s:
+            self._log_again_s = now_s + _LOG_AGAIN_S
+            self.log("warning", f"Error accepting a connection from another node: {reason}")
+
+    def perform(self, actions: Iterable[Action]) -> None:
+        """Perform a state machine's network actions. Failures are reported later, as ``Lost``."""
+        for action in actions:
+            try:
+                self._perform(action)
+            except Exception as error:
+                self._failed(action.link, error)
+
+    def _perform(self, action: Action) -> None:
+        if isinstance(action, Connect):
+            self._connect(action)
+        elif (link := self._links.get(action.link)) is not None:
+            if isinstance(action, Close):
+                del self._links[action.link]
+                link.close()
+            elif isinstance(action, Send):
+                link.send(action.data)
+            elif isinstance(action, Hold):
+                link.hold()
+            else:
+                link.resume()
+
+    def sockets(self) -> list[int]:
+        """Return the descriptors of all listeners and links, for a forked child to close."""
+        listeners = [each.sock.fileno() for each in self._listeners]
+        return [*listeners, *(link.fd for link in self._links.values() if link.fd >= 0)]
+
+    def unsent_bytes(self, number: int) -> int:
+        """Return the number of bytes of a link's output that the kernel has not accepted yet."""
+        link = self._links.get(number)
+        return 0 if link is None else link.unsent_bytes
+
+    def has_caught_up(self) -> bool:
+        """Return whether every link with input has been read since this last returned True.
+
+        Ready links are served in order, so new input that keeps arriving does not matter.
+        """
+        if not self._is_drained and self._unserved > 0:
+            return False
+        self._unserved = len(self._watched)
+        return True
+
+    def abort_link(self, number: int, reason: str) -> None:
+        """Close a link locally, and report it to the state machine as ``Lost``."""
+        if (link := self._links.get(number)) is not None:
+            link.report_lost(reason)
+
+    def close(self) -> None:
+        """Close all listeners and links, without delivering events."""
+        for listener in self._listeners:
+            self.loop.remove_reader(listener.sock.fileno())
+            listener.sock.close()
+        self._listeners.clear()
+        while self._links:
+            self._links.popitem()[1].close()
+        self._poller.close()
+
+    # Called by the links
+
+    def watch(self, link: Link) -> None:
+        """Call ``link.on_ready`` whenever the link's socket is readable."""
+        self._watched[link.fd] = link
+        self._poller.add(link.fd)
+
+    def want_write(self, link: Link, wanted: bool) -> None:
+        """Start or stop calling ``link.on_ready`` when the link's socket is writable."""
+        self._poller.want_write(link.fd, wanted)
+
+    def unwatch(self, link: Link) -> None:
+        """Stop watching a link's socket. Does nothing if it is not watched."""
+        if self._watched.get(link.fd) is link:
+            del self._watched[link.fd]
+            self._poller.remove(link.fd)
+
+    def _on_ready(self, ready: Ready) -> bool:
+        """Serve the ready links. Return False, to ask the poller not to wait for larger batches."""
+        self._is_drained = len(ready) < SMALL_BATCH
+        self._unserved -= len(ready)
+        for link, events in [(self._watched.get(fd), events) for fd, events in ready]:
+            if link is not None and self._watched.get(link.fd) is link:
+                try:
+                    link.on_ready(events)
+                    self._poller.rearm(link.fd)
+                except Exception as error:
+                    self._failed(link.number, error)
+        return False
+
+    def _failed(self, number: int, error: Exception) -> None:
+        """Log an internal error, and report the link on which it occurred as ``Lost``."""
+        self.loop.call_exception_handler({"message": "Link to another node", "exception": error})
+        self.loop.call_soon(self.report, Lost(number, "internal error, see the log"))
+
+    def report(self, event: Event) -> None:
+        """Deliver an event to the state machine, unless it has already closed that link."""
+        if event.link in self._links:  # type: ignore[union-attr]
+            if isinstance(event, Lost):
+                self._links.pop(event.link).close()
+            self.deliver(event)
+
+    def _connect(self, action: Connect) -> None:
+        try:
+            context = client_context(self.config) if action.tls else None
+        except TLSError as error:
+            self._links[action.link] = Link(self, action)
+            self.loop.call_soon(self.report, Lost(action.link, str(error)))
+            return
+        link = TLSLink(self, action, context) if context is not None else Link(self, action)
+        self._links[action.link] = link
+        link.open()
+
+
+class Link:
+    """A non-blocking TCP connection to another node: resolving, connecting, open or closed."""
+
+    def __init__(self, driver: Driver, action: Connect) -> None:
+        self.number = action.link
+        self.fd = -1
+        self._driver = driver
+        self._loop = driver.loop
+        self._host, self._port = action.host, action.port
+        self._is_resolving = False
+        self._addresses: deque[AddressInfo] = deque()
+        self._sock: socket.socket | None = None
+        self._unsent: deque[bytes] = deque()
+        self._waits_for_writable = False
+        self._is_connected = False
+        self._is_open = False  # connected, and with TLS the handshake is over
+        self._is_lost = False
+        self._is_write_closed = False  # nothing can be sent any more
+        self._is_held = False  # nothing is read
+
+    # Opening
+
+    def open(self) -> None:
+        """Start connecting, after resolving the host name if necessary."""
+        if self._add_address(self._host):
+            self._try_next()
+            return
+        self._is_resolving = True
+        if addresses := self._driver.late_answers.pop(self._host, ()):
+            self._resolved(addresses, "")
+        else:
+            self._driver.resolver.look_up(self._host, self._resolved)
+
+    def _add_address(self, host: str) -> bool:
+        """Queue an IP address for connecting. Return False for a host name; never block."""
+        try:
+            self._addresses += socket.getaddrinfo(
+                host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
+            )
+        except (OSError, ValueError):
+            return False
+        return True
+
+    def _resolved(self, addresses: tuple[str, ...], reason: str) -> None:
+        if self._is_resolving:
+            self._is_resolving = False
+            for address in addresses:
+                self._add_address(address)
+            self._try_next(reason)
+        else:
+            self._driver.late_answers[self._host] = addresses
+            self._loop.call_later(LATE_ANSWER_S, self._driver.late_answers.pop, self._host, ())
+
+    def _try_next(self, reason: str = "the host has no address", is_refused: bool = False) -> None:
+        """Connect to the next address, or report the link lost with ``reason`` if none is left."""
+        while self._addresses:
+            family, kind, protocol, _, address = self._addresses.popleft()
+            try:
+                self._begin(socket.socket(family, kind, protocol), address)
+                return
+            except OSError as error:
+                self._forget_socket()
+                reason, is_refused = _reason(error), isinstance(error, ConnectionRefusedError)
+        self.report_lost(reason, is_refused)
+
+    def _begin(self, sock: socket.socket, address: Any) -> None:
+        """Start a non-blocking connect on ``sock``. Raises OSError."""
+        self._sock = sock
+        sock.setblocking(False)
+        if source := self._driver.config.bind_source_addr:
+            sock.bind((source, 0))
+        try:
+            sock.connect(address)
+        except BlockingIOError:
+            pass
+        self.fd = sock.fileno()
+        self._driver.watch(self)
+        self._driver.want_write(self, True)
+
+    def adopt(self, sock: socket.socket) -> None:
+        """Adopt the accepted socket of an inbound link."""
+        self._sock, self.fd = sock, sock.fileno()
+        sock.setblocking(False)
+        self._driver.watch(self)
+        try:
+            self._connected()
+        except OSError as error:  # the peer has already disconnected
+            self.report_lost(_reason(error))
+
+    @property
+    def unsent_bytes(self) -> int:
+        """The number of bytes of output that the kernel has not accepted yet."""
+        return sum(map(len, self._unsent))
+
+    def on_ready(self, events: int) -> None:
+        """Handle poller events: complete the connect, or write and read."""
+        if not self._is_connected:
+            self._connected()
+            return
+        if events & WRITABLE:
+            self._flush()
+        if events != WRITABLE and self.fd >= 0 and not self._is_lost:
+            self._on_readable()
+
+    def _connected(self) -> None:
+        """Check the result of the connect: set up the socket, or try the next address."""
+        assert self._sock is not None
+        code = self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        if code:
+            self._forget_socket()
+            self._try_next(error_text(code), code == errno.ECONNREFUSED)
+            return
+        self._is_connected = True
+        self._driver.want_write(self, False)
+        self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        keep_alive(self._sock, self._driver.config.tcp_keepalive)
+        self._start_protocol()
+
+    def _start_protocol(self) -> None:
+        """Continue once TCP is connected. ``TLSLink`` overrides this to start its handshake."""
+        self._opened()
+
+    def _opened(self) -> None:
+        assert self._sock is not None
+        self._is_open = True
+        try:
+            peer, local = self._sock.getpeername(), self._sock.getsockname()
+        except OSError as error:  # the peer has already disconnected
+            self.report_lost(_reason(error))
+            return
+        ends = Address(format_address(*peer[:2]), format_address(*local[:2]), self.fd)
+        opened = Accepted if self.number < 0 else Connected
+        self._driver.report(opened(self.number, ends))
+
+    # Open
+
+    def _on_readable(self) -> None:
+        assert self._sock is not None
+        try:
+            data = self._sock.recv(READ_BYTES)
+        except (BlockingIOError, InterruptedError):
+            return
+        except OSError as error:
+            self.report_lost(_reason(error))
+            return
+        if data:
+            self._received(data)
+        else:
+            self._ended()
+
+    def _received(self, data: bytes) -> None:
+        self._driver.report(Received(self.number, data))
+
+    def _ended(self) -> None:
+        self.report_lost(_CLOSED)
+
+    def send(self, data: bytes) -> None:
+        """Send bytes if the link is open, buffering what the kernel does not accept at once."""
+        if self._is_open:
+            self._write(data)
+
+    def _write(self, data: bytes) -> None:
+        if self._is_lost or self._is_write_closed or self._sock is None:
+            return
+        self._unsent.append(data)
+        if not self._waits_for_writable:
+            self._flush()
+
+    def _flush(self) -> None:
+        sock, unsent = self._sock, self._unsent
+        assert sock is not None
+        try:
+            while unsent:
+                sent = sock.send(unsent[0])
+                if sent == len(unsent[0]):
+                    unsent.popleft()
+                else:
+                    unsent[0] = unsent[0][sent:]
+        except (BlockingIOError, InterruptedError):
+            pass
+        except OSError:
+            # The link is dead. Pending input is read first; the read side then reports the loss.
+            unsent.clear()
+            self._is_write_closed = True
+        if bool(unsent) != self._waits_for_writable:
+            self._waits_for_writable = bool(unsent)
+            if not self._is_held:
+                self._driver.want_write(self, self._waits_for_writable)
+
+    def hold(self) -> None:
+        """Stop reading from the socket, so that TCP flow control holds back the peer."""
+        if self._is_open and not self._is_lost and not self._is_held:
+            self._is_held = True
+            self._driver.unwatch(self)
+
+    def resume(self) -> None:
+        """Resume reading after ``hold``. A loss of the link in the meantime is reported now."""
+        if self._is_held and not self._is_lost:
+            self._is_held = False
+            self._driver.watch(self)
+            self._driver.want_write(self, self._waits_for_writable)
+
+    # Ending
+
+    def report_lost(self, reason: str, is_refused: bool = False) -> None:
+        """Report the link as ``Lost``, once, from a separate event loop callback."""
+        if not self._is_lost:
+            self._is_lost = True
+            self._stop_watching()
+            self._loop.call_soon(self._driver.report, Lost(self.number, reason, is_refused))
+
+    def close(self) -> None:
+        """Close the socket. Output that the kernel has not accepted yet is discarded."""
+        self._is_resolving = False
+        self._forget_socket()
+
+    def _forget_socket(self) -> None:
+        self._stop_watching()
+        if self._sock is not None:
+            self._sock.close()
+            self._sock = None
+        self.fd = -1
+
+    def _stop_watching(self) -> None:
+        self._driver.unwatch(self)
+        self._waits_for_writable = False
+
+
+class TLSLink(Link):
+    """A link to another node that is encrypted with TLS."""
+
+    def __init__(
+        self, driver: Driver, action: Connect, context: ssl.SSLContext, is_server: bool = False
+    ) -> None:
+        super().__init__(driver, action)
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
+
+    def _start_protocol(self) -> None:
+        self._handshake()
+
+    def _handshake(self) -> None:
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            self._push()
+            return
+        except ssl.SSLError as error:
+            self._push()  # the alert that gives the other side the reason
+            self.report_lost(_tls_reason(error))
+            return
+        self._push()
+        self._opened()
+
+    def _received(self, data: bytes) -> None:
+        self._incoming.write(data)
+        if not self._is_open:
+            self._handshake()
+            if not self._is_open:
+                return
+        pieces: list[bytes] = []
+        try:
+            while piece := self._tls.read(READ_BYTES):
+                pieces.append(piece)
+            assert self._sock is not None
+            end_input(self._sock)
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLError as error:
+            self.report_lost(_tls_reason(error))
+        self._push()
+        if pieces:
+            super()._received(b"".join(pieces))
+
+    def send(self, data: bytes) -> None:
+        """Encrypt and send bytes. Ignored before the handshake is complete."""
+        if not self._is_open or self._is_lost:
+            return
+        try:
+            self._tls.write(data)
+        except ssl.SSLError as error:
+            self.report_lost(_tls_reason(error))
+            return
+        self._push()
+
+    def close(self) -> None:
+        """Close the link, after sending TLS ``close_notify`` unless output is being discarded."""
+        if self._is_open and self._sock is not None and not self._unsent:
+            with contextlib.suppress(OSError):
+                self._sock.send(close_notify(self._tls, self._outgoing))
+        super().close()
+
+    def _push(self) -> None:
+        if self._outgoing.pending:
+            self._write(self._outgoing.read())
+
+
+def _reason(error: OSError) -> str:
+    return error.strerror or str(error)
+
+
+def _tls_reason(error: ssl.SSLError) -> str:
+    return getattr(error, "verify_message", "") or error.reason or str(error)

@@ -1,0 +1,123 @@
+"""Opens listening sockets: TCP or TLS on several addresses, and Unix sockets."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from pyredis.base.system import sockets
+
+_NO_PROTOCOL = (
+    errno.ENOPROTOOPT,
+    errno.EPROTONOSUPPORT,
+    errno.ESOCKTNOSUPPORT,
+    errno.EPFNOSUPPORT,
+    errno.EAFNOSUPPORT,
+)
+
+
+class ListenError(Exception):
+    """A listening socket could not be opened. The message is meant for the log.
+
+    ``port`` names the port that failed, as in ``6379 (tcp)``. It is empty for other causes.
+    """
+
+    def __init__(self, text: str, port: str = "") -> None:
+        super().__init__(text)
+        self.port = port
+
+
+@dataclass(slots=True)
+class Listener:
+    """A socket that clients connect to."""
+
+    sock: socket.socket
+    tls: bool = False
+    path: str = ""  # of a Unix socket
+
+
+def _bind(host: str, port: int, backlog: int, mark: int) -> socket.socket:
+    wildcard = {"*": "0.0.0.0", "::*": "::"}
+    host = wildcard.get(host, host)
+    family, kind, proto, _, address = socket.getaddrinfo(
+        host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+    )[0]
+    sock = socket.socket(family, kind, proto)
+    try:
+        sockets.allow_rebind(sock)
+        if family == socket.AF_INET6:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        if mark:
+            sockets.set_mark(sock, mark)
+        sock.bind(address)
+        sock.listen(backlog)
+        sock.setblocking(False)
+    except BaseException:
+        sock.close()
+        raise
+    return sock
+
+
+def listen_tcp(
+    hosts: tuple[str, ...],
+    port: int,
+    backlog: int,
+    tls: bool = False,
+    mark: int = 0,
+    on_skipped: Callable[[str], None] = lambda reason: None,
+) -> list[Listener]:
+    """Open a listener on each host. Raises ListenError, after closing those already opened.
+
+    A host is skipped, and ``on_skipped`` is called with the reason, if its protocol is unsupported,
+    or if it has a leading ``-`` and the address is unavailable. ``mark`` is the Linux ``SO_MARK``
+    for routing and packet filters; setting it requires a privilege.
+    """
+    found: list[Listener] = []
+    for host in hosts:
+        name = host.removeprefix("-")
+        try:
+            found.append(Listener(_bind(name, port, backlog, mark), tls))
+        except OSError as error:
+            reason = (
+                f"Warning: Could not create server TCP listening socket {name}:{port}: "
+                f"{'' if isinstance(error, socket.gaierror) else 'bind: '}{error.strerror}"
+            )
+            if error.errno in _NO_PROTOCOL or (error.errno == errno.EADDRNOTAVAIL and name != host):
+                on_skipped(reason)
+                continue
+            for listener in found:
+                listener.sock.close()
+            raise ListenError(reason, f"{port} ({'tls' if tls else 'tcp'})") from error
+    return found
+
+
+def listen_unix(path: str, permissions: int, backlog: int, group: str = "") -> Listener:
+    """Listen on a Unix socket, replacing any file at ``path``. Raises ListenError."""
+    sock = sockets.unix_socket()
+    try:
+        with contextlib.suppress(OSError):
+            os.unlink(path)
+        sock.bind(path)
+        if permissions:
+            os.chmod(path, permissions)
+        if group:
+            import shutil  # slow to import
+
+            shutil.chown(path, group=group)
+        sock.listen(backlog)
+        sock.setblocking(False)
+    except LookupError as error:
+        sock.close()
+        raise ListenError(f"Failed opening Unix socket: {error}") from error
+    except OSError as error:
+        sock.close()
+        size = len(os.fsencode(path))
+        reason = f"bind: {error.strerror}"
+        if size >= sockets.UNIX_PATH_BYTES:
+            reason = f"unix socket path too long ({size}), must be under {sockets.UNIX_PATH_BYTES}"
+        raise ListenError(f"Failed opening Unix socket: {reason}") from error
+    return Listener(sock, path=path)

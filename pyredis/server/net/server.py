@@ -1,0 +1,594 @@
+"""The network layer around the engine: sockets, timers, and the order of work in a batch.
+
+The poller reports the ready sockets, which are served together as one *batch*: read the clock, read
+and execute each client's input, run the end-of-batch work (such as the AOF write), send all
+replies, and close the clients marked for closing. Two timers run between batches: the cron, ``hz``
+times a second, and one for the engine's next deadline.
+
+This module does I/O only; it knows nothing about individual commands.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+import ssl
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from pyredis.base.interfaces.machine import Address
+from pyredis.base.system.sockets import keep_alive
+from pyredis.engine.hotpath import serve
+from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
+from pyredis.engine.sessions.session import Session
+from pyredis.server.net.connection import Connection, TLSConnection, format_address
+from pyredis.server.net.driver import Driver
+from pyredis.server.net.listeners import Listener, ListenError, listen_tcp, listen_unix
+from pyredis.server.net.poller import READABLE, WRITABLE, Ready, best_poller
+from pyredis.server.net.tls import TLSError, server_context, user_names
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Event, LinkUser
+    from pyredis.config.config import Config
+    from pyredis.engine.engine import LogFn
+    from pyredis.node.node import Node
+
+
+class Server:
+    """The listeners, client connections and timers of a node. Call ``start``, then run the loop."""
+
+    def __init__(
+        self,
+        node: Node,
+        config: Config,
+        loop: asyncio.AbstractEventLoop,
+        log: LogFn,
+        on_exit: Callable[[int], None] = lambda status: None,
+    ) -> None:
+        self.node = node
+        self.engine = node.engine
+        self.config = config
+        self.loop = loop
+        self.log = log
+        self.on_exit = on_exit
+        self.connections: dict[int, Connection] = {}
+        self._poller = best_poller(loop, self._on_ready)
+        # Each component numbers its links independently, so each has its own driver.
+        self._drivers = [
+            (user, Driver(config, loop, partial(self._on_event, user), log))
+            for user in node.link_users
+        ]
+        self._listeners: list[Listener] = []
+        self._tcp_bound: tuple[tuple[str, ...], int] | None = None  # (bind, port) of the listeners
+        self._tls: ssl.SSLContext | None = None
+        self._tls_loaded_ms = self.engine.monotonic_ms
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_ms: int | None = None
+        self._cron: asyncio.TimerHandle | None = None
+        self._sweep: list[Connection] = []
+        self._closed = False
+        self._batch_scheduled = False  # a batch is due in the loop's next turn
+
+    # Startup and shutdown
+
+    def start(self) -> None:
+        """Listen as configured. Raises ListenError or TLSError, leaving nothing open."""
+        config = self.config
+        try:
+            if config.port:
+                self._listen(self._open_tcp(config.port))
+            if config.tls_port:
+                self._tls = server_context(config)
+                self._listen(self._open_tcp(config.tls_port, tls=True))
+            if config.unixsocket:
+                mode, group = config.unixsocketperm, config.unixsocketgroup
+                self._listen([listen_unix(config.unixsocket, mode, config.tcp_backlog, group)])
+            if not self._listeners:
+                raise ListenError("Configured to not listen anywhere, exiting.")
+        except (ListenError, TLSError):
+            self._stop_listening()
+            raise
+        self._tcp_bound = (config.bind, config.port)
+        for name, problem in (
+            ("port", "Unable to listen on this port. Check server logs."),
+            ("bind", "Failed to bind to specified addresses."),
+        ):
+            config.subscribe((name,), partial(self._relisten_tcp, problem))
+        config.subscribe(
+            [
+                name
+                for name in config_names(config)
+                if name.startswith("tls-") and name not in ("tls-replication", "tls-cluster")
+            ],
+            self._relisten_tls,
+        )
+        self._cron = self.loop.call_later(1 / config.hz, self._on_cron)
+        self.engine.poll_clients = self._serve_while_busy
+        self.engine.enable_nagle = enable_nagle
+
+    def close(self) -> None:
+        """Close all sockets and timers, after one last non-blocking write of pending replies."""
+        if self._closed:
+            return
+        self._closed = True
+        for timer in (self._timer, self._cron):
+            if timer is not None:
+                timer.cancel()
+        self._stop_listening()
+        for _, driver in self._drivers:
+            driver.close()
+        for connection in list(self.connections.values()):
+            if connection.session.closing != "now":
+                connection.flush(writable=True)
+            self._drop(connection)
+        self._poller.close()
+
+    def sockets(self) -> list[int]:
+        """Return the descriptors of all sockets, for a forked child to close."""
+        return [
+            *(each.sock.fileno() for each in self._listeners),
+            *self.connections,
+            *(fd for _, driver in self._drivers for fd in driver.sockets()),
+        ]
+
+    def listener_kinds(self) -> list[str]:
+        """Return the kinds of listeners that are open: "tcp", "tls" and "unix"."""
+        kinds = ("unix" if each.path else "tls" if each.tls else "tcp" for each in self._listeners)
+        return list(dict.fromkeys(kinds))
+
+    def driver_of(self, user: LinkUser) -> Driver:
+        """Return the ``Driver``, which holds the sockets of a component's links to other nodes."""
+        return next(driver for each, driver in self._drivers if each is user)
+
+    def wake(self) -> None:
+        """Schedule the end-of-batch work (output, link actions, timers) without client input."""
+        self.loop.call_soon(self._finish)
+
+    def _open_tcp(self, port: int, tls: bool = False) -> list[Listener]:
+        config = self.config
+        return listen_tcp(
+            config.bind,
+            port,
+            config.tcp_backlog,
+            tls,
+            config.socket_mark_id,
+            partial(self.log, "warning"),
+        )
+
+    def _listen(self, listeners: list[Listener]) -> None:
+        for listener in listeners:
+            self._listeners.append(listener)
+            self.loop.add_reader(listener.sock.fileno(), self._accept, listener)
+
+    def _stop_listening(self, keep: Callable[[Listener], bool] = lambda listener: False) -> None:
+        for listener in [each for each in self._listeners if not keep(each)]:
+            self._listeners.remove(listener)
+            self.loop.remove_reader(listener.sock.fileno())
+            listener.sock.close()
+            if listener.path:
+                self.log("notice", "Removing the unix socket file.")
+                with contextlib.suppress(FileNotFoundError):
+                    os.unlink(listener.path)
+
+    def _relisten_tcp(self, problem: str) -> None:
+        """Reopen the TCP listeners after CONFIG SET ``port`` or ``bind``, new ones first.
+
+        Raises ConfigError with the text ``problem``. If the port is unchanged, the old listeners
+        have already been closed by then.
+        """
+        from pyredis.config.config import ConfigError
+
+        config = self.config
+        if self._tcp_bound == (config.bind, config.port):
+            return  # a failed CONFIG SET was rolled back; the listeners already match
+        fresh: list[Listener] = []
+        if any(
+            each.sock.getsockname()[1] == config.port
+            for each in self._listeners
+            if not each.path and not each.tls
+        ):
+            # An address cannot be bound twice, so the old sockets have to go first.
+            self._stop_listening(keep=lambda each: bool(each.path) or each.tls)
+            self._tcp_bound = None
+        try:
+            if config.port:
+                fresh = self._open_tcp(config.port)
+        except ListenError as error:
+            self.log("warning", str(error))
+            raise ConfigError(problem) from error
+        self._stop_listening(keep=lambda each: bool(each.path) or each.tls)
+        self._listen(fresh)
+        self._tcp_bound = (config.bind, config.port)
+
+    def _relisten_tls(self) -> None:
+        """Rebuild the TLS context after CONFIG SET ``tls-*``; reopen listeners on a new port."""
+        from pyredis.config.config import ConfigError
+
+        config = self.config
+        if not config.tls_port:
+            self._stop_listening(keep=lambda each: not each.tls)
+            return
+        try:
+            self._tls = server_context(config)
+        except TLSError as error:
+            self.log("warning", str(error))
+            raise ConfigError("Unable to update TLS configuration. Check server logs.") from error
+        ports = {each.sock.getsockname()[1] for each in self._listeners if each.tls}
+        if ports != {config.tls_port}:
+            try:
+                fresh = self._open_tcp(config.tls_port, tls=True)
+            except ListenError as error:
+                raise ConfigError("Unable to listen on this port. Check server logs.") from error
+            self._stop_listening(keep=lambda each: not each.tls)
+            self._listen(fresh)
+
+    def _reload_tls(self) -> None:
+        """Read the certificates again every ``tls-auto-reload-interval`` seconds.
+
+        Links to other nodes need no such step: they read the files for each connection.
+        """
+        config, now_ms = self.config, self.engine.monotonic_ms
+        interval_ms = 1000 * config.tls_auto_reload_interval
+        if config.tls_port and 0 < interval_ms <= now_ms - self._tls_loaded_ms:
+            self._tls_loaded_ms = now_ms
+            try:
+                self._tls = server_context(config)
+            except TLSError as error:
+                self.log("warning", f"{error}. The previous certificates stay in use.")
+
+    # Connections
+
+    def _accept(self, listener: Listener) -> None:
+        config = self.config
+        limit = (
+            config.max_new_tls_connections_per_cycle
+            if listener.tls
+            else config.max_new_connections_per_cycle
+        )
+        for _ in range(limit):  # the rest waits for the loop's next turn
+            try:
+                sock, peer = listener.sock.accept()
+            except (BlockingIOError, InterruptedError):
+                return
+            except OSError as error:
+                self.log("warning", f"Accepting client connection: {error.strerror}")
+                return
+            sock.setblocking(False)
+            self._add_client(sock, peer, listener)
+
+    def _add_client(self, sock: socket.socket, peer: object, listener: Listener) -> None:
+        engine, config = self.engine, self.config
+        if len(self.connections) >= config.maxclients:
+            self._refuse(sock, b"" if listener.tls else TOO_MANY_CLIENTS)
+            return
+        address = _address(sock, peer, listener)
+        if not address.loopback and config.protected_mode and self.node.acl.default.nopass:
+            self._refuse(sock, b"" if listener.tls else PROTECTED_MODE)
+            return
+        if not listener.path:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            keep_alive(sock, config.tcp_keepalive)
+        engine.begin_batch()
+        session = engine.connect(address)
+        connection: Connection
+        if listener.tls:
+            assert self._tls is not None
+            connection = TLSConnection(sock, session, self._tls, self._on_certificate)
+        else:
+            connection = Connection(sock, session)
+        session.wire = connection
+        self.connections[connection.fd] = connection
+        self._poller.add(connection.fd)
+
+    def _on_certificate(self, session: Session, certificate: Mapping[str, Any]) -> None:
+        field = self.config.tls_auth_clients_user
+        if field != "off":
+            self.node.guard.login_by_certificate(session, user_names(certificate, field))
+
+    def _refuse(self, sock: socket.socket, why: bytes) -> None:
+        """Reject a new connection with the error ``why`` (empty for TLS, before a handshake)."""
+        self.engine.stats.rejected_connections += 1
+        try:
+            sock.send(why)
+        except OSError:
+            pass  # the peer is gone already
+        sock.close()
+
+    def _drop(self, connection: Connection) -> None:
+        if self.connections.pop(connection.fd, None) is None:
+            return
+        try:
+            self._poller.remove(connection.fd)
+        finally:
+            self.engine.run(self.engine.disconnect, connection.session)
+            connection.session.wire = None
+            connection.close()
+
+    # The batch
+
+    def _on_ready(self, ready: Ready) -> bool:
+        """Serve a batch of ready sockets. Return whether a larger batch would be cheaper.
+
+        That is so if the clients shared a per-batch cost: a write to the AOF, to replicas or to
+        other clients, or a slice of incremental work such as active expiration.
+        """
+        engine = self.engine
+        stats = engine.stats
+        writes = stats.writes
+        writable: list[Connection] = []
+        clock_ns = engine.clock_ns
+        start_ns = clock_ns()
+        engine.begin_batch()
+        serve(engine, self._inputs(ready, writable), self._failed)
+        self._finish(writable)
+        spent_ns = clock_ns() - start_ns
+        stats.cycles += 1
+        stats.cycles_ns += spent_ns
+        if spent_ns > stats.cycle_max_ns:
+            stats.cycle_max_ns = spent_ns
+        is_due = self._timer_ms is not None and self._timer_ms <= engine.ks.monotonic_ms
+        has_slices = is_due or self._batch_scheduled or engine.expire.needs_fast_cycle
+        return has_slices or engine.ks.has_feeds or stats.writes - writes > len(ready)
+
+    def _inputs(self, ready: Ready, writable: list[Connection]) -> Iterator[tuple[Session, bytes]]:
+        """Read the ready clients lazily, and yield (session, data) for each.
+
+        Connections that have become writable are appended to ``writable``.
+        """
+        connections = self.connections
+        reads = received = 0
+        for fd, events in ready:
+            try:
+                connection = connections[fd]
+            except KeyError:
+                continue  # closed earlier in this batch
+            session = connection.session
+            try:
+                if events != READABLE or session.is_preempted:  # EOF may follow the input
+                    self._poller.rearm(fd)
+                    if events & WRITABLE:
+                        writable.append(connection)
+                    if events == WRITABLE or session.is_preempted:
+                        continue
+                read = connection.read  # CPython has no fast path for calling an attribute
+                try:
+                    data = read()
+                except (BlockingIOError, InterruptedError):
+                    self._poller.rearm(fd)  # TLS may have read a part of a record
+                    continue
+                except OSError:
+                    data = b""
+                if size := len(data):
+                    if size >= connection.full_bytes:
+                        data = connection.read_more(data)
+                        size = len(data)
+                        self._poller.rearm(fd)
+                    reads += 1
+                    received += size
+                    yield session, data
+                else:
+                    self._on_eof(connection)
+            except Exception:
+                self._failed(session)
+        self.engine.stats.reads += reads
+        self.engine.stats.input_bytes += received
+
+    def _failed(self, session: Session) -> None:
+        self.engine.jobs.on_failure(session, "serving a client")
+
+    def _on_event(self, user: LinkUser, event: Event) -> None:
+        """Deliver a link event to the component that owns the link, in a batch of its own."""
+        self.batch(partial(user.deliver, event))
+
+    def batch(self, what: Callable[[], None]) -> None:
+        """Call ``what`` in a batch of its own, then send the resulting output."""
+        self.engine.begin_batch()
+        self.engine.run(what)
+        self._finish()
+
+    def _serve_while_busy(self) -> None:
+        """Serve the other clients while one client's script is running for too long.
+
+        This is called from inside that client's command. Its batch continues afterwards, so nothing
+        here may end the batch.
+        """
+        engine = self.engine
+        running = engine.running
+        for listener in self._listeners:
+            self._accept(listener)
+        writable: list[Connection] = []
+        own = running.wire.fd if running is not None and running.wire is not None else -1
+        others = [(fd, events) for fd, events in self._poller.ready() if fd != own]
+        serve(engine, self._inputs(others, writable), self._failed)
+        engine.run(self.node.flush)  # the interrupted batch's replies are about to be sent
+        self._send_all(writable, running)
+
+    def _on_eof(self, connection: Connection) -> None:
+        """Handle EOF from a client: close the connection, after sending any queued replies."""
+        error = getattr(connection, "error", "")
+        if connection.session.queued and not error:
+            self.engine.close(connection.session)
+            return
+        if error:
+            self.log("verbose", f"{error} (addr={connection.session.address.peer})")
+        self._drop(connection)
+
+    def _finish(self, writable: Iterable[Connection] = ()) -> None:
+        """End a batch: run the end-of-batch work, send output, perform link actions, set the timer.
+
+        No reply is sent earlier, because the writes that the replies confirm reach the AOF only
+        now. ``writable`` holds the connections that have become writable again.
+        """
+        engine = self.engine
+        engine.end_batch()
+        self._send_all(writable)
+        if engine.with_output and not self._batch_scheduled:
+            # A file is being sent: continue after other clients have run.
+            self._batch_scheduled = True
+            self.loop.call_soon(self._continue_batch)
+        for user, driver in self._drivers:
+            if actions := user.take_actions():
+                driver.perform(actions)
+        try:
+            deadline_ms = engine.deadline_ms()
+        except Exception:
+            engine.jobs.defects.report("finding the next deadline")
+            deadline_ms = None  # the cron will do what is due
+        if deadline_ms != self._timer_ms:
+            self._set_timer(deadline_ms)
+
+    def _send_all(self, writable: Iterable[Connection], running: Session | None = None) -> None:
+        """Send pending output, and close the clients marked for closing except ``running``."""
+        engine = self.engine
+        if engine.jobs.exit_status is not None:
+            self._stop_listening()  # before any client sees its connection close
+        for each in writable:
+            if each.session.wire is each:
+                engine.run_for_client(each.session, self._send_rest, each)
+        # As in Redis, a killed connection is closed by the time CLIENT KILL replies.
+        for session in engine.to_close.copy() if engine.to_close else ():
+            if session.closing == "now" and session.wire is not None and session is not running:
+                engine.run_for_client(session, self._drop, session.wire)
+        writes = sent = 0
+        for session in engine.take_output():
+            connection: Connection | None = session.wire
+            if connection is None or session.closing == "now":
+                continue  # the start of ``out`` may have been discarded
+            try:
+                sent += connection.flush()
+                writes += 1
+                if connection.unsent or connection.broken or session.closing or session.refill:
+                    self._after_sending(connection)
+            except Exception:
+                engine.jobs.on_failure(session, "sending to a client")
+        engine.stats.writes += writes
+        engine.stats.output_bytes += sent
+        if engine.to_close:
+            for session in engine.take_closing():
+                wire = session.wire
+                if session is running:
+                    engine.to_close.append(session)
+                elif wire is not None and (session.closing == "now" or wire.drained):
+                    engine.run_for_client(session, self._drop, wire)
+        if engine.jobs.exit_status is not None:
+            self.on_exit(engine.jobs.exit_status)
+
+    def _continue_batch(self) -> None:
+        self._batch_scheduled = False
+        self.engine.begin_batch()
+        self._finish()
+
+    def _send_rest(self, connection: Connection) -> None:
+        """Send the remaining output of a connection that has become writable."""
+        if connection.session.closing != "now":
+            self.engine.stats.output_bytes += connection.flush(writable=True)
+            self.engine.stats.writes += 1
+            self._after_sending(connection)
+
+    def _after_sending(self, connection: Connection) -> None:
+        """After a write, watch for writability, fetch more output, or close the connection."""
+        session = connection.session
+        if connection.broken:
+            self._drop(connection)
+            return
+        if bool(connection.unsent) != connection.want_write:
+            connection.want_write = not connection.want_write
+            self._poller.want_write(connection.fd, connection.want_write)
+        if session.refill is not None and connection.drained:
+            self.engine.refill(session)
+        if session.closing == "reply" and connection.drained:
+            self._drop(connection)
+
+    # Time
+
+    def _set_timer(self, deadline_ms: int | None) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        self._timer_ms = deadline_ms
+        if deadline_ms is not None:
+            wait_s = max(0, deadline_ms - self.engine.clock_ns() // 1_000_000) / 1000
+            self._timer = self.loop.call_later(wait_s, self._on_timer)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._timer_ms = None
+        self.engine.begin_batch()
+        self._finish()
+
+    def _on_cron(self) -> None:
+        self._cron = self.loop.call_later(1 / self.config.hz, self._on_cron)
+        engine, stats = self.engine, self.engine.stats
+        start_ns = engine.clock_ns()
+        engine.begin_batch()
+        engine.cron()
+        spent_ns = engine.clock_ns() - start_ns
+        stats.cron_ns += spent_ns
+        stats.cycles += 1
+        stats.cycles_ns += spent_ns
+        self._sweep_clients()
+        self._reload_tls()
+        self._finish()
+
+    def _sweep_clients(self) -> None:
+        """Check output limits and idle timeouts of some clients; each gets a turn once a second."""
+        if not self._sweep:
+            self._sweep = list(self.connections.values())
+        share = max(5, len(self.connections) // self.config.hz)
+        for _ in range(min(share, len(self._sweep))):
+            session = self._sweep.pop().session
+            if session.closing != "now":
+                self.engine.run_for_client(session, self._check_client, session)
+
+    def _check_client(self, session: Session) -> None:
+        """Close a client that exceeds its output buffer limit or the idle ``timeout``."""
+        engine, timeout_ms = self.engine, self.config.timeout * 1000
+        if session.unsent_bytes:
+            check_output(engine, session)
+        if (
+            timeout_ms
+            and engine.monotonic_ms - session.last_ms > timeout_ms
+            and not session.blocked
+            and _may_time_out(session)
+        ):
+            self.log("verbose", "Closing idle client")
+            engine.close(session, "now")
+
+
+def _may_time_out(session: Session) -> bool:
+    # A replica may be silent during a full synchronization, and has its own timeout.
+    return session.kind == "normal" and not session.monitor
+
+
+def config_names(config: Config) -> list[str]:
+    """Return the names of all configuration directives."""
+    from pyredis.config.config import TABLE
+
+    return [row.name for row in TABLE]
+
+
+def enable_nagle(session: Session) -> None:
+    """Enable Nagle's algorithm on a session's TCP socket: fewer packets, but more latency."""
+    if session.wire is not None and not session.address.unix:
+        session.wire.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 0)
+
+
+def _address(sock: socket.socket, peer: object, listener: Listener) -> Address:
+    if listener.path:
+        name = f"{listener.path}:0"
+        return Address(name, name, sock.fileno(), unix=True)
+    host, port = peer[:2]  # type: ignore[index]
+    try:
+        local_host, local_port = sock.getsockname()[:2]
+    except OSError:
+        local_host, local_port = "?", 0
+    return Address(
+        format_address(host, port),
+        format_address(local_host, local_port),
+        sock.fileno(),
+        tls=listener.tls,
+        loopback=host == "::1" or host.startswith(("127.", "::ffff:127.")),
+    )

@@ -1,0 +1,186 @@
+"""The ``Disk`` implementation for a real file system: a directory, given by its path.
+
+The server process uses its working directory, which follows ``dir`` as in Redis. Nodes that share a
+process each get an absolute path.
+
+Each background fsync runs in its own short-lived thread, typically one per second. The thread holds
+a duplicate of the descriptor, so the file may be closed meanwhile.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+from typing import Final
+
+from pyredis.base.system import files
+
+_LARGE_BYTES: Final = 1 << 26
+
+
+class FileOutput:
+    """A file open for writing. It is unbuffered, because callers write large chunks."""
+
+    def __init__(self, name: str, append: bool = False) -> None:
+        flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
+        self._fd = files.open_descriptor(name, flags if append else flags | os.O_TRUNC, 0o666)
+        self.size = os.fstat(self._fd).st_size
+        self.syncing = False
+        self.sync_error: OSError | None = None
+
+    def write(self, data: bytes) -> None:
+        """Append all of ``data``. Raises OSError; ``size`` then includes any partial write."""
+        written = os.write(self._fd, data)
+        self.size += written
+        if written == len(data):
+            return
+        left = memoryview(data)[written:]
+        while left:
+            written = os.write(self._fd, left)
+            self.size += written
+            left = left[written:]
+
+    def sync(self) -> None:
+        """Flush the file to disk with a blocking fsync. Raises OSError."""
+        files.sync(self._fd)
+
+    def sync_in_background(self) -> None:
+        """Start an fsync in a background thread. Raises OSError if the thread cannot start.
+
+        ``syncing`` is true until it ends, and ``sync_error`` then holds its error or None.
+        """
+        assert not self.syncing
+        fd = os.dup(self._fd)
+        self.syncing = True
+        try:
+            threading.Thread(target=self._sync, args=(fd,), name="fsync", daemon=True).start()
+        except RuntimeError as error:  # no more threads
+            self.syncing = False
+            os.close(fd)
+            raise OSError(0, str(error)) from error
+
+    def _sync(self, fd: int) -> None:
+        try:
+            files.sync(fd)
+            self.sync_error = None
+        except OSError as error:
+            self.sync_error = error
+        finally:
+            os.close(fd)
+            self.syncing = False
+
+    def truncate(self, size: int) -> None:
+        """Truncate the file to ``size`` bytes. Raises OSError."""
+        os.ftruncate(self._fd, size)
+        self.size = size
+
+    def close(self) -> None:
+        """Close the file. Raises OSError if the file system reports a delayed write error."""
+        os.close(self._fd)
+
+
+class FileInput:
+    """A file open for reading."""
+
+    def __init__(self, name: str) -> None:
+        self._file = files.open_for_reading(name, buffering=0)
+        self.size = os.fstat(self._file.fileno()).st_size
+
+    def read(self, size: int) -> bytes:
+        """Return up to ``size`` bytes, or b"" at the end of the file. Raises OSError."""
+        return self._file.read(size) or b""
+
+    def close(self) -> None:
+        """Close the file, ignoring errors."""
+        with contextlib.suppress(OSError):
+            self._file.close()
+
+
+class Directory:
+    """A real directory as a ``Disk``. Methods may raise OSError."""
+
+    def __init__(self, path: str = "") -> None:
+        """Store the path. A relative one is resolved at each use; "" is the working directory."""
+        self._root = path
+
+    def _path(self, name: str) -> str:
+        return f"{self._root}/{name}" if self._root else name
+
+    @property
+    def folder(self) -> str:
+        """The absolute path of the directory."""
+        if os.path.isabs(self._root):
+            return self._root
+        return os.path.join(os.getcwd(), self._root) if self._root else os.getcwd()
+
+    def sub(self, name: str) -> Directory:
+        """Return the subdirectory ``name``, without creating it."""
+        return Directory(self._path(name))
+
+    def fixed(self) -> Directory:
+        """Return this directory by absolute path, unaffected by CONFIG SET dir. Never raises."""
+        try:
+            return Directory(self.folder)
+        except OSError:  # the directory was deleted: later operations will fail
+            return self
+
+    def make(self) -> None:
+        """Create the directory if it does not exist."""
+        if self._root and not os.path.isdir(self._root):
+            try:
+                os.mkdir(self._root, 0o755)
+            except FileExistsError as error:
+                raise NotADirectoryError(20, os.strerror(20)) from error
+
+    def names(self) -> list[str]:
+        """Return the sorted names of the directory's entries; empty if it does not exist."""
+        try:
+            return sorted(os.listdir(self._root or "."))
+        except FileNotFoundError:
+            return []
+
+    def exists(self, name: str) -> bool:
+        """Return whether a file or directory of that name exists."""
+        return os.path.exists(self._path(name))
+
+    def size(self, name: str) -> int:
+        """Return the size of a file in bytes."""
+        return os.stat(self._path(name)).st_size
+
+    def create(self, name: str) -> FileOutput:
+        """Open a file for writing, creating or truncating it."""
+        return FileOutput(self._path(name))
+
+    def append(self, name: str) -> FileOutput:
+        """Open a file for appending, creating it if necessary."""
+        return FileOutput(self._path(name), append=True)
+
+    def open(self, name: str) -> FileInput:
+        """Open a file for reading."""
+        return FileInput(self._path(name))
+
+    def rename(self, old: str, new: str) -> None:
+        """Rename a file, atomically replacing any file named ``new``."""
+        files.rename(self._path(old), self._path(new))
+
+    def remove(self, name: str) -> None:
+        """Delete a file. Freeing a large one is slow, so a thread does its last close."""
+        path = self._path(name)
+        if os.stat(path).st_size < _LARGE_BYTES:
+            os.unlink(path)
+            return
+        fd = files.open_descriptor(path, os.O_RDONLY)
+        try:
+            os.unlink(path)
+        except OSError:
+            os.close(fd)
+            raise
+        try:
+            threading.Thread(target=os.close, args=(fd,), name="close", daemon=True).start()
+        except RuntimeError:  # no more threads
+            os.close(fd)
+
+    def sync_directory(self) -> None:
+        """Fsync the directory, so that file creations, renames and deletions are durable."""
+        files.sync_directory(self._root or ".")

@@ -1,0 +1,363 @@
+"""``pyredis check-aof``: checks append-only files, summarizes their contents and repairs them.
+
+The argument is a single file (with or without an RDB preamble), a manifest, the directory of a
+multi-part AOF, or the node's directory that contains it. Every file is read command by command, and
+the tool prints the offset up to which it is valid. A file may be truncated, have a MULTI without
+EXEC, end in zeros after a power failure, or be corrupt in the middle.
+
+``--fix`` truncates the file at that offset, and saves the removed bytes in another file. Only the
+last file can be truncated, because the commands of later files depend on those of earlier ones.
+``--skip-damage`` removes only the unreadable parts, from any file, and keeps the commands after
+them. ``--truncate-to-timestamp`` is point-in-time recovery; it needs ``aof-timestamp-enabled``.
+
+The lines that scripts look for, the prompts, and the exit status (0: valid or repaired, 1: not) are
+those of redis-check-aof.
+"""
+
+from __future__ import annotations
+
+import functools
+import io
+import os
+import shutil
+import sys
+import time
+from collections.abc import Iterator
+from itertools import chain
+from typing import TYPE_CHECKING, BinaryIO, NamedTuple
+
+from pyredis.base.system.files import sync
+from pyredis.commands.table import command_table
+from pyredis.persistence.aof.manifest import SUFFIX, ManifestError, decode
+from pyredis.tools.console import (
+    Arguments,
+    Progress,
+    ToolError,
+    cause,
+    chunks,
+    confirm,
+    free_path,
+    open_file,
+    read,
+    reason,
+)
+from pyredis.tools.files.aof_salvage import keep_only, readable_ranges
+from pyredis.tools.files.aof_survey import AofSurvey
+from pyredis.tools.files.check_rdb import check_stream
+
+if TYPE_CHECKING:
+    from pyredis.protocol.specs.registry import Table
+
+_MAGIC = b"REDIS"
+AOF_FOLDER = "appendonlydir"
+_COMMANDS_SHOWN = 20
+_MANIFEST_MAX_BYTES = 1 << 24
+
+
+class Options(NamedTuple):
+    """The command-line options of ``check-aof``. ``until_s`` is a Unix time to truncate to."""
+
+    fix: bool = False
+    yes: bool = False
+    until_s: int | None = None
+    quiet: bool = False
+    skip_damage: bool = False
+
+
+class Failed(Exception):
+    """A file is not valid. The details have already been printed; the exit status is 1."""
+
+
+@functools.cache
+def _table() -> Table:
+    return command_table()
+
+
+def check(path: str, options: Options) -> None:
+    """Check a file, manifest or directory. Raises Failed if it is invalid, or ToolError."""
+    if os.path.isdir(path):
+        path = _manifest_in(path)
+    file, _ = open_file(path)
+    with file:
+        head = read(file, 4096)
+        if _is_manifest(path, head):
+            _check_parts(path, head + read(file, _MANIFEST_MAX_BYTES), options)
+            return
+    print("Start checking Old-Style AOF")
+    _check_file(path, path, True, options, "AOF")
+
+
+def _manifest_in(folder: str) -> str:
+    """Return the only manifest in a directory or its AOF subdirectory. Raises ToolError."""
+    found = _manifests(folder)
+    if not found:
+        with os.scandir(folder) as entries:
+            inside = {entry.name: entry.path for entry in entries if entry.is_dir()}
+        usual = [inside[AOF_FOLDER]] if AOF_FOLDER in inside else sorted(inside.values())
+        found = [path for each in usual for path in _manifests(each)]
+    if len(found) != 1:
+        names = ": " + ", ".join(os.path.relpath(path, folder) for path in found) if found else ""
+        raise ToolError(f"{folder}: expected one manifest (*{SUFFIX}), found {len(found)}{names}")
+    return found[0]
+
+
+def _manifests(folder: str) -> list[str]:
+    try:
+        names = sorted(os.listdir(folder))
+    except OSError as error:
+        raise ToolError(f"Cannot read folder {folder}: {reason(error)}") from error
+    return [
+        os.path.join(folder, name)
+        for name in names
+        if name.endswith(SUFFIX) and not name.startswith("temp-")
+    ]
+
+
+def _is_manifest(path: str, head: bytes) -> bool:
+    lines = [line for line in head.split(b"\n") if not line.startswith(b"#")]
+    return path.endswith(SUFFIX) or (bool(lines) and lines[0].startswith(b"file "))
+
+
+def _check_parts(path: str, text: bytes, options: Options) -> None:
+    print("Start checking Multi Part AOF")
+    try:
+        manifest = decode(text)
+    except ManifestError as error:
+        print(error)
+        raise Failed from error
+    folder = os.path.dirname(path)
+    parts = manifest.parts
+    for number, part in enumerate(parts):
+        part_path = os.path.join(folder, part.name)
+        last = number == len(parts) - 1
+        if part is manifest.base:
+            with open_file(part_path)[0] as file:
+                form = "RDB" if read(file, len(_MAGIC)) == _MAGIC else "RESP"
+            print(f"Start to check BASE AOF ({form} format).")
+            _check_file(part_path, part.name, last, options, "BASE AOF")
+        else:
+            if number == bool(manifest.base):
+                print("Start to check INCR files.")
+            _check_file(part_path, part.name, last, options, "INCR AOF")
+    print("All AOF files and manifest are valid")
+
+
+def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -> None:
+    """Check one file, and repair it if requested. Raises Failed if it remains invalid."""
+    file, size = open_file(path)
+    if not size:
+        file.close()
+        print(f"{kind} {name} is empty")
+        return
+    with file:
+        survey = _survey(file, size, name, options)
+    if survey.stop is not None:
+        _truncate_to_time(path, name, survey, last, options)
+        return
+    if survey.problem:
+        _print_problem(name, survey)
+    if options.until_s is not None and not survey.problem:
+        print(f"Truncate nothing in AOF {name} to timestamp {options.until_s}")
+    else:
+        print(
+            f"AOF analyzed: filename={name}, size={size}, ok_up_to={survey.good}, "
+            f"ok_up_to_line={survey.good_line}, diff={size - survey.good}"
+        )
+    if not options.quiet:
+        _print_contents(survey)
+    if not survey.problem:
+        print(f"{kind} {name} is valid")
+    elif options.skip_damage:
+        _skip_damage(path, name, size, survey, options)
+    elif not options.fix:
+        print(f"AOF {name} is not valid. Use the --fix option to try fixing it.")
+        raise Failed
+    else:
+        _fix(path, name, size, survey, last, options)
+
+
+def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey:
+    """Read a file, including any RDB preamble. Raises Failed if the preamble is damaged."""
+    head = read(file, len(_MAGIC))
+    source: Iterator[bytes] = chain((head,), chunks(file))
+    start = 0
+    rest = b""
+    if head == _MAGIC:
+        check = check_stream(source, size, name, print, full=not options.quiet)
+        if check.error is not None:
+            print("RDB preamble of AOF file is not sane, aborting.")
+            raise Failed
+        print("RDB preamble is OK, proceeding with AOF tail...")
+        start, rest = check.reader.offset, check.reader.rest
+    survey = AofSurvey(_table(), start, options.until_s)
+    progress = Progress(size)
+    for chunk in chain((rest,), source):
+        survey.feed(chunk)
+        progress.show(survey.size, survey.keys)
+        if survey.stop is not None:
+            break
+    progress.clear()
+    survey.finish()
+    return survey
+
+
+def _print_problem(name: str, survey: AofSurvey) -> None:
+    print(f"0x{survey.problem_offset:>16x}: {survey.problem}")
+    if survey.malformed:
+        print(f"AOF {name} format error")
+    if survey.zero_bytes:
+        print(
+            f"The last {survey.zero_bytes} bytes are zeros, as after a power cut: they can be "
+            "removed without losing a command."
+        )
+    elif survey.tail:
+        print(f"Bytes at that offset: {survey.tail!r}")
+
+
+def _print_contents(survey: AofSurvey) -> None:
+    total = survey.commands.total()
+    more = "at least " if survey.more_keys else ""
+    print(f"[info] {total} commands, {more}{survey.keys} different keys")
+    counted = survey.commands.most_common(_COMMANDS_SHOWN)
+    if counted:
+        print("[info] " + ", ".join(f"{name} {count}" for name, count in counted))
+    if survey.first_s is not None and survey.last_s is not None:
+        print(f"[info] timestamps from {_time(survey.first_s)} to {_time(survey.last_s)}")
+
+
+def _time(time_s: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(time_s)) + f" UTC ({time_s})"
+
+
+def _fix(path: str, name: str, size: int, survey: AofSurvey, last: bool, options: Options) -> None:
+    good = survey.good
+    if not good and survey.malformed:
+        print(f"AOF {name} does not start with a command: is it an AOF? It was not changed.")
+        raise Failed
+    if not last:
+        print(f"Failed to truncate AOF {name} because it is not the last file")
+        raise Failed
+    print(
+        f"This will shrink the AOF {name} from {size} bytes, with {size - good} bytes, "
+        f"to {good} bytes"
+    )
+    if not confirm("Continue?", options.yes):
+        print("Aborting...")
+        raise Failed
+    removed = _truncate(path, good, keep=not survey.zero_bytes)
+    print(f"Successfully truncated AOF {name}{removed}")
+
+
+def _skip_damage(path: str, name: str, size: int, survey: AofSurvey, options: Options) -> None:
+    start = survey.start
+    with open_file(path)[0] as file:
+        kept = list(readable_ranges(file, size, start, _table()))
+    if not kept:
+        print(f"AOF {name} has no command: is it an AOF? It was not changed.")
+        raise Failed
+    lost = size - start - sum(end - begin for begin, end in kept)
+    gaps = [end for _, end in [(0, start), *kept] if end < size and end not in dict(kept)]
+    print(
+        f"This will cut {lost} bytes out of the AOF {name}, at {', '.join(map(str, gaps))}. What "
+        "the commands there did will be missing."
+    )
+    if not confirm("Continue?", options.yes):
+        print("Aborting...")
+        raise Failed
+    try:
+        old = keep_only(path, start, kept)
+    except OSError as error:
+        raise ToolError(f"Failed to repair AOF {cause(error, path)}") from error
+    print(f"Successfully repaired AOF {name}\nThe damaged file is now {old}")
+
+
+def _truncate_to_time(
+    path: str, name: str, survey: AofSurvey, last: bool, options: Options
+) -> None:
+    stop = survey.stop
+    assert stop is not None
+    if survey.multi_line:
+        stop = survey.good  # a transaction is not cut in two
+    if not stop:
+        print(f"AOF {name} has nothing before timestamp {options.until_s}, aborting...")
+        raise Failed
+    if not last:
+        print(
+            f"Failed to truncate AOF {name} to timestamp {options.until_s} to offset {stop} "
+            "because it is not the last file.\nTo go back so far, delete the later files and their "
+            "lines in the manifest, and run this again."
+        )
+        raise Failed
+    removed = _truncate(path, stop, keep=True)
+    print(f"Successfully truncated AOF {name} to timestamp {options.until_s}{removed}")
+
+
+def _truncate(path: str, size: int, keep: bool) -> str:
+    """Truncate a file to ``size`` bytes. With ``keep``, first save the removed bytes to a file.
+
+    Return a message that names that file, or "". Raises ToolError.
+    """
+    line = ""
+    try:
+        with open(path, "r+b") as file:
+            if keep and size < os.fstat(file.fileno()).st_size:
+                file.seek(size)
+                removed = free_path(f"{path}.removed")
+                with open(removed, "xb") as copy:
+                    shutil.copyfileobj(file, copy)
+                    copy.flush()
+                    sync(copy.fileno())
+                line = f"\nThe removed bytes are in {removed}"
+            file.truncate(size)
+            sync(file.fileno())
+    except OSError as error:
+        raise ToolError(f"Failed to truncate AOF {cause(error, path)}") from error
+    return line
+
+
+def good_size(file: BinaryIO, size: int) -> int:
+    """Return the length of the valid prefix of an AOF's first ``size`` bytes (no preamble)."""
+    survey = AofSurvey(_table())
+    left = size
+    while left and (chunk := file.read(min(left, io.DEFAULT_BUFFER_SIZE * 32))):
+        survey.feed(chunk)
+        left -= len(chunk)
+    survey.finish()
+    return survey.good
+
+
+def main(arguments: list[str], program: str = "pyredis check-aof") -> int:
+    """Run ``pyredis check-aof``, and return the exit status."""
+    parser = Arguments(
+        program,
+        description="Check an append-only file, or all files of a manifest or of a folder. The "
+        "exit status is 1 if a file is not valid or cannot be read.",
+    )
+    parser.add_argument("path", metavar="FILE|FOLDER|MANIFEST")
+    action = parser.add_mutually_exclusive_group()
+    action.add_argument("--fix", action="store_true", help="truncate the file at the first damage")
+    action.add_argument(
+        "--skip-damage",
+        action="store_true",
+        help="remove damaged parts, and keep the commands after them",
+    )
+    action.add_argument(
+        "--truncate-to-timestamp", metavar="T", help="remove all commands after this Unix time"
+    )
+    parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    parser.add_argument("--quiet", action="store_true", help="do not summarize the contents")
+    options = parser.parse_args(arguments)
+    until_s: int | None = None
+    if options.truncate_to_timestamp is not None:
+        if not options.truncate_to_timestamp.isdigit() or not int(options.truncate_to_timestamp):
+            print("Invalid timestamp, aborting...")
+            return 1
+        until_s = int(options.truncate_to_timestamp)
+    try:
+        wanted = Options(options.fix, options.yes, until_s, options.quiet, options.skip_damage)
+        check(options.path, wanted)
+    except Failed:
+        return 1
+    finally:
+        sys.stdout.flush()
+    return 0

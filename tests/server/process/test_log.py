@@ -1,0 +1,60 @@
+"""The format of log lines."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from pyredis.server.process.log import Log
+
+
+@pytest.mark.parametrize(
+    ("text", "shown"),
+    [
+        (
+            "one\n99:M 01 Jan 2026 00:00:00.000 * Ready",
+            "one\\n99:M 01 Jan 2026 00:00:00.000 * Ready",
+        ),
+        ("one\r\ntwo\r", "one\\r\\ntwo\\r"),
+        ("\x1b[2Jgone\x9b2J\x7f\0", "\\x1b[2Jgone\\x9b2J\\x7f\\x00"),
+        ("a\tb \u00fc \u65e5 \udcff \\n", "a\tb \u00fc \u65e5 \udcff \\n"),
+    ],
+)
+def test_an_entry_is_one_line(tmp_path: Path, text: str, shown: str) -> None:
+    path = tmp_path / "log"
+    Log(path=str(path))("notice", text)
+    written = path.read_bytes().decode("utf-8", "surrogateescape")
+    assert written.endswith(f" * {shown}\n")
+    assert written.count("\n") == 1
+
+
+def test_syslog_accepts_arbitrary_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    taken: list[str] = []
+    monkeypatch.setattr("syslog.syslog", lambda level, text: taken.append(text.encode().decode()))
+    log = Log(path=str(tmp_path / "log"))
+    log.open_syslog("redis", "local0")
+    log("notice", "\udcff\0\u00fc")
+    assert taken == ["\\udcff\\x00\u00fc"]
+
+
+@pytest.mark.parametrize(
+    ("format_", "timestamps", "pattern"),
+    [
+        ("legacy", "milliseconds", r'\d+:M \d{13} # a "b"\\n'),
+        ("legacy", "iso8601", r"\d+:M \d{4}-\d\d-\d\dT[\d:]{8}\.\d{3}[+-]\d\d:\d\d # .*"),
+        ("logfmt", "legacy", r'pid=\d+ role=primary timestamp=".{24}" level=warning message=TEXT'),
+        (
+            "json",
+            "milliseconds",
+            r'{"pid":\d+,"role":"primary","timestamp":"\d{13}","level":"warning","message":TEXT}',
+        ),
+    ],
+)
+def test_the_formats_of_valkey(tmp_path: Path, format_: str, timestamps: str, pattern: str) -> None:
+    log = Log(path=str(tmp_path / "log"))
+    log.format, log.timestamp_format = format_, timestamps
+    log("warning", 'a "b"\n')
+    pattern = pattern.replace("TEXT", re.escape(r'"a \"b\"\n"'))
+    assert re.fullmatch(pattern + "\n", (tmp_path / "log").read_text())
