@@ -14,8 +14,8 @@ IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
 .PHONY: help run up shop docs test test-all style check bench bench-failover bench-cluster \
-    profile compat suites programs today deploy-check wine soak campaign coverage compiled \
-    test-compiled bench-compiled clean
+    profile compat suites programs today deploy-check wine soak campaign command-matrix \
+    compiled test-compiled bench-compiled clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -125,8 +125,8 @@ soak: $(VENV)/.dev  ## run a long check, or list them: ARGS="crash --runs 200"
 campaign: $(VENV)/.dev  ## run simulations with random faults: ARGS="--cluster --seeds 1..200"
 	$(BIN)/pyredis lab campaign --seeds 1..1000 --jobs 2 $(ARGS)
 
-coverage: $(VENV)/.dev  ## write compat/COVERAGE.md, the state of every command
-	$(BIN)/python -m compat.coverage $(ARGS)
+command-matrix: $(VENV)/.dev  ## print the state of every command of Redis
+	@$(BIN)/python -m compat.command_matrix
 
 compiled: $(VENV)/.dev  ## copy the checkout with compiled modules, in build/compiled
 	rm -rf build

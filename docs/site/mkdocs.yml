@@ -68,6 +68,7 @@ nav:
       - Architecture: repository/ARCHITECTURE.md
   - Reference:
       - reference/commands.md
+      - reference/command-matrix.md
       - modules.md
       - reference/directives.md
       - reference/command-line.md

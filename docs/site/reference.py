@@ -4,7 +4,10 @@ import contextlib
 import html
 import io
 import re
+import subprocess
+import sys
 from collections import defaultdict
+from pathlib import Path
 
 from pyredis import testing
 from pyredis.config.kinds import INT_MAX, Choice, Integer, Memory, Octal, YesNo
@@ -103,4 +106,15 @@ def testing_api():
     return "\n".join(f"::: {path}" for path in dict.fromkeys([*paths, *helpers]))
 
 
-PAGES = {"commands": commands, "directives": directives, "command-line": command_line}
+def command_matrix():
+    """Run in the checkout, since compat/ is not an installed package."""
+    command = [sys.executable, "-m", "compat.command_matrix"]
+    return subprocess.check_output(command, cwd=Path(__file__).resolve().parents[2], text=True)
+
+
+PAGES = {
+    "commands": commands,
+    "command-matrix": command_matrix,
+    "directives": directives,
+    "command-line": command_line,
+}

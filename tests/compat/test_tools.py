@@ -1,4 +1,4 @@
-"""Compatibility tooling: classification of a test suite's results, and the coverage matrix."""
+"""Compatibility tooling: classification of a test suite's results, and the command matrix."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from compat import commands, coverage, programs, suites
+from compat import command_matrix, commands, programs, suites
 from compat.suites import Verdict
 from pyredis.commands.table import command_table
 
@@ -46,27 +46,31 @@ def test_verdict_table_counts_the_results() -> None:
 
 
 def test_command_names_are_unique() -> None:
-    names = coverage.names()
+    names = command_matrix.names()
     assert len(names) == len(set(names)) == len({name for name, _ in names})
     assert ("CLIENT NO-TOUCH", "7.2") in names
     assert ("GET", "7.0") in names
 
 
 def test_every_pyredis_command_exists_in_redis_or_valkey() -> None:
-    names = {name for name, _ in coverage.names()}
+    names = {name for name, _ in command_matrix.names()}
     assert {entry.spec.name for entry in command_table().all()} <= names
 
 
 def test_new_commands_have_the_version_of_their_spec() -> None:
     since = {entry.spec.name: entry.spec.since for entry in command_table().all()}
-    for name, version in coverage.names():
+    for name, version in command_matrix.names():
         if name in since and version not in ("7.0", "Valkey"):
             assert since[name].startswith(f"{version}.")
 
 
-def test_the_matrix_is_up_to_date() -> None:
-    """COVERAGE.md matches the command table. Regenerate it with ``make coverage``."""
-    assert coverage.page(coverage.matrix()) == coverage.FILE.read_text()
+def test_the_matrix_gives_the_state_of_each_command() -> None:
+    lines = command_matrix.page().splitlines()
+    assert "| GET | done | harness |" in lines
+    assert "| ARSET | done | harness |" in lines
+    assert "| BGSAVE | done | own tests |" in lines
+    assert "| CLUSTER MIGRATESLOTS | not yet |  |" in lines
+    assert "| ACL HELP | differs: pyredis has its own help texts | own tests |" in lines
 
 
 @pytest.mark.needs("redis-server")

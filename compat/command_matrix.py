@@ -1,7 +1,6 @@
-"""``python -m compat.coverage``: writes COVERAGE.md, the status of every Redis command.
+"""``python -m compat.command_matrix``: prints the status of every Redis command, in Markdown.
 
-    python -m compat.coverage            writes the file
-    python -m compat.coverage --check    exit status 1 if the file is out of date
+The manual has the same page.
 
 The command names come from ``redis-commands.txt``. Each status is computed:
 
@@ -17,9 +16,7 @@ the harness sends it itself, as for transactions), or otherwise only by this pro
 from __future__ import annotations
 
 import re
-import sys
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -30,7 +27,6 @@ from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.commands.table import command_table
 
 NAMES: Final = Path(__file__).parent / "redis-commands.txt"
-FILE: Final = Path(__file__).parent / "COVERAGE.md"
 
 TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 """The commands that the harness itself sends around the generated ones."""
@@ -47,7 +43,7 @@ MISSING_REASONS: Final = {
 
 @dataclass(frozen=True)
 class Command:
-    """One row of the coverage table."""
+    """One row of the matrix."""
 
     name: str
     since: str
@@ -79,7 +75,8 @@ def names() -> list[tuple[str, str]]:
 def matrix() -> list[Command]:
     """Return the status of every Redis command."""
     table = command_table()
-    here = {entry.spec.name for each in (table, cluster_table()) for entry in each.all()}
+    tables = table, cluster_table()
+    here = {entry.spec.name for each in tables for entry in each.all(with_families=True)}
     generator = Generator(table.all(with_families=True), version=(8, 8))
     compared = {name for group in generator.templates.values() for name, _ in group}
     compared |= {template.name for template in generator.blocking} | set(TRANSACTION)
@@ -106,15 +103,16 @@ def _state(name: str) -> str:
     return f"differs: {'; '.join(reasons)}" if reasons else "done"
 
 
-def page(commands: Sequence[Command]) -> str:
-    """Return the text of COVERAGE.md: the counts by version, then every command."""
+def page() -> str:
+    """Return the page of the manual: the counts by version, then every command."""
+    commands = matrix()
     versions = list(dict.fromkeys(command.since for command in commands))
     kinds = ("done", "differs", "not yet")
     lines = [
-        "# Coverage",
+        "# Command matrix",
         "",
-        "The state of every command and subcommand of Redis. This file is generated from the",
-        "command table and the harness by `make coverage`; `coverage.py` says how.",
+        "The state of every command and subcommand of Redis, computed from the command table and",
+        "the differential test. `make command-matrix` prints this page.",
         "*Differs* is from 7.0.15, the reference, where the reason is a later version of Redis.",
         "Commands of Sentinel and of Redis' bundled modules are not on the list.",
         "",
@@ -139,15 +137,5 @@ def page(commands: Sequence[Command]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command-line interface and return the exit status."""
-    text = page(matrix())
-    if "--check" in (sys.argv[1:] if arguments is None else arguments):
-        return int(not FILE.exists() or FILE.read_text() != text)
-    FILE.write_text(text)
-    print(f"{FILE} is written")
-    return 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    print(page(), end="")
