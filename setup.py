@@ -35,7 +35,7 @@ COMPILED = {
         stream_ids""",
     "data/keyspace": "access database keyspace unit",
     "engine/sessions": "session",
-    "engine": "hotpath uniform general engine gates hooks context limits stats",
+    "engine": "hotpath general engine gates hooks context limits stats",
     "engine/memory": "ledger eviction",
     "data/codec": "lzf",
     "commands": "args",

@@ -22,7 +22,7 @@ from bench.servers import Server, Target, cores
 from compat import programs
 from compat.environments import cache, node_environment, python_environment
 from pyredis.commands.table import command_table
-from pyredis.protocol.pipelines import parse, rows
+from pyredis.protocol.pipelines import parse
 
 PREFIX: Final = PREFIXES[0] + b":"
 """The key prefix that a program is asked to use."""
@@ -140,8 +140,8 @@ class Tap:
 
     def sent(self, data: bytes) -> None:
         """Observe bytes from the program."""
-        requests, columns, self._partial = parse(self._partial + data)
-        requests = [argv for argv in requests or rows(columns) if not _is_skipped(argv)]
+        requests, self._partial = parse(self._partial + data)
+        requests = [argv for argv in requests if not _is_skipped(argv)]
         if requests:
             entry = _TABLE.find(requests[-1])
             self._unanswered = requests

@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from pyredis.cluster.server.service import Service
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
-    from pyredis.protocol.pipelines import Columns
     from pyredis.protocol.specs.registry import Entry
 
 SHARDED: Final = frozenset(("SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH"))
@@ -64,7 +63,6 @@ class Admission:
     def __init__(self, service: Service) -> None:
         self._service = service
         self.update()
-        service.engine.bulk_gates[self.check] = self._check_all
 
     def update(self) -> None:
         """Rebuild the fast path of the check. Call this on every ``RoutesChanged``."""
@@ -114,11 +112,6 @@ class Admission:
             if slot_of(keys[0]) != slot_of(run.first_key):
                 return Error(_CROSS_SLOT)
         return error
-
-    def _check_all(self, session: Session, entry: Entry, columns: Columns) -> bool:
-        """The bulk form of ``check``. The command after ASKING needs the full check."""
-        routes = self._read_routes if session.readonly else self._routes
-        return session.asking is None and routes.passes_all(entry, columns)
 
     def _check_command(
         self, session: Session, client: Session, entry: Entry, argv: list[bytes]

@@ -1,4 +1,4 @@
-"""The fast path of the slot check: accepts ordinary requests, whole pipelines at a time.
+"""The fast path of the slot check: accepts ordinary requests with a table lookup.
 
 ``redirects.py`` checks one request against every rule. But nearly all requests use keys of a single
 slot that this node owns and is not migrating. ``Routes`` accepts those with a table lookup. It
@@ -11,15 +11,13 @@ from __future__ import annotations
 from binascii import crc_hqx
 from collections.abc import Sequence
 from functools import lru_cache
-from itertools import chain, repeat
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster.model.slots import ALL, SLOTS, ranges, slot_of
+from pyredis.cluster.model.slots import SLOTS, ranges, slot_of
 from pyredis.protocol.resp import CRLF
 from pyredis.protocol.specs.keys import FIRST, NOWHERE
 
 if TYPE_CHECKING:
-    from pyredis.protocol.pipelines import Columns
     from pyredis.protocol.specs.registry import Entry
 
 _BRACE: Final = ord("{")  # ``in`` finds a number ten times as fast as a string of one byte
@@ -52,10 +50,9 @@ class Routes:
     With ``reads_only``, it accepts no command that can write.
     """
 
-    __slots__ = ("_has_all", "_is_served", "_reads_only")
+    __slots__ = ("_is_served", "_reads_only")
 
     def __init__(self, slots: int, reads_only: bool = False) -> None:
-        self._has_all = slots == ALL  # then it does not matter where a single key belongs
         self._is_served = _by_crc(slots).__getitem__
         self._reads_only = reads_only
 
@@ -80,29 +77,3 @@ class Routes:
             return not entry.write and entry.spec.name != "EXEC"
         keys = entry.keys(argv)
         return bool(keys) and self.serves(keys)  # a script without keys may use any
-
-    def passes_all(self, entry: Entry, columns: Columns) -> bool:
-        """Return whether all requests of a uniform pipeline can skip the full check."""
-        position = entry.key_position
-        if not isinstance(position, slice) or (entry.write and self._reads_only):
-            return False
-        keys = columns[position]
-        if not keys:
-            return not entry.write
-        column = keys[0]
-        if len(keys) == 1 and self._has_all:
-            return True
-        if len(keys) == 1 and _BRACE not in b"".join(column):
-            return all(map(self._is_served, map(crc_hqx, column, repeat(0))))
-        if tag := _shared_tag(list(chain(*keys))):
-            return self._is_served(crc_hqx(tag, 0))
-        if len(keys) == 1:
-            return all(map(self._is_served, map(slot_of, column)))
-        tags = [key[: key.find(b"}") + 1] for key in column]
-        if (
-            all(map(bytes.startswith, tags, repeat(b"{")))  # all begin with a hash tag
-            and b"{}" not in tags
-            and all(all(map(bytes.startswith, other, tags)) for other in keys[1:])
-        ):
-            return all(map(self._is_served, [crc_hqx(tag[1:-1], 0) for tag in tags]))
-        return all(map(self.serves, zip(*keys, strict=True)))

@@ -27,8 +27,8 @@ class Context:
     current session.
 
     ``db`` is the session's selected database. ``config`` holds the settings as attributes
-    (``ctx.config.hash_max_listpack_entries``). ``argv`` is the whole request; the handlers of
-    ``constant_time`` commands cannot rely on it, because ``uniform.py`` does not set it.
+    (``ctx.config.hash_max_listpack_entries``). ``argv`` is the whole request. In a command that an
+    unrestricted script calls, it may still be the request that started the script.
     """
 
     __slots__ = ("argv", "config", "db", "engine", "ks", "rng", "session")

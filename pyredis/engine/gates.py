@@ -12,10 +12,6 @@ EXEC has the flags of all its queued commands.
 
 Each session holds a tuple of only the gates that currently apply to it. An ordinary session on a
 healthy server therefore pays for one truth test.
-
-A gate that applies permanently, such as a user's permissions, also has a *bulk* form in
-``Engine.bulk_gates``. It examines a whole uniform pipeline (``uniform.py``) without side effects,
-and returns True only if the gate would admit every request in it.
 """
 
 from __future__ import annotations
@@ -29,7 +25,6 @@ from pyredis.protocol.specs.registry import NOT_QUEUED
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
-    from pyredis.protocol.pipelines import Columns
     from pyredis.protocol.specs.registry import Entry
 
 _SHOWN_BYTES = 128
@@ -127,11 +122,6 @@ def redirect_to_primary(engine: Engine, session: Session, entry: Entry, argv: li
     if "write" in flags or ("readonly" in flags and not session.readonly):
         return Error(f"REDIRECT {primary.host}:{primary.port}")
     return None
-
-
-def only_reads(session: Session, entry: Entry, columns: Columns) -> bool:
-    """The bulk form of ``read_only``."""
-    return not entry.write
 
 
 def link_down(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:

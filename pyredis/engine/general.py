@@ -6,9 +6,14 @@
 2. ``call`` runs its handler, and records its statistics and effects (``keyspace/unit.py``).
 3. ``conclude`` sends the reply or blocks the client, and then has the effects propagated.
 
-Sessions in a special mode take this path, and so does input that needs the full parser (``feed``).
-The hot path (``hotpath.py``) does the same for ordinary requests, without the steps that they do
-not need. EXEC, scripts and unblocked clients use single steps.
+Start reading the engine here. Sessions in a special mode take this path, and so does input that
+needs the full parser (``feed``). EXEC and unblocked clients use single steps of it.
+
+Command handlers are called from three places. ``call`` is the complete form. The other two do the
+same for the common case with fewer steps, and pass every other case on to this module:
+
+* ``hotpath.serve``, for the ordinary requests of clients;
+* ``inline_call`` in ``scripting/calls.py``, for the ordinary commands of scripts.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 if TYPE_CHECKING:
     from pyredis.data.keyspace.unit import Feed
     from pyredis.engine.calls import Call
-    from pyredis.engine.sessions.session import BulkGate, Gate, Session
+    from pyredis.engine.sessions.session import Gate, Session
     from pyredis.protocol.resp import Error
     from pyredis.protocol.specs.registry import Entry
 
@@ -94,7 +94,6 @@ class Hooks:
 
     def __init__(self) -> None:
         self.gates: OrderedHook[Gate] = OrderedHook()
-        self.bulk_gates: dict[Gate, BulkGate] = {}
         self.on_batch_start: list[Job] = []
         self.on_timers: OrderedHook[Job] = OrderedHook()
         self.before_reply: OrderedHook[Job] = OrderedHook()

@@ -1,5 +1,8 @@
 """The hot path: one loop that serves all clients of a batch (one event loop iteration).
 
+Read ``general.py`` first. It has the same steps as separate functions, and lists the three places
+that call command handlers. This loop is one of them, and exists only for speed.
+
 Each input is parsed at once (``protocol/pipelines.py``). An ordinary request is then checked, run
 and answered inline. This is ``general.execute`` without the steps that only special sessions
 need, and a request that needs them is passed to that function, after which the loop goes on. Only
@@ -20,13 +23,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.engine import general, uniform
+from pyredis.engine import general
 from pyredis.engine.client_memory import LARGE_REQUEST_BYTES
 from pyredis.engine.context import without_touch
 from pyredis.engine.gates import MULTI_GATES
 from pyredis.engine.limits import TIME_SLICE_NS, check_output, put_reply
 from pyredis.engine.sessions.session import Block, Session
-from pyredis.protocol.pipelines import LONG_BYTES, UNIFORM_MIN, Requests, parse, parse_short
+from pyredis.protocol.pipelines import LONG_BYTES, Requests, parse, parse_short
 from pyredis.protocol.resp import (
     BULK_FRAMES,
     CRLF,
@@ -81,18 +84,16 @@ def serve(
                 data = _prepare(engine, session, data)
                 if not data:
                     continue
-                requests, columns, rest = parse(data)
+                requests, rest = parse(data)
             else:
-                requests, columns, rest = parse_short(data)
+                requests, rest = parse_short(data)
             if ks.work_pending and not session.is_special:
                 engine.close_unit()  # earlier effects must not be attributed to the first command
 
             if len(requests) != 1:
                 is_pipeline = True
                 end_ns = clock_ns() + TIME_SLICE_NS
-                if columns:
-                    requests = uniform.run(engine, session, columns, data, rest)
-                elif not (requests or plain_only) and _is_one_word(session, rest):
+                if not (requests or plain_only) and _is_one_word(session, rest):
                     requests, rest = [[rest[:-2]]], b""
             start_ns = clock_ns()
             for argv in requests:
@@ -140,8 +141,6 @@ def serve(
                         session.last_command = entry
                         if refusal is QUEUED and not ks.work_pending and session.tracker is None:
                             session.out.append(QUEUED.wire)
-                            if len(requests) > UNIFORM_MIN and argv is requests[1]:
-                                _queue_following(engine, session, requests)
                         else:
                             general.conclude(engine, session, entry, argv, refusal)
                         if session.gates is not MULTI_GATES:
@@ -256,29 +255,6 @@ def _prepare(engine: Engine, session: Session, data: bytes) -> bytes:
             return held + data
     general.feed(engine, session, data)
     return b""
-
-
-def _queue_following(engine: Engine, session: Session, requests: Requests) -> None:
-    """Queue the rest of a transaction that begins an input, and remove that from ``requests``.
-
-    The first two requests, usually MULTI and one command, are done. This stops at EXEC, or at any
-    other request that needs more than being queued.
-    """
-    entries, queue = engine.table.plain, session.multi
-    if queue is None or session.gates is not MULTI_GATES or session.dirty_exec:
-        return
-    before = len(queue)
-    for argv in requests[2:]:
-        entry = entries.get(argv[0])
-        if entry is None or not (
-            entry.is_queued and entry.arity_min <= len(argv) <= entry.arity_max
-        ):
-            break
-        queue.append((entry, argv))
-    if count := len(queue) - before:
-        session.last_command = queue[-1][0]
-        session.out.append(QUEUED.wire * count)
-        del requests[2 : 2 + count]
 
 
 def _unparsed(requests: Requests, first: list[bytes], rest: bytes) -> bytes:

@@ -4,16 +4,12 @@ It accepts only complete arrays of bulk strings in canonical form, which is what
 send. It never fails: the input from the first other byte on is returned, for ``RequestReader``. So
 encoding the requests again and appending the rest always gives the original input.
 
-There are three methods, and each is the fastest for some input:
+There are two methods, and each is the faster for some input:
 
 By lines
     One ``bytes.split`` call divides the input into lines. In a well-formed request every second
     line is a length header. So no number is parsed: each header is compared with a table entry
     (``b"$0", b"$1", ...``) for the actual length of the next line.
-By columns
-    Most pipelines are *uniform*: they repeat one command with the same number of arguments. Slices
-    of the lines then give all first arguments, all second arguments, and so on, without a loop
-    over the requests.
 By length
     A value that contains CRLF fails the comparison of its header. And ``split`` examines every
     byte, which for 16 KB takes twenty times as long as a copy. Such input is read header by header.
@@ -28,11 +24,7 @@ from typing import Final
 from pyredis.protocol.resp import BULK_HEADS, CRLF, SMALL
 
 Requests = list[list[bytes]]
-Columns = list[list[bytes]]
-"""The words of a uniform pipeline by position: all command names, all first arguments..."""
 
-UNIFORM_MIN: Final = 4
-"""The number of requests from which a pipeline is parsed by columns."""
 LONG_BYTES: Final = 4096
 """The size from which an input is examined for long values."""
 
@@ -40,24 +32,19 @@ _HEADERS: Final = tuple(b"$%d" % size for size in range(LONG_BYTES))
 _LINES: Final = {b"*%d" % words: 2 * words + 1 for words in range(1, SMALL)}
 _WORDS: Final = {b"*%d\r\n" % words: words for words in range(1, SMALL)}
 _SIZES: Final = {head: size for size, head in enumerate(BULK_HEADS)}
-_UNIFORM_LINES_MIN: Final = 5 * UNIFORM_MIN
 _HEADER_MAX_BYTES: Final = 12
 _LONG_HEADER: Final = re.compile(rb"\$([1-9][0-9]{3,8})\r\n")
 _PROBE_BYTES: Final = 512
-_NOTHING: Final[list[list[bytes]]] = []
 
 
-def parse(data: bytes) -> tuple[Requests, Columns, bytes]:
-    """Return the leading requests of an input, either as rows or as columns, and the other bytes.
-
-    At least one of the two lists is empty, and the caller must not modify an empty one.
-    """
+def parse(data: bytes) -> tuple[Requests, bytes]:
+    """Return the leading requests of an input, and the bytes that follow them."""
     if len(data) >= LONG_BYTES and has_long_value(data):
         return _by_length(data, [])
     return parse_short(data)
 
 
-def parse_short(data: bytes) -> tuple[Requests, Columns, bytes]:
+def parse_short(data: bytes) -> tuple[Requests, bytes]:
     """Do what ``parse`` does, without looking for long values first."""
     lines = data.split(CRLF)
     count = len(lines)
@@ -69,7 +56,7 @@ def parse_short(data: bytes) -> tuple[Requests, Columns, bytes]:
                 and name_size == _HEADERS[len(name)]
                 and key_size == _HEADERS[len(key)]
             ):
-                return [[name, key]], _NOTHING, rest
+                return [[name, key]], rest
         elif count == 8:
             head, name_size, name, key_size, key, value_size, value, rest = lines
             if (
@@ -78,7 +65,7 @@ def parse_short(data: bytes) -> tuple[Requests, Columns, bytes]:
                 and key_size == _HEADERS[len(key)]
                 and value_size == _HEADERS[len(value)]
             ):
-                return [[name, key, value]], _NOTHING, rest
+                return [[name, key, value]], rest
         elif count == 10:
             head, name_size, name, key_size, key, value_size, value, last_size, last, rest = lines
             if (
@@ -88,9 +75,7 @@ def parse_short(data: bytes) -> tuple[Requests, Columns, bytes]:
                 and value_size == _HEADERS[len(value)]
                 and last_size == _HEADERS[len(last)]
             ):
-                return [[name, key, value, last]], _NOTHING, rest
-        elif count > _UNIFORM_LINES_MIN and (columns := _by_columns(lines)):
-            return _NOTHING, columns, CRLF.join(lines[len(columns[0]) * (2 * len(columns) + 1) :])
+                return [[name, key, value, last]], rest
     except IndexError:  # a line is longer than the table of headers
         pass
 
@@ -110,12 +95,12 @@ def parse_short(data: bytes) -> tuple[Requests, Columns, bytes]:
             requests.append(argv)
             at = after
         else:
-            return requests, _NOTHING, lines[end]
+            return requests, lines[end]
     except IndexError:
         return _by_length(CRLF.join(lines[at:]) if at else data, requests)
     except KeyError:  # not the header of an array
         pass
-    return requests, _NOTHING, CRLF.join(lines[at:])
+    return requests, CRLF.join(lines[at:])
 
 
 def has_long_value(data: bytes) -> bool:
@@ -123,34 +108,7 @@ def has_long_value(data: bytes) -> bool:
     return _LONG_HEADER.search(data, 0, _PROBE_BYTES) is not None
 
 
-def rows(columns: Columns) -> Requests:
-    """Return the requests of a uniform pipeline."""
-    return [[*row] for row in zip(*columns)]  # noqa: B905 - the keyword costs as much as 4 rows
-
-
-def _by_columns(lines: list[bytes]) -> Columns:
-    """Return the columns of a uniform pipeline, or else nothing."""
-    stride = _LINES.get(lines[0], 1)
-    count = (len(lines) - 1) // stride
-    if stride < 3 or count < UNIFORM_MIN or lines[stride + 2] != lines[2]:
-        return _NOTHING
-    limit = count * stride
-    if lines[0:limit:stride].count(lines[0]) != count:
-        return _NOTHING
-    columns: Columns = []
-    for at in range(1, stride, 2):
-        headers, words = lines[at:limit:stride], lines[at + 1 : limit : stride]
-        first = words[0]
-        if first == words[1] and words.count(first) == count:  # such as an option or a field name
-            if headers.count(_HEADERS[len(first)]) != count:
-                return _NOTHING
-        elif not columns or headers != [_HEADERS[len(word)] for word in words]:
-            return _NOTHING
-        columns.append(words)
-    return columns
-
-
-def _by_length(data: bytes, requests: Requests) -> tuple[Requests, Columns, bytes]:
+def _by_length(data: bytes, requests: Requests) -> tuple[Requests, bytes]:
     """Append the leading requests of ``data`` to ``requests``; return what ``parse`` returns."""
     stream = BytesIO(data)
     start = 0
@@ -162,10 +120,10 @@ def _by_length(data: bytes, requests: Requests) -> tuple[Requests, Columns, byte
             if size is None:
                 found = _LONG_HEADER.fullmatch(header)
                 if found is None or (size := int(found[1])) > len(data):
-                    return requests, _NOTHING, data[start:]
+                    return requests, data[start:]
             argv.append(stream.read(size))
             if stream.read(2) != CRLF:
-                return requests, _NOTHING, data[start:]
+                return requests, data[start:]
         requests.append(argv)
         start = stream.tell()
-    return requests, _NOTHING, data[start:]
+    return requests, data[start:]

@@ -33,7 +33,6 @@ from pyredis.engine.gates import (
     async_loading,
     flags_of,
     link_down,
-    only_reads,
     read_only,
 )
 from pyredis.engine.hooks import BeforeReplyOrder
@@ -88,7 +87,6 @@ class Replication(StateMachineComponent):
     def __init__(self, engine: Engine, saver: Saver) -> None:
         super().__init__(engine)
         self.handlers |= self._action_handlers()
-        engine.bulk_gates[read_only] = only_reads
         self.saver = saver
         self.history = History(engine.rng)
         self.primary = Primary(engine, saver, self.history)

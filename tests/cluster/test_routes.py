@@ -57,8 +57,6 @@ class NoRoutes(Routes):
     def passes(self, entry: Any, argv: Any) -> bool:
         return False
 
-    passes_all = passes
-
 
 class FullCheck(Admission):
     """A slot check without the fast path, so that every request is checked in full."""

@@ -83,7 +83,7 @@ def test_hashing_long_values_counts_toward_the_time_slice(line: str) -> None:
     assert other("GET", "done") is None
 
 
-def test_a_uniform_pipeline_of_a_fast_command_is_preempted() -> None:
+def test_a_pipeline_of_a_fast_command_is_preempted() -> None:
     """XADD is flagged as fast, but its trimming can visit the whole stream each time."""
     client = busy_client()
     client("XADD", "first use", "*", "f", "v")  # which takes the general path

@@ -198,6 +198,25 @@ def test_slowlog_with_threshold_zero_records_every_call() -> None:
     assert len(client.engine.logs.slow.calls) == 50
 
 
+@pytest.mark.parametrize(("cost_ms", "logged"), [(1, 0), (2, 8)])
+def test_slowlog_judges_each_command_of_a_pipeline_by_its_own_time(
+    cost_ms: int, logged: int
+) -> None:
+    client = new_client(slowlog_log_slower_than=1100)
+    client("ZADD", "z", 0, "first use")  # which takes the general path
+
+    def zadd(*args: object) -> int:
+        client.clock.advance(cost_ms)
+        return 1
+
+    client.engine.table.entries["ZADD"].handler = zadd
+    client.engine.feed(client.session, encode_command([b"ZADD", b"z", b"1", b"m"]) * 8)
+    while client.session.is_preempted:
+        client.tick()
+    assert client.replies() == [1] * 8
+    assert [call[2] for call in client("SLOWLOG", "GET")] == [1000 * cost_ms] * logged
+
+
 def test_pipelined_replies_count_toward_the_output_limit() -> None:
     client = new_client(client_output_buffer_limit="normal 100000 0 0")
     client("SET", "k", "v" * 5000)
@@ -235,7 +254,7 @@ def test_common_settings_and_values_stay_on_the_hot_path(
 @pytest.mark.parametrize(
     "observer", ["WATCH b", "CLIENT TRACKING ON|GET b", "CLIENT TRACKING ON BCAST PREFIX b"]
 )
-def test_write_in_a_uniform_pipeline_reaches_the_observer_of_its_key(
+def test_write_in_a_pipeline_reaches_the_observer_of_its_key(
     client: EngineClient, observer: str
 ) -> None:
     other = client.another()
@@ -247,7 +266,7 @@ def test_write_in_a_uniform_pipeline_reaches_the_observer_of_its_key(
     assert other.session.dirty_exec or other.take().count(b"invalidate") == 1
 
 
-def test_uniform_pipeline_propagates_replacements_and_requests_in_order(
+def test_pipeline_propagates_replacements_and_requests_in_order(
     client: EngineClient,
 ) -> None:
     client("SET", "held", "v")
@@ -262,16 +281,6 @@ def test_uniform_pipeline_propagates_replacements_and_requests_in_order(
     general.feed(client.engine, client.session, b"\r\n".join(texts) + b"\r\n")
     assert hot == feed.wire
     assert hot.count(b"\r\nSET\r\n") == 3
-
-
-@pytest.mark.parametrize("value", [b"", b"v" * 5000], ids=len)
-def test_uniform_reads_of_values_of_mixed_lengths(client: EngineClient, value: bytes) -> None:
-    client("MSET", "a", "short", "b", value)
-    client("GET", "a")
-    client.engine.feed(
-        client.session, b"".join(encode_command([b"GET", key]) for key in b"a a b a".split())
-    )
-    assert client.replies() == [b"short", b"short", value, b"short"]
 
 
 @pytest.mark.pure

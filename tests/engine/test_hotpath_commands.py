@@ -28,7 +28,7 @@ MODES = {
 
 
 def outcomes(mode: str, is_general: bool) -> dict[str, object]:
-    """Run each case as a uniform pipeline, then again in pieces; return what can be observed."""
+    """Run each case as one pipeline, then again in pieces; return what can be observed."""
     client, feed, rng = new_client(), Recorder(), random.Random(1)
     engine = client.engine
     engine.feeds.append(feed)

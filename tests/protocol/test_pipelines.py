@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.protocol.pipelines import parse, rows
+from pyredis.protocol.pipelines import parse
 from pyredis.protocol.resp import RequestReader, encode_command
 
 WORDS = st.sampled_from(
@@ -30,11 +30,6 @@ PIPELINES = st.lists(REQUESTS, max_size=6) | st.builds(
 )
 
 
-def parsed(data: bytes) -> tuple[list[list[bytes]], bytes]:
-    requests, columns, rest = parse(data)
-    return requests or rows(columns), rest
-
-
 @given(PIPELINES, st.integers(0, 400), st.sampled_from([b"", b"0", b"2", b"\r", b"\n", b"$", b"-"]))
 @settings(max_examples=200)
 def test_damaged_input_gives_a_prefix_of_the_full_parsers_requests(
@@ -42,7 +37,7 @@ def test_damaged_input_gives_a_prefix_of_the_full_parsers_requests(
 ) -> None:
     whole = b"".join(map(encode_command, requests))
     for data in whole, whole[:at], whole[:-at], whole[:at] + damage + whole[at + 1 :]:
-        found, rest = parsed(data)
+        found, rest = parse(data)
         assert b"".join(map(encode_command, found)) + rest == data
         reader = RequestReader()
         reader.receive(data)
@@ -58,4 +53,4 @@ def test_damaged_input_gives_a_prefix_of_the_full_parsers_requests(
 def test_no_value_is_left_to_the_full_parser(value: bytes, count: int) -> None:
     requests = [[b"SET", b"k", value]] * count
     for pipeline in requests, [[b"GET", b"k" * 600], *requests, [b"PING"]]:
-        assert parsed(b"".join(map(encode_command, pipeline))) == (pipeline, b"")
+        assert parse(b"".join(map(encode_command, pipeline))) == (pipeline, b"")

@@ -117,7 +117,7 @@ def test_a_half_moved_slot_redirects_with_ask_and_tryagain(cluster: Cluster) -> 
 def test_a_slot_with_many_keys_moves_completely(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in ("hotpath", "uniform", "general"):  # as on a busy machine
+    for module in ("hotpath", "general"):  # as on a busy machine
         monkeypatch.setattr(f"pyredis.engine.{module}.TIME_SLICE_NS", 100_000)
     cluster.primary_of("user").client().mset({f"{{user}}{n}": n for n in range(2000)})
     with cluster.begin_slot_move("user", keys=[]) as move:

@@ -32,7 +32,7 @@ from pyredis.cluster.server.migration.wire import CHUNK_MAX_BYTES, chunk
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.strings import STRING_TYPES
 from pyredis.persistence.rdb import payload
-from pyredis.protocol.pipelines import parse, rows
+from pyredis.protocol.pipelines import parse
 from pyredis.protocol.resp import RequestReader, encode_command
 from pyredis.protocol.specs.keys import FIRST, find_keys
 
@@ -216,8 +216,8 @@ def _sliced(commands: Iterable[bytes]) -> Iterator[bytes]:
 
 def _requests(wire: bytes) -> Iterator[list[bytes]]:
     """Yield the commands in RESP data."""
-    requests, columns, rest = parse(wire)
-    yield from requests or rows(columns)
+    requests, rest = parse(wire)
+    yield from requests
     if rest:
         reader = RequestReader()
         reader.receive(rest)

@@ -13,10 +13,9 @@ Source: redis.io, "Transactions".
 
 from __future__ import annotations
 
-from pyredis.engine import general, uniform
+from pyredis.engine import general
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
-from pyredis.protocol.pipelines import UNIFORM_MIN
 from pyredis.protocol.resp import (
     NO_REPLY,
     NULL_ARRAY,
@@ -66,8 +65,6 @@ def exec_(ctx: NodeContext) -> Reply:
         raise Error("EXECABORT Transaction discarded because of previous errors.")
     if verdict == "cas":
         return NULL_ARRAY
-    if len(queue) >= UNIFORM_MIN and (replies := uniform.run_transaction(engine, session, queue)):
-        return replies
     reply = Wire([b"*%d\r\n" % len(queue)])
     unit.time_us = 0
     unit.depth += 1

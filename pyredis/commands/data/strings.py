@@ -17,7 +17,6 @@ IFEQ or another comparison is propagated without the comparison.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from itertools import chain
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
@@ -76,21 +75,6 @@ def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytea
 # Get and set
 
 
-def _get_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
-    return ctx.db.read_bulk(columns[0])
-
-
-def _mset_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
-    pairs = list(chain.from_iterable(zip(*columns, strict=True)))
-    is_done = len(columns) % 2 == 0 and ctx.db.store_bulk(pairs[::2], pairs[1::2])
-    return [OK] * len(columns[0]) if is_done else None
-
-
-def _set_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
-    is_done = len(columns) == 2 and ctx.db.store_bulk(columns[0], columns[1])
-    return [OK] * len(columns[0]) if is_done else None
-
-
 @command(
     "GET",
     arity=2,
@@ -99,7 +83,6 @@ def _set_bulk(ctx: Context, columns: list[list[bytes]]) -> list[Reply] | None:
     since="1.0.0",
     complexity="O(1)",
     usage="key",
-    bulk=_get_bulk,
 )
 def get(ctx: Context, key: bytes) -> Reply:
     """Returns the string value of a key."""
@@ -131,7 +114,6 @@ def get(ctx: Context, key: bytes) -> Reply:
         ("7.0.0", "`NX` and `GET` can be used together."),
         ("8.4.0", "Added the conditions `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
     ],
-    bulk=_set_bulk,
 )
 def set_(ctx: Context, key: bytes, value: bytes, *options: bytes) -> Reply:
     """Sets the string value of a key, overwriting a value of any type."""
@@ -476,7 +458,6 @@ def mget(ctx: Context, *keys: bytes) -> Reply:
     since="1.0.1",
     complexity="O(N) where N is the number of keys to set.",
     usage="key value [key value ...]",
-    bulk=_mset_bulk,
 )
 def mset(ctx: Context, *pairs: bytes) -> Reply:
     """Sets several strings at once."""

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from copy import copy
-from itertools import islice, repeat
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from pyredis.data.datatypes.packed import PACKABLE_CLASSES, PACKED_CLASSES
@@ -43,7 +43,6 @@ T = TypeVar("T")
 WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 
-_BYTES_OR_NONE: Final = frozenset((bytes, type(None)))
 _IMMUTABLE: Final = PACKED_CLASSES | {bytes, int}
 _CONTENTS: Final = (
     *("data", "expires", "key_index", "expires_index", "expires_cursor", "ttl_mean_ms"),
@@ -222,32 +221,6 @@ class Database(AccessTracker):
         """Look up a string for writing; an integer is returned as digits. Raises WRONGTYPE."""
         return _as_bytes(self.write(key))
 
-    def read_bulk(self, keys: list[bytes]) -> list[bytes | None] | None:
-        """Read many keys in bulk and return their values, with None for a missing key. O(n).
-
-        Returns None and changes nothing if a value is not ``bytes``, if a key has expired, or if a
-        miss would emit an event.
-        """
-        ks = self.ks
-        if ks.observed and "keymiss" not in ks.ignored:
-            return None
-        if self.expires and min(map(self.expires.get, keys, repeat(ks.now_ms))) < ks.now_ms:
-            return None
-        values = list(map(self.data.get, keys))
-        if not _BYTES_OR_NONE.issuperset(map(type, values)):
-            return None
-        found = keys if all(values) else [key for key in keys if key in self.data]
-        if ks.touch_mode:
-            for key in found:
-                self._touch(key)
-        else:
-            words, mask, clock = self._words, self._mask, ks.lru_clock
-            for key in found:
-                words[hash(key) & mask] = clock
-        ks.hits += len(found)
-        ks.misses += len(keys) - len(found)
-        return values
-
     # Change
 
     def put(self, key: bytes, value: Value) -> None:
@@ -320,11 +293,11 @@ class Database(AccessTracker):
 
     def store_all(self, keys: Sequence[bytes], values: Sequence[bytes], event: str) -> None:
         """Set each key to its value as SET does, in order. O(n)."""
-        if not self.store_bulk(keys, values):
+        if not self._store_bulk(keys, values):
             for key, value in zip(keys, values, strict=True):
                 self.store(key, value, event)
 
-    def store_bulk(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
+    def _store_bulk(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
         """Store many keys in bulk and return True, or do nothing and return False.
 
         The bulk path is refused if a key needs individual handling (TTL, notifications, blocked

@@ -34,7 +34,6 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Gate, Session
-    from pyredis.protocol.pipelines import Columns
     from pyredis.protocol.specs.registry import Entry
 
 _AT_EXEC: Final = (
@@ -92,7 +91,6 @@ class AclEnforcer:
         self.log = AclLog()
         self._files: Files | None = None
         engine.on_connect.append(self.reset_session)
-        engine.bulk_gates[self.permitted] = self._permits_all
         engine.tracking.may_read = self.may_read
         engine.config.subscribe(("requirepass",), self._apply_password)
         if engine.config.requirepass:
@@ -182,10 +180,6 @@ class AclEnforcer:
         session.last_command = entry
         context = "toplevel" if session.multi is None else "multi"
         return Error(b"NOPERM " + self._log_denial(session, denial, entry, argv, context))
-
-    def _permits_all(self, session: Session, entry: Entry, columns: Columns) -> bool:
-        """The bulk form of ``permitted``."""
-        return session.user is None or self._user(session.user).allows_all(entry, columns)
 
     def refusal_at_exec(self, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
         """Recheck a queued request at EXEC. If it is now denied, log that and return the error."""

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.acl.rules import (
@@ -33,7 +32,6 @@ from pyredis.protocol.quoting import split_args
 from pyredis.protocol.specs.keys import FIRST
 
 if TYPE_CHECKING:
-    from pyredis.protocol.pipelines import Columns
     from pyredis.protocol.specs.registry import Entry
 
 _HASH: Final = re.compile(rb"[0-9a-f]{64}\Z")
@@ -212,19 +210,6 @@ class User:
         tests = None if True in found else [each for each in found if not isinstance(each, bool)]
         self._tests[entry.spec.name] = tests
         return tests
-
-    def allows_all(self, entry: Entry, columns: Columns) -> bool:
-        """Return True only if every request of a uniform pipeline is allowed."""
-        name, position = entry.spec.name, entry.key_position
-        tests = self._tests[name] if name in self._tests else self._tests_for(entry)
-        if tests is None:
-            return True
-        if isinstance(position, slice):
-            keys = columns[1] if position is FIRST else list(chain(*columns[position]))
-            for matches in tests:
-                if all(map(matches, keys)):
-                    return True
-        return False
 
     def denies(self, entry: Entry, argv: list[bytes], db: int | None) -> Denial | None:
         """Return why a request with a valid number of arguments is denied, or None if allowed.

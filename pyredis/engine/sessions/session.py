@@ -305,4 +305,3 @@ class Session:
 _STATE_BYTES: Final = instance_size(Session) + instance_size(RequestReader) + _LIST_BYTES
 
 Gate = Callable[..., Any]
-BulkGate = Callable[[Session, "Entry", list[list[bytes]]], bool]

@@ -33,12 +33,6 @@ from pyredis.protocol.specs.releases import NEWEST
 from pyredis.protocol.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
-BulkHandler = Callable[[Any, list[list[bytes]]], list[Any] | None]
-"""A bulk handler for a pipeline of one command. It takes a context and the arguments by position.
-
-It returns all replies, provided that every request succeeds, none sets ``work_pending``, and every
-write changes data. Otherwise it does nothing and returns None.
-"""
 
 _ARITY_MAX: Final = (1 << 30) - 1  # CPython compares larger integers more slowly
 # The commands in a replication stream that are not writes.
@@ -105,7 +99,6 @@ class Spec:
     replaced_by: str = ""
     deprecated_since: str = ""
     secrets: Secrets | None = None
-    bulk: BulkHandler | None = None
 
     @property
     def summary(self) -> str:
@@ -168,7 +161,6 @@ class CommandGroup:
         internal: bool = False,
         group: str | None = None,
         secrets: Secrets | None = None,
-        bulk: BulkHandler | None = None,
     ) -> Callable[[Handler], Handler]:
         """Return a decorator that records a ``Spec`` for a handler.
 
@@ -196,7 +188,6 @@ class CommandGroup:
                 replaced_by=deprecated,
                 deprecated_since=deprecated_since,
                 secrets=secrets,
-                bulk=bulk,
             )
             self.specs.append(spec)
             return handler
@@ -209,10 +200,7 @@ class Entry:
     """One command in one server's table: its spec, its handler and its statistics.
 
     ``latency`` is a histogram of calls by the bit length of their duration in nanoseconds. Its sum
-    is the number of calls, and it gives percentiles to within a factor of two. ``constant_time``
-    commands never block and cost about the same for any data. These are the commands with Redis'
-    *fast* flag, with a few exceptions, plus the forms of SET, which lack the flag only because they
-    may free large old values.
+    is the number of calls, and it gives percentiles to within a factor of two.
     """
 
     spec: Spec
@@ -223,7 +211,6 @@ class Entry:
     write: bool
     reads_keys: bool  # client tracking remembers its keys
     key_position: KeyPosition
-    constant_time: bool
     is_queued: bool  # inside MULTI; other commands run at once, or are refused
     latency: list[int]
     duration_ns: int = 0
@@ -255,17 +242,9 @@ NOT_QUEUED: Final = frozenset("EXEC DISCARD MULTI WATCH QUIT RESET".split())
 """The commands that run at once inside MULTI."""
 LATENCY_BUCKETS: Final = 65
 _NO_CALLS: Final = [0] * LATENCY_BUCKETS
-# PUBLISH tries every pattern, and a vector can have 65,536 dimensions.
-_SOMETIMES_SLOW: Final = ("LOLWUT", "PUBLISH", "SPUBLISH", "VEMB", "VLINKS")
 _SELF_AFFECTING: Final = ("CLIENT REPLY", "CONFIG SET", "HOTKEYS START")
 """The subcommands that can change how their own call is answered or observed."""
 _SPELLINGS_MAX: Final = 2048  # a name of n letters has 2**n of them
-_STORES: Final = ("SET", "SETEX", "PSETEX", "MSET")
-
-
-def _is_constant_time(spec: Spec) -> bool:
-    fast = "fast" in spec.flags and "blocking" not in spec.flags
-    return (fast and spec.name not in _SOMETIMES_SLOW) or spec.name in _STORES
 
 
 class _Template:
@@ -274,7 +253,6 @@ class _Template:
     __slots__ = (
         "arity_max",
         "arity_min",
-        "constant_time",
         "key_position",
         "reads_keys",
         "spec",
@@ -290,7 +268,6 @@ class _Template:
         self.write = "write" in spec.flags
         self.reads_keys = "readonly" in spec.flags and "scripting" not in spec.categories
         self.key_position = key_position(spec)
-        self.constant_time = _is_constant_time(spec)
 
     def entry(self) -> Entry:
         return Entry(
@@ -302,7 +279,6 @@ class _Template:
             self.write,
             self.reads_keys,
             self.key_position,
-            self.constant_time,
             self.spec.name not in NOT_QUEUED and "no_multi" not in self.spec.flags,
             [0] * LATENCY_BUCKETS,
         )

@@ -464,4 +464,3 @@ def test_compiled_rights_agree_with_the_rules(rules: list[str], keys: list[str])
             assert entry is not None
             denial = who.copy(False).examine(entry, argv, 0)
             assert who.denies(entry, argv, 0) == denial, argv
-            assert denial is None or not who.allows_all(entry, [[word] for word in argv]), argv
