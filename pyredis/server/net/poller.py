@@ -5,18 +5,12 @@ sockets. When it becomes readable, the server handles the ready sockets as one b
 executes all requests, then writes all replies, as Redis' event loop does. This also avoids the
 loop's per-socket overhead, which is a fifth of the cost of a small pipelined request.
 
-Three measures keep tail latency low under load:
+Two measures keep tail latency low under load:
 
 - Input is edge-triggered, so clients are served in the order of their requests. A caller that may
   have left input unread must call ``rearm``.
 - Batches are small, unless the server reports that its clients share a per-batch cost. A request
   that just misses a batch waits for that whole batch, and then for its own.
-- After a batch of several clients, more input is likely to arrive at once. The poller therefore
-  busy-polls for some microseconds before sleeping, and returns to the loop after a millisecond.
-
-A single client that sends its next request at once gains from busy-polling too, because waking the
-server up takes longer than the request. For a slower client it would only waste CPU time, so each
-poll that finds nothing doubles the number of batches after which it is tried again.
 
 Without epoll, each socket is registered with the event loop, and the ready ones are collected until
 its next iteration.
@@ -27,7 +21,6 @@ from __future__ import annotations
 import asyncio
 import select
 from collections.abc import Callable
-from time import monotonic_ns
 from typing import Final, Protocol
 
 from pyredis.base.system.sockets import ready_now
@@ -43,10 +36,6 @@ OnReady = Callable[[Ready], bool]
 
 SMALL_BATCH: Final = 24
 _LARGE_BATCH: Final = 1024
-_BUSY_POLL_NS: Final = 30_000
-_SINGLE_POLL_NS: Final = 100_000  # for a Python client to wake up and send its next request
-_SKIPS_MAX: Final = 255
-_BUSY_LOOP_MAX_NS: Final = 1_000_000
 
 
 class Poller(Protocol):
@@ -83,38 +72,18 @@ class EpollPoller:
         self._masks: dict[int, int] = {}  # by descriptor
         self._batch: Ready = []
         self._size = SMALL_BATCH
-        self._skips = 0  # batches of a single client that are still to end without busy-polling
-        self._backoff = 0  # what that number was last set to
         loop.add_reader(self._epoll.fileno(), self._wake)
 
     def _wake(self) -> None:
-        poll = self._epoll.poll
-        ready = poll(0, self._size)
-        end_ns = monotonic_ns() + _BUSY_LOOP_MAX_NS
-        is_busy = len(ready) > 1
-        while ready:
-            is_single = not is_busy and ready == self._batch  # the same client as the last time
-            self._batch = ready
-            try:
-                self._size = _LARGE_BATCH if self._on_ready(ready) else SMALL_BATCH
-            except Exception:
-                self._repeat(ready)
-                raise
-            if not (is_busy or is_single):
-                return
-            if is_single and self._skips:
-                self._skips -= 1
-                return
-            now_ns = monotonic_ns()
-            if now_ns >= end_ns or self._epoll.closed:
-                return
-            stop_ns = now_ns + (_SINGLE_POLL_NS if is_single else _BUSY_POLL_NS)
-            while not (ready := poll(0, self._size)) and monotonic_ns() < stop_ns:
-                pass
-            if is_single and ready:
-                self._backoff //= 2
-            elif is_single:
-                self._skips = self._backoff = min(2 * self._backoff + 1, _SKIPS_MAX)
+        """Serve one batch. If more sockets are ready, the event loop calls this again."""
+        self._batch = ready = self._epoll.poll(0, self._size)
+        if not ready:
+            return
+        try:
+            self._size = _LARGE_BATCH if self._on_ready(ready) else SMALL_BATCH
+        except Exception:
+            self._repeat(ready)
+            raise
 
     def add(self, fd: int) -> None:
         """Start watching a descriptor for input."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import select
 import signal
 import socket
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import pytest
 
@@ -75,26 +75,25 @@ def test_batches_are_in_the_order_of_arrival(
     assert list(map(len, batches)) == [SMALL_BATCH * size for size in sizes]
 
 
-@pytest.mark.pure
-def test_busy_polling_for_a_slow_client_backs_off(
-    sockets: list[tuple[socket.socket, ...]], monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("clients", [1, 3])
+def test_each_batch_costs_one_poll(
+    sockets: list[tuple[socket.socket, ...]], monkeypatch: pytest.MonkeyPatch, clients: int
 ) -> None:
-    clock = itertools.count(step=10_000)
-    monkeypatch.setattr("pyredis.server.net.poller.monotonic_ns", clock.__next__)
-    ours, theirs = sockets[0]
-    polled = []
+    """Between requests the server sleeps in the event loop, however soon the next one comes."""
+    epoll = Mock(wraps=select.epoll(), closed=False)
+    monkeypatch.setattr(select, "epoll", lambda: epoll)
+    used = sockets[:clients]
     with contextlib.closing(asyncio.new_event_loop()) as loop:
-        poller = EpollPoller(loop, lambda ready: not ours.recv(1))
-        poller.add(ours.fileno())
-        for request in range(40):
-            theirs.send(b"x")
-            before_ns = next(clock)
+        poller = EpollPoller(loop, lambda ready: not all(ours.recv(1) for ours, _ in used))
+        for ours, _ in used:
+            poller.add(ours.fileno())
+        for _ in range(10):
+            for _, theirs in used:
+                theirs.send(b"x")
             loop.call_soon(loop.stop)
             loop.run_forever()
-            if next(clock) - before_ns > 50_000:
-                polled.append(request)
         poller.close()
-    assert polled == [1, 3, 7, 15, 31]
+    assert epoll.poll.call_count == 10
 
 
 def test_a_long_value_is_read_at_once_and_short_requests_are_not(
