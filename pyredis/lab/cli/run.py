@@ -28,7 +28,6 @@ from pyredis.lab.cli.files import (
 )
 from pyredis.lab.cli.traces import print_record
 from pyredis.lab.display import status_line, track
-from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.render import show_time
@@ -145,7 +144,7 @@ def _run_scenario(options: argparse.Namespace) -> int:
     )
     story: Story | None = None
     if options.real:
-        outcome, story = _run_real(options, scenario, runner.kind, trace, programs)
+        outcome, story = _run_real(options, scenario, trace, programs)
     elif not saves_story and (options.json or options.quiet):
         outcome = runner.run(scenario, options.seed, trace)
     else:
@@ -199,7 +198,6 @@ def _parse_programs(options: list[str], scenario: Scenario) -> dict[str, list[st
 def _run_real(
     options: argparse.Namespace,
     scenario: Scenario,
-    kind: DeploymentKind,
     trace: Trace,
     programs: dict[str, list[str]],
 ) -> tuple[Outcome, Story | None]:
@@ -217,7 +215,7 @@ def _run_real(
     patience_s = _PATIENCE_S if options.patience is None else options.patience
     try:
         with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
-            setup = Setup(kind, programs, options.keep, patience_s, on_progress)
+            setup = Setup(programs, options.keep, patience_s, on_progress)
             if options.story or options.html:
                 return record_real(scenario, options.seed, setup, trace)
             return run_real(scenario, options.seed, setup, trace), None

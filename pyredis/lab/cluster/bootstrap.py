@@ -7,29 +7,36 @@ is its primary. Any other node is alone until a CLUSTER MEET introduces it.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from pyredis.config.kinds import encode
 from pyredis.lab.cluster.process import NODES_CONF
-from pyredis.lab.nodes.server import PORT
+from pyredis.lab.world.world import World
 from pyredis.protocol.nodes import InitialNode, nodes_conf
 
 if TYPE_CHECKING:
     from pyredis.lab.cluster.process import SimClusterNode
-    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.simulation import Simulation
 
 
 def initial_nodes_conf(
-    run: Simulation | RealRun, node: str, port: int, with_shard_ids: bool = True
+    shards: Sequence[Sequence[str]],
+    node: str,
+    seed: int,
+    address: Callable[[str], str],
+    with_shard_ids: bool = True,
 ) -> str:
-    """Return a node's initial ``nodes.conf``; empty if it is not in the initial cluster."""
+    """Return a node's initial ``nodes.conf``; empty if it is not in the initial cluster.
+
+    ``address`` returns a node's ``IP port``. The seed decides the IDs of the nodes.
+    """
 
     def place(name: str) -> InitialNode:
-        node_id = f"{run.world.stream(f'id {name}').getrandbits(160):040x}"
-        return InitialNode(node_id, run.network.host(name).address, port)
+        ip, port = address(name).split()
+        node_id = World(seed).stream(f"id {name}").getrandbits(160)
+        return InitialNode(f"{node_id:040x}", ip, int(port))
 
-    shards = run.scenario.shards
     if not any(node in shard for shard in shards):
         return ""
     return nodes_conf(
@@ -39,5 +46,5 @@ def initial_nodes_conf(
 
 def install(run: Simulation, node: SimClusterNode) -> None:
     """Put a ``nodes.conf`` on a node's disk, if it is in the initial cluster."""
-    if text := initial_nodes_conf(run, node.name, PORT):
+    if text := initial_nodes_conf(run.scenario.shards, node.name, run.world.seed, run.ip_and_port):
         node.files.install(NODES_CONF, encode(text))

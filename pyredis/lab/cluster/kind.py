@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.lab.cluster import bootstrap, operator, real
+from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.campaign import random_scenario
 from pyredis.lab.cluster.checks import ClusterChecks
 from pyredis.lab.cluster.client import SimClusterClient
@@ -15,10 +15,8 @@ from pyredis.lab.cluster.safeguards import SAFEGUARDS
 from pyredis.lab.run.kinds import DeploymentKind
 
 if TYPE_CHECKING:
-    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario
-    from pyredis.lab.scenario.procedure import Procedure
 
 
 class SimClusterKind(DeploymentKind):
@@ -48,14 +46,6 @@ class SimClusterKind(DeploymentKind):
         """Start an administrative procedure of a scenario, such as ``reshard``."""
         assert isinstance(run.kind_checks, ClusterChecks)
         operator.perform(run, run.kind_checks.liveness, words)
-
-    def plan_real(self, run: RealRun, words: tuple[str, ...]) -> Procedure:
-        """Return the procedure for such an action on real processes."""
-        return real.plan(run, words)
-
-    def initial_files(self, run: RealRun, name: str) -> dict[str, str]:
-        """Return the initial files of a real node, by name: its ``nodes.conf``, if any."""
-        return real.initial_files(run, name)
 
     def random_scenario(self, seed: int) -> Scenario:
         """Return the random scenario for a seed."""

@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING, Final, cast
 from pyredis.cluster.model.slots import ALL, members, parse, ranges
 from pyredis.lab.cluster import resharding
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext, send_to_all
-from pyredis.lab.nodes.server import PORT
 from pyredis.lab.scenario.procedure import WAIT, Procedure, ProcedureError
 
 if TYPE_CHECKING:
@@ -61,7 +60,7 @@ def _add_node(context: OperatorContext, name: str) -> Procedure:
     view = context.view(name)
     if len(view.known) > 1:
         raise ProcedureError(f"{name} already knows other nodes")
-    yield name, f"CLUSTER MEET {context.address(others[0])}"
+    yield name, f"CLUSTER MEET {context.run.ip_and_port(others[0])}"
     for _ in range(_JOIN_WAITS):
         yield WAIT
         views = context.members()
@@ -182,7 +181,7 @@ def _cover(views: dict[str, NodeView], uncovered: int) -> Procedure:
 
 def perform(run: Simulation, liveness: ClusterLiveness, words: tuple[str, ...]) -> None:
     """Start the procedure for an action, once the earlier ones for its slots have ended."""
-    context = OperatorContext(run, PORT, partial(_views, run), liveness.is_settled)
+    context = OperatorContext(run, partial(_views, run), liveness.is_settled)
     on_end = liveness.on_repaired if words == ("repair",) else None
     run.operator.perform(words, plan(context, words), _slots_of(words), on_end)
 

@@ -7,13 +7,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
+from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.procedure import Procedure, ProcedureError
 
-if TYPE_CHECKING:
-    from pyredis.lab.real.run import RealRun
-    from pyredis.lab.run.simulation import Simulation
+
+class OperatedRun(Protocol):
+    """What the procedures need from a simulated or real run."""
+
+    scenario: Scenario
+
+    def is_up(self, node: str) -> bool:
+        """Return whether a node's process exists, running or paused."""
+
+    def ip_and_port(self, name: str) -> str:
+        """Return a node's ``IP port``, for use as two arguments of a command."""
+
+    def remark(self, text: str) -> None:
+        """Add a remark for the user to the run's result."""
 
 
 class NodeView(NamedTuple):
@@ -33,8 +45,7 @@ class NodeView(NamedTuple):
 class OperatorContext(NamedTuple):
     """The environment of an operator procedure: a simulated or real run, and its nodes' views."""
 
-    run: Simulation | RealRun
-    port: int  # of all nodes
+    run: OperatedRun
     views: Callable[[], dict[str, NodeView]]  # of the nodes that run, by name
     is_settled: Callable[[], bool]  # whether the liveness checks have passed since the last fault
 
@@ -61,10 +72,6 @@ class OperatorContext(NamedTuple):
             if other.id == (view.primary_id or view.id):
                 return primary
         raise ProcedureError(f"the shard of {name} has no running primary")
-
-    def address(self, name: str) -> str:
-        """Return a node's ``host port``, for use as two arguments of a command."""
-        return f"{self.run.network.host(name).address} {self.port}"
 
 
 def send_to_all(names: Collection[str], command: str) -> Procedure:

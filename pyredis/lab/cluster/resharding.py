@@ -78,7 +78,7 @@ def _move_keys(
     context: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
 ) -> Procedure:
     """Move all keys of a slot. Without ``replaces``, conflicting values raise ProcedureError."""
-    migrate = f'MIGRATE {context.address(target)} "" 0 1000'
+    migrate = f'MIGRATE {context.run.ip_and_port(target)} "" 0 1000'
     while keys := (yield from _keys(source, slot, _KEYS_AT_ONCE)):
         names = " ".join(keys)
         if not replaces:

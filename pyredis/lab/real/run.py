@@ -25,12 +25,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Protocol, cast
+from typing import Any, Final, cast
 
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.clients.counters import client_count
+from pyredis.lab.real import cluster
 from pyredis.lab.real.addresses import HOSTS_MAX, PORT, RealAddresses
 from pyredis.lab.real.ledgers import lost_writes
 from pyredis.lab.real.network import RealNetwork
@@ -45,6 +46,7 @@ from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure,
 from pyredis.lab.scenario.render import render, show_action, show_expectation
 from pyredis.lab.scenario.shards import disagreement
 from pyredis.lab.scenario.switch import switch
+from pyredis.lab.simulator import KINDS
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
 from pyredis.lab.world.world import US_PER_S, World
@@ -84,23 +86,10 @@ class SimulationOnlyError(Exception):
     """The scenario needs a feature that only the simulator has."""
 
 
-class RealKind(Protocol):
-    """What a run on real processes needs from the kind of deployment (``lab/run/kinds.py``)."""
-
-    client: type[SimClient]
-
-    def plan_real(self, run: RealRun, words: tuple[str, ...]) -> Procedure:
-        """Return the procedure for an action of a cluster's operator, such as ``reshard``."""
-
-    def initial_files(self, run: RealRun, name: str) -> dict[str, str]:
-        """Return a server's initial files other than its configuration file, as text by name."""
-
-
 @dataclass(frozen=True, slots=True)
 class Setup:
     """The options for running a scenario on real processes."""
 
-    kind: RealKind | None = None  # not needed for plain replication
     programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # by host name
     keep: Path | None = None  # the directory in which to keep the servers' files
     patience_s: float = 0.0
@@ -174,6 +163,7 @@ class RealRun(Servers):
         super().__init__(scenario, RealNetwork(loop, addresses, seed, self._note))
         self.world = RealWorld(loop, seed)
         self.setup = setup
+        self.seed = seed
         self._trace = trace
         self._outcome = Outcome(seed, scenario)
         self.clients: list[SimClient] = []
@@ -245,8 +235,7 @@ class RealRun(Servers):
             self._start_together(scenario.sentinels)
 
     def _install(self, name: str, is_first: bool) -> None:
-        kind = self.setup.kind
-        files = kind.initial_files(self, name) if kind is not None and is_first else {}
+        files = cluster.initial_files(self, name) if is_first else {}
         self.processes[name].install({CONFIG_FILE: self.configuration(name), **files})
 
     def _start_together(self, names: Sequence[str]) -> bool:
@@ -272,12 +261,12 @@ class RealRun(Servers):
 
     def _start_clients(self) -> None:
         kind, world, network = (
-            self.setup.kind,
+            KINDS[self.scenario.kind],
             cast(World, self.world),
             cast(SimNetwork, self.network),
         )
         for load in self.scenario.loads:
-            make = kind.client if kind is not None and load.uses_discovery else SimClient
+            make = kind.client if load.uses_discovery else SimClient
             self.clients.append(make(world, network, self._trace, load, PORT, self))
 
     # Time
@@ -398,16 +387,16 @@ class RealRun(Servers):
         elif verb == "network":
             network.settings.set(args)
         elif verb == "switch":
-            procedure = switch(self, self.scenario.kind, args[0], self._ip_and_port)
+            procedure = switch(self, self.scenario.kind, args[0], self.ip_and_port)
             self._operations.append(self._perform((verb, *args), procedure))
         elif verb in OPERATIONS:
-            assert self.setup.kind is not None
-            procedure = self.setup.kind.plan_real(self, (verb, *args))
+            procedure = cluster.plan(self, (verb, *args))
             self._operations.append(self._perform((verb, *args), procedure))
         else:
             self._apply_to_server(verb, args[0])
 
-    def _ip_and_port(self, name: str) -> str:
+    def ip_and_port(self, name: str) -> str:
+        """Return a node's ``IP port``, for use as two arguments of a command."""
         return f"{self.network.host(name).address} {PORT}"
 
     def _perform(self, words: tuple[str, ...], procedure: Procedure) -> Iterator[None]:

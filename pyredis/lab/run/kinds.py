@@ -18,11 +18,9 @@ from pyredis.lab.run.campaign import random_scenario
 if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.lab.nodes.node import SimNode
-    from pyredis.lab.real.run import RealRun
     from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario
-    from pyredis.lab.scenario.procedure import Procedure
 
 
 class Checks(Protocol):
@@ -55,8 +53,6 @@ class DeploymentKind:
     def check_config(self, config: Config) -> None:
         """Validate the directives that only this kind knows. Raises LineError."""
 
-    # In the simulator
-
     def make_node(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
     ) -> SimDataNode:
@@ -80,16 +76,6 @@ class DeploymentKind:
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Start an operator procedure such as ``reshard``. Only cluster scenarios have these."""
         raise NotImplementedError
-
-    # On real processes
-
-    def plan_real(self, run: RealRun, words: tuple[str, ...]) -> Procedure:
-        """Return the procedure for an action such as ``reshard``; see ``operate``."""
-        raise NotImplementedError
-
-    def initial_files(self, run: RealRun, name: str) -> dict[str, str]:
-        """Return a server's initial files other than its configuration file, as text by name."""
-        return {}
 
 
 REPLICATION: Final = DeploymentKind()

@@ -342,7 +342,7 @@ class Simulation:
         elif verb == "network":
             self.network.settings.set(args)
         elif verb == "switch":
-            procedure = switch(self, self.scenario.kind, args[0], self._ip_and_port)
+            procedure = switch(self, self.scenario.kind, args[0], self.ip_and_port)
             self.operator.perform((verb, *args), procedure)
         elif verb in OPERATIONS:
             self._kind.operate(self, (verb, *args))
@@ -450,11 +450,12 @@ class Simulation:
         if word not in self.nodes:
             return word
         if by_address and not self.scenario.sentinels:
-            return self._ip_and_port(word)
+            return self.ip_and_port(word)
         return f"{word} {PORT}"
 
-    def _ip_and_port(self, name: str) -> str:
-        return f"{self.nodes[name].host.address} {PORT}"
+    def ip_and_port(self, name: str) -> str:
+        """Return a data node's ``IP port``, for use as two arguments of a command."""
+        return f"{self.network.host(name).address} {PORT}"
 
     def resolve(self, text: str) -> str:
         """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""

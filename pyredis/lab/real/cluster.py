@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
-from pyredis.lab.real.addresses import PORT
 from pyredis.lab.scenario.procedure import Procedure
 from pyredis.protocol.client.replies import Failure, text
 from pyredis.protocol.nodes import read_line
@@ -24,13 +23,15 @@ if TYPE_CHECKING:
 def initial_files(run: RealRun, name: str) -> dict[str, str]:
     """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
     is_pyredis = name not in run.setup.programs  # Redis 7.0 takes a shard ID for a host name
-    content = bootstrap.initial_nodes_conf(run, name, PORT, with_shard_ids=is_pyredis)
+    content = bootstrap.initial_nodes_conf(
+        run.scenario.shards, name, run.seed, run.ip_and_port, is_pyredis
+    )
     return {"nodes.conf": content} if content else {}
 
 
 def plan(run: RealRun, words: tuple[str, ...]) -> Procedure:
     """Return the operator's procedure for a scenario step."""
-    return operator.plan(OperatorContext(run, PORT, partial(_views, run), lambda: True), words)
+    return operator.plan(OperatorContext(run, partial(_views, run), lambda: True), words)
 
 
 def _views(run: RealRun) -> dict[str, NodeView]:
