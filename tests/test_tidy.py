@@ -38,7 +38,7 @@ SHELL = {
 }
 SHELL_FOLDERS = tuple(
     f"pyredis/{folder}/"
-    for folder in """base/system server/net server/process lab/cli lab/live lab/real
+    for folder in """base/system server/net server/process lab/cli lab/real
         local testing caching tools""".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
@@ -63,7 +63,8 @@ PLATFORM_SPECIFIC = (
     "pyredis/base/system/",
     "pyredis/server/process/children.py",  # used only if ``system.CAN_FORK``
     "pyredis/server/net/poller.py",  # has a portable poller beside the one for epoll
-    "pyredis/lab/real/",  # refuses to run unless ``system.IS_LINUX``
+    "pyredis/lab/real/processes.py",  # these two are used only if ``system.IS_LINUX``
+    "pyredis/lab/real/run.py",
 )
 
 

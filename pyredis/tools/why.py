@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple
 
-from pyredis.lab.live.hub import Directory
+from pyredis.lab.real.hub import Directory
 from pyredis.local import GROUP_NAME
 from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
 from pyredis.tools.cluster.views import read_view

@@ -25,10 +25,10 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.cli import main
 from pyredis.lab.clients.client import Load
-from pyredis.lab.live import probe
-from pyredis.lab.live.hub import HUB_VARIABLE, Directory, Hub, Report, Routes, probed
-from pyredis.lab.live.links import BLOCKED, FaultyLinks
-from pyredis.lab.live.recorder import LiveRecorder
+from pyredis.lab.real import probe
+from pyredis.lab.real.hub import HUB_VARIABLE, Directory, Hub, Report, Routes, probed
+from pyredis.lab.real.links import BLOCKED, FaultyLinks
+from pyredis.lab.real.recorder import LiveRecorder
 from pyredis.lab.story import format as story_format
 from pyredis.lab.story.summary import causes, states_at
 

@@ -205,8 +205,8 @@ def _run_real(
 
     Raises LabError if they cannot run it.
     """
-    from pyredis.lab.live.real_run import record_real
     from pyredis.lab.real.run import Setup, SimulationOnlyError, run_real
+    from pyredis.lab.real.story import record_real
     from pyredis.local import StartError
 
     for name in scenario.servers if options.keep else ():

@@ -1,7 +1,7 @@
 """``pyredis up``: starts a whole deployment on this host, shows it live and injects failures.
 
 A *group* is everything that one command starts. Its *nodes* are processes: data servers and
-Sentinels. ``pyredis.lab.live`` observes them, and partitions their links.
+Sentinels. ``pyredis.lab.real`` observes them, and partitions their links.
 
     layout.py      the addresses of the nodes; ``pyredis.local`` configures and runs them
     watch.py       polls the nodes, and subscribes to Sentinel events

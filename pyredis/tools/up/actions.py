@@ -16,8 +16,8 @@ from contextlib import suppress
 from typing import Final
 
 from pyredis.lab.clients.client import Load
-from pyredis.lab.live.hub import Routes
-from pyredis.lab.live.links import BLOCKED
+from pyredis.lab.real.hub import Routes
+from pyredis.lab.real.links import BLOCKED
 from pyredis.lab.scenario.actions import parse_actions
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.procedure import WAIT_MS, RunningProcedure

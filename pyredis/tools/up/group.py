@@ -15,9 +15,9 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.lab.live.hub import Directory, Hub, Report, Routes, probed
-from pyredis.lab.live.links import BLOCKED
-from pyredis.lab.live.recorder import LiveRecorder
+from pyredis.lab.real.hub import Directory, Hub, Report, Routes, probed
+from pyredis.lab.real.links import BLOCKED
+from pyredis.lab.real.recorder import LiveRecorder
 from pyredis.lab.story.wording import counted, duration
 from pyredis.local import Member, Node, State
 from pyredis.tools.console import ToolError

@@ -17,7 +17,7 @@ from typing import Final
 
 from pyredis.cluster.model.slots import tag_of
 from pyredis.lab.clients.client import Load
-from pyredis.lab.live.hub import Hub
+from pyredis.lab.real.hub import Hub
 from pyredis.local import GROUP_NAME, Node
 from pyredis.protocol.client.blocking import Client, ClientError, TransportError
 from pyredis.protocol.client.replies import Failure

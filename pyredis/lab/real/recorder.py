@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from pyredis.lab.clients.client import Load
-    from pyredis.lab.live.hub import Report
+    from pyredis.lab.real.hub import Report
     from pyredis.lab.story.decisions import DecisionRecord
     from pyredis.lab.story.format import Event, Loss, Outage, Story, Writes
     from pyredis.lab.story.views import Answer

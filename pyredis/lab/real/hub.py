@@ -72,7 +72,7 @@ class Routes(dict[tuple[str, str], float]):
 def probed(name: str, is_sentinel: bool) -> tuple[str, ...]:
     """Return the program that runs pyredis with a probe. It needs the hub's ``environment``."""
     mode = ("--sentinel",) if is_sentinel else ()
-    return (sys.executable, "-m", "pyredis.lab.live.probe", name, *mode)
+    return (sys.executable, "-m", "pyredis.lab.real.probe", name, *mode)
 
 
 class Hub:

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.live.hub import Directory, Hub, Report, probed
-from pyredis.lab.live.recorder import LiveRecorder
 from pyredis.lab.real.addresses import PORT
+from pyredis.lab.real.hub import Directory, Hub, Report, probed
+from pyredis.lab.real.recorder import LiveRecorder
 from pyredis.lab.real.run import RealRun, Setup, run_real
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.story.recorder import Recording, finished_story

@@ -1,4 +1,4 @@
-"""The entry point of an observed node: ``python -m pyredis.lab.live.probe NAME CONFIG_FILE``.
+"""The entry point of an observed node: ``python -m pyredis.lab.real.probe NAME CONFIG_FILE``.
 
 It runs the unchanged server, with a probe that is connected to the hub (``hub.py``). Both sides
 send lines of JSON. The probe sends reports: each decision, each change of the node's state, and
@@ -24,8 +24,8 @@ from pyredis.base.system.console import ignore_locale
 from pyredis.cluster.server.process import ClusterServer
 from pyredis.config.config import Config
 from pyredis.engine.state_machine_component import StateMachineComponent
-from pyredis.lab.live.hub import HUB_VARIABLE, Directory, Routes
-from pyredis.lab.live.links import FaultyLinks
+from pyredis.lab.real.hub import HUB_VARIABLE, Directory, Routes
+from pyredis.lab.real.links import FaultyLinks
 from pyredis.lab.story import views
 from pyredis.lab.story.decisions import to_record
 from pyredis.sentinel.server.process import SentinelProcess
