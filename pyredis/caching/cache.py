@@ -1,9 +1,12 @@
 """``Cache`` and ``AsyncCache``: the blocking and the asyncio interface to ``logic.py``."""
 
-from typing import Any, Self
+from collections.abc import Awaitable, Callable
+from typing import Any, Self, TypeVar, cast, overload
 
 from pyredis.caching.logic import Loader, Logic, Writer
 from pyredis.caching.steps import TaskDriver, ThreadDriver
+
+T = TypeVar("T")
 
 
 class Cache(Logic[ThreadDriver]):
@@ -12,13 +15,14 @@ class Cache(Logic[ThreadDriver]):
     _new_driver = ThreadDriver
     _is_async = False
 
-    def get(self, key: str, loader: Loader, **options: float) -> Any:
+    def get(self, key: str, loader: Callable[[], T], **options: float) -> T:
         """Return a key's value. On a miss, one caller runs ``loader()`` while the others wait.
 
-        The result is always a deserialized copy. Works without Redis. Raises what the loader
-        raises, OverloadError, or SerializationError.
+        The result is always a deserialized copy, so it has the loader's type only if the serializer
+        preserves that type: JSON turns a tuple into a list. Works without Redis. Raises what the
+        loader raises, OverloadError, or SerializationError.
         """
-        return self._driver.run(self._get(key, loader, options))
+        return cast("T", self._driver.run(self._get(key, loader, options)))
 
     def set(self, key: str, value: Any, **options: float) -> bool:
         """Cache a value. Return False if Redis did not confirm; the key is then deleted later."""
@@ -66,6 +70,12 @@ class AsyncCache(Logic[TaskDriver]):
 
     _new_driver = TaskDriver
     _is_async = True
+
+    @overload
+    async def get(self, key: str, loader: Callable[[], Awaitable[T]], **options: float) -> T: ...
+
+    @overload
+    async def get(self, key: str, loader: Callable[[], T], **options: float) -> T: ...
 
     async def get(self, key: str, loader: Loader, **options: float) -> Any:
         """See ``Cache.get``. If the loading caller is cancelled, a waiting one takes over."""

@@ -39,7 +39,7 @@ class _Request:
     key: bytes
     loader: Loader
     policy: Policy
-    started: float = dataclasses.field(default_factory=time.monotonic)
+    started: float
     token: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
     fallback: bytes | None = None  # the value for stale-if-error
 
@@ -120,14 +120,14 @@ class Logic(Generic[D]):
     def _get(self, key: str, loader: Loader, options: dict[str, float]) -> Steps[Any]:
         if not callable(loader):
             raise TypeError(f"A loader must be callable, not {type(loader).__name__}.")
-        request = _Request(self._key(key), loader, self._policy(options))
+        request = _Request(self._key(key), loader, self._policy(options), time.monotonic())
         data = yield from self._fetch(request)
         try:
             return self._decode(data)
         except SerializationError:  # for example, stored by another version of the program
             yield from self._change(request.key, scripts.DELETE)
-            data = yield from self._fetch(_Request(request.key, loader, request.policy))
-            return self._decode(data)
+            request = _Request(request.key, loader, request.policy, time.monotonic())
+            return self._decode((yield from self._fetch(request)))
 
     def _fetch(self, request: _Request) -> Steps[bytes]:
         if (data := self._tier.get(request.key)) is not None:

@@ -1,4 +1,4 @@
-"""Runs each test with ``Cache`` and with ``AsyncCache``."""
+"""Runs each test with ``Cache`` and with ``AsyncCache``, and stops the clocks."""
 
 import asyncio
 import threading
@@ -7,7 +7,24 @@ from functools import partial
 
 import pytest
 
-from pyredis.caching import AsyncCache, Cache
+from pyredis.caching import AsyncCache, Cache, backend, logic, policy, tier
+from tests.caching.doubles import NOW_MS, Clock
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """The monotonic clock of the library, which moves only when the test changes ``now``."""
+    clock = Clock()
+    for module in (backend, logic, policy, tier):
+        monkeypatch.setattr(module, "time", clock)
+    return clock
+
+
+@pytest.fixture
+def stopped_server(monkeypatch, request):
+    """A server whose time is ``NOW_MS``, and moves only by ``time.advance``."""
+    monkeypatch.setattr("time.time", lambda: NOW_MS / 1000)
+    return request.getfixturevalue("pyredis_server")
 
 
 class Blocking:

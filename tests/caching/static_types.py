@@ -1,0 +1,32 @@
+"""The types that a caller of ``pyredis.caching`` sees. mypy checks this module; nothing runs it.
+
+mypy reports an ``ignore`` that is not needed, so each one asserts that its line is an error.
+"""
+
+from typing import assert_type
+
+from pyredis.caching import AsyncCache, Cache, cached
+
+
+def blocking(cache: Cache) -> None:
+    @cached(cache)
+    def price(product: str) -> int | None: ...
+
+    assert_type(cache.get("names", lambda: ["tea"]), list[str])
+    assert_type(cache.get("price", lambda: price("tea"), ttl=5), int | None)
+    assert_type(price("tea"), int | None)
+    assert_type(price.key("tea"), str)
+    cache.get("price", price)  # type: ignore[arg-type]
+    price(1)  # type: ignore[arg-type]
+    price.invalidate(1)  # type: ignore[arg-type]
+
+
+async def with_asyncio(cache: AsyncCache) -> None:
+    @cached(cache)
+    async def stock(product: str) -> int:
+        return 7
+
+    assert_type(await cache.get("names", lambda: ["tea"]), list[str])
+    assert_type(await cache.get("stock", lambda: stock("tea")), int)
+    assert_type(await stock("tea"), int)
+    await stock(1)  # type: ignore[arg-type]

@@ -1,0 +1,319 @@
+"""What a cache does at each moment of a call, with stopped clocks and without threads."""
+
+import asyncio
+import contextvars
+import random
+from concurrent.futures import Future
+
+import pytest
+
+from pyredis.caching import (
+    AsyncCache,
+    Cache,
+    OverloadError,
+    SerializationError,
+    UnavailableError,
+    logic,
+    scripts,
+)
+from tests.caching.doubles import ManualDriver
+from tests.caching.test_cache import broken, counter
+from tests.caching.test_edge_cases import after_script
+
+FAILURE = "ERR injected failure"
+
+
+@pytest.fixture
+def server(stopped_server):
+    return stopped_server
+
+
+@pytest.fixture
+def stored(server):
+    return server.client(decode_responses=True)
+
+
+@pytest.fixture
+def manual(server, clock, monkeypatch):
+    """A function that returns a new cache and its ``ManualDriver``."""
+    monkeypatch.setattr(Cache, "_new_driver", lambda: ManualDriver(clock))
+    monkeypatch.setattr(random, "uniform", lambda low, high: (low + high) / 2)
+
+    def new(client=None, **options):
+        cache = Cache(client or server.client(retry=None), **{"jitter": 0, "ttl": 100} | options)
+        return cache, cache._driver
+
+    return new
+
+
+def interrupt(*_):
+    raise KeyboardInterrupt
+
+
+def test_each_call_stores_with_its_own_options(server, new_cache, stored, clock):
+    def load():
+        assert stored.pttl("shop:loaded") == 30_000
+        clock.now += 0.25
+        return "é"
+
+    cache = new_cache(server, namespace="shop", stale_if_error=1)
+    cache.get("loaded", load, ttl=1, lease=3)
+    assert cache.set("set", 1, ttl=2)
+    cache.write_through("through", 2, lambda *_: None, ttl=3)
+    cache.write_behind("behind", 3, ttl=4)
+    entries = {
+        key: (*stored.hmget(key, "value", "cost"), stored.pttl(key)) for key in stored.keys("shop*")
+    }
+    assert entries == {
+        "shop:loaded": ('"\\u00e9"', "250", 2000),
+        "shop:set": ("1", "-1", 3000),
+        "shop:through": ("2", "-1", 4000),
+        "shop:behind": ("3", "-1", 5000),
+    }
+    assert [write for _, write in stored.xrange("{shop}:writes")] == [
+        {"key": "behind", "value": "3"}
+    ]
+
+
+def test_statistics_name_each_outcome(server, manual, caplog):
+    cache, driver = manual(max_misses=2, stale_if_error=9)
+    cache.get("k", counter())
+    server.time.advance(milliseconds=99_999)
+    cache.get("k", broken)
+    assert cache.stats == {"loads": 1, "hits": 1}
+    server.time.advance(milliseconds=1)
+    assert cache.get("k", broken, stale_while_revalidate=1) == 1
+    driver.join()
+    server.time.advance(seconds=1)
+    assert cache.get("k", broken) == 1
+    cache.stats.clear()  # a copy
+    assert cache.stats == {"loads": 2, "hits": 1, "stale_hits": 2, "rejected": 1}
+    assert caplog.messages == [
+        "Cannot refresh 'cache:k': OSError('the database is down')",
+        "Serving a stale value for 'cache:k': "
+        "OverloadError('The limit of 2 misses a second is reached.')",
+    ]
+
+
+def test_stale_value_replaces_an_error_until_the_last_millisecond(server, manual):
+    cache, _ = manual(retry_after=0)
+    cache.set("k", "old", stale_if_error=60)
+    server.time.advance(seconds=104.999)
+    assert cache.get("k", broken, stale_if_error=5) == "old"
+    server.time.advance(milliseconds=1)
+    with pytest.raises(OSError, match="database"):
+        cache.get("k", broken, stale_if_error=5)
+
+
+def test_stale_value_never_hides_an_unserializable_one(server, manual):
+    cache, _ = manual(stale_if_error=60)
+    cache.set("k", "old")
+    server.time.advance(seconds=100)
+    for _ in range(2):
+        with pytest.raises(SerializationError):
+            cache.get("k", set)
+
+
+def test_waiting_caller_polls_with_backoff_until_its_time_is_up(manual, clock):
+    (cache, _), (waiter, driver) = manual(), manual()
+
+    def slow():
+        with pytest.raises(OverloadError, match=r"^No value for 'cache:k' arrived in 0.4 s.$"):
+            waiter.get("k", broken, wait=0.4)
+
+    clock.now = 50
+    cache.get("k", slow)
+    delays = [0.0075, 0.0103, 0.0142, 0.0195, 0.0268, 0.0369, 0.0507, 0.0697, 0.075, 0.075, 0.075]
+    assert driver.sleeps == pytest.approx(delays, abs=0.0001)
+    assert waiter.stats == {"rejected": 1}
+
+
+def test_failed_loader_does_not_release_the_lease_of_its_successor(server, manual):
+    cache, driver = manual(wait=0, stale_while_revalidate=20, retry_after=0)
+    cache.set("k", "old")
+    server.time.advance(seconds=100)
+    cache.get("k", broken)
+    server.time.advance(seconds=10)
+    cache.get("k", broken)
+    driver.run(driver.background.pop(0))
+    cache.get("k", broken)
+    assert len(driver.background) == 1
+
+
+@pytest.mark.parametrize("where", ["read", "loader", "refresh"])
+def test_interruption_releases_the_lease_at_once(server, manual, where):
+    client = server.client()
+    cache, driver = manual(client, stale_if_error=9, wait=0)
+    cache.set("k", "old")
+    server.time.advance(seconds=100)
+    if where == "read":
+        after_script(client, scripts.READ, interrupt)
+    if where == "refresh":
+        assert cache.get("k", interrupt, stale_while_revalidate=9) == "old"
+    with pytest.raises(KeyboardInterrupt):
+        driver.join() if where == "refresh" else cache.get("k", interrupt)
+    assert cache.get("k", lambda: "new") == "new"
+
+
+def test_value_that_cannot_be_stored_is_returned_and_its_lease_released(server, manual):
+    cache, _ = manual(stale_if_error=9, wait=0)
+    cache.set("k", "old")
+    server.time.advance(seconds=100)
+    assert cache.get("k", lambda: server.faults.fail_next(FAILURE) and "first") == "first"
+    assert cache.get("k", lambda: "second") == "second"
+
+
+def test_only_a_hit_enters_the_second_tier_and_only_for_its_ttl(server, manual):
+    (cache, _), filled = manual(stale_while_revalidate=9), []
+    cache._tier.fill = lambda slot, *arguments: filled.append(arguments)
+    for seconds in (0, 98.5, 1.5, 0):  # load, hit, refresh, stale
+        server.time.advance(seconds=seconds)
+        cache.get("k", counter())
+    assert filled == [(b"1", 1.5)]
+
+
+def test_own_changes_leave_the_second_tier_at_once(manual):
+    (cache, _), discarded = manual(), []
+    cache._tier.discard = discarded.extend
+    cache.set("a", 1)
+    cache.invalidate("b")
+    cache.write_behind("c", 1)  # before and after the write
+    cache.drain(lambda *_: None)
+    assert discarded == [b"cache:a", b"cache:b", b"cache:c", b"cache:c", b"cache:c"]
+
+
+def test_callers_without_redis_share_a_load_only_until_the_key_changes(server, manual):
+    cache, _ = manual(wait=0)
+    server.kill()
+
+    def outer():
+        with pytest.raises(OverloadError):
+            cache.get("k", broken)
+        cache.invalidate("k")
+        assert cache.get("k", lambda: "new") == "new"
+        cache._flights[b"cache:k"] = Future()  # a third caller is still loading
+        return "old"
+
+    assert cache.get("other", counter()) == 1
+    assert cache.get("k", outer) == "old"
+    assert list(cache._flights) == [b"cache:k"]
+
+
+def test_waiting_caller_takes_over_from_a_failed_one_without_redis(server):
+    async def main():
+        cache, failure = AsyncCache(server.async_client(retry=None)), asyncio.Future()
+        first = asyncio.create_task(cache.get("k", lambda: failure))
+        second = asyncio.create_task(cache.get("k", lambda: "second"))
+        while cache.stats["bypassed"] < 2:
+            await asyncio.sleep(0)
+        failure.set_exception(OSError())
+        return await asyncio.gather(first, second, return_exceptions=True)
+
+    server.kill()
+    assert repr(asyncio.run(main())) == "[OSError(), 'second']"
+
+
+def test_old_value_is_gone_while_the_writer_runs(manual, stored):
+    (cache, _), seen = manual(), []
+    cache.set("k", "old")
+    cache.write_through("k", "new", lambda *_: seen.append(stored.hget("cache:k", "value")))
+    assert seen == [None]
+
+
+def test_write_through_works_without_redis(server, new_cache):
+    cache, rows = new_cache(server), {}
+    server.kill()
+    cache.write_through("k", 1, rows.__setitem__)
+    assert rows == {"k": 1}
+    with pytest.raises(UnavailableError):
+        cache.drain(broken)
+
+
+def test_outdated_value_is_not_read_although_redis_answers(server, manual):
+    cache, _ = manual()
+    cache.set("k", "old")
+    server.faults.fail_next(FAILURE, times=2)
+    assert not cache.invalidate("k")
+    assert cache.get("k", lambda: "bypassed") == "bypassed"
+    assert cache.get("k", lambda: "new") == cache.get("k", broken) == "new"
+
+
+def test_change_that_fails_during_a_deletion_is_not_forgotten(server, manual):
+    client = server.client()
+    cache, _ = manual(client)
+    server.faults.fail_next(FAILURE)
+    cache.invalidate("k")
+
+    def meanwhile(_):
+        manual()[0].set("k", "old")
+        server.faults.fail_next(FAILURE)
+        cache.invalidate("k")
+
+    after_script(client, scripts.DELETE, meanwhile)
+    cache.invalidate("k")
+    assert cache.get("k", lambda: "new") == "new"
+
+
+def test_one_task_retries_deletions_and_spares_a_failing_node(server, manual, stored, clock):
+    cache, driver = manual(retry_after=0.2)
+    for _ in range(2):  # the task is started again by the next outage
+        assert all(cache.set(key, "old") for key in "ab")
+        assert not driver.background
+        server.faults.fail_next(FAILURE, times=3)
+        assert not any(cache.invalidate(key) for key in "ab")
+        assert len(driver.background) == 1
+        clock.now, driver.sleeps = 0, []
+        driver.join()
+        assert (driver.sleeps, stored.keys()) == ([0.1] * 4, [])
+
+
+def test_retry_spares_a_value_that_was_set_meanwhile(server, manual, stored):
+    client = server.client()
+    cache, driver = manual(client)
+    server.faults.fail_next(FAILURE, times=2)
+    assert not any(cache.invalidate(key) for key in "ab")
+    after_script(client, scripts.DELETE, lambda _: cache.set("b", "new"))
+    driver.join()
+    assert stored.keys() == ["cache:b"]
+
+
+def test_close_ends_the_retries_and_reports_what_is_left(server, manual, caplog):
+    cache, driver = manual()
+    server.kill()
+    with cache:
+        cache.invalidate("a")
+    assert caplog.messages[-1] == "1 outdated keys stay in Redis until they expire."
+    cache.invalidate("b")
+    assert (driver.sleeps, driver.background) == ([], [])
+
+
+def test_forked_child_keeps_only_the_pending_deletions(server, manual, monkeypatch):
+    cache, _ = manual()
+    cache.get("k", lambda: "old")
+    server.faults.fail_next(FAILURE)
+    cache.invalidate("k")
+    monkeypatch.setattr(logic, "_instances", {cache} & set(logic._instances))
+    logic._after_fork()
+    assert cache.stats == {}
+    assert cache.get("k", lambda: "new") == "new"
+
+
+def test_background_refresh_has_the_context_of_its_caller(server):
+    tenant = contextvars.ContextVar("tenant")
+    with Cache(server.client(), stale_while_revalidate=1000) as cache:
+        cache.set("k", "old")
+        server.time.advance(seconds=300)
+        tenant.set("new")
+        assert cache.get("k", tenant.get) == "old"
+    assert cache.get("k", broken) == "new"
+
+
+def test_async_with_waits_for_a_refresh(server):
+    async def main():
+        async with AsyncCache(server.async_client(), stale_while_revalidate=1000) as cache:
+            await cache.set("k", "old")
+            server.time.advance(seconds=300)
+            assert await cache.get("k", lambda: asyncio.sleep(0, "new")) == "old"
+        assert server.client().hget("cache:k", "value") == b'"new"'
+
+    asyncio.run(main())
