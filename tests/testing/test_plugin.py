@@ -74,7 +74,8 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
 
         def test_modules():
             ours = {name for name in sys.modules if name.startswith(("pyredis", "redis", "lupa"))}
-            assert ours - {"pyredis", "pyredis.base.version", "pyredis.testing"} == {PLUGIN}
+            light = {"pyredis", "pyredis.base", "pyredis.base.version", "pyredis.testing"}
+            assert ours - light == {PLUGIN}
     """
     assert " 1 passed in " in run_pytest(source).stdout
 
