@@ -13,7 +13,7 @@ TESTS_OF_COMPILED := $(addprefix tests/,protocol data engine commands server/net
 IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
-.PHONY: help run up shop docs test test-all style check bench bench-failover bench-cluster \
+.PHONY: help run up shop docs test test-all style style-js check bench bench-failover bench-cluster \
     profile compat suites programs today deploy-check wine soak campaign command-matrix \
     compiled test-compiled bench-compiled clean
 
@@ -86,6 +86,13 @@ style: $(VENV)/.dev  ## check style, types and import contracts
 	$(BIN)/ruff format --check $(SOURCES) setup.py
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+
+# Pinned, like ruff and mypy. To reformat: make style-js PRETTIER=--write
+PRETTIER ?= --check
+style-js:  ## check the format and the types of the JavaScript; needs Node.js
+	npx --yes prettier@3.10.3 --print-width 100 --log-level warn $(PRETTIER) \
+	    $$(git ls-files '*.js')
+	npx --yes --package typescript@5.9.3 tsc --project jsconfig.json
 
 check: style test  ## run style and test, as before a commit
 

@@ -57,7 +57,10 @@ export const count = (number) => number.toLocaleString("en-US");
 export const slotRanges = (ranges) =>
   ranges.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
 
-/** Name ranges of slots, such as "slot 0" or "slots 7–9, …". */
+/**
+ * Name ranges of slots, such as "slot 0" or "slots 7–9, …".
+ * @param {number[][]} ranges
+ */
 export function namedSlots([[first, last], more]) {
   if (first === last && !more) return `slot ${first}`;
   return `slots ${slotRanges([[first, last]])}${more ? ", …" : ""}`;

@@ -31,7 +31,7 @@ export class Layout {
     const isClients = (tier) => run.nodes.get(tier[0]).type === "client";
     const longest = Math.max(...all.map((tier) => tier.length));
     const weights = all.map((tier) => (!isClients(tier) ? 1 : inRows ? 0.55 : 0.7));
-    const total = weights.reduce((sum, weight) => sum + weight);
+    const total = weights.reduce((sum, weight) => sum + weight, 0);
     const [columns, rows] = inRows ? [longest, total] : [total, longest];
     const reserved = MARGIN + (inRows ? SLOT_BAND : 0);
     const growth = Math.max(

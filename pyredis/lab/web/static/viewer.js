@@ -41,6 +41,8 @@ export class Viewer {
   /**
    * `onNode(name)`, if given, replaces opening the inspector when a node is clicked. The element
    * `tools` is placed in the header.
+   * @param {HTMLElement} root
+   * @param {{ onNode?: (name: string) => void, tools?: HTMLElement }} [options]
    */
   constructor(root, { onNode, tools } = {}) {
     this.tools = tools;

@@ -182,7 +182,7 @@ class Sandbox {
         const response = await this.request({ type: "run", ...experiment, until });
         if (job !== this.job) throw new Error("canceled");
         if (response.complete) {
-          this.results = new Map([...this.results, [key, response]].slice(-RESULTS_KEPT));
+          this.results = new Map([...this.results.set(key, response)].slice(-RESULTS_KEPT));
         }
         if (response.story) return response;
         this.progress.value = response.progress;

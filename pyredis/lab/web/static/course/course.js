@@ -91,7 +91,8 @@ class Course {
     const given = { jobs: this.jobs, screen: this.screen, footer, restart: () => this.route() };
     const page = new (kind === "exercise" ? ExercisePage : DocumentPage)(item, given);
     const eyebrow = { lesson: `Lesson ${number}`, pitfall: "Pitfall", exercise: `Exercise: ${type}` };
-    this.#show(kind, eyebrow[kind], item.title, page.content, page.side);
+    const side = page instanceof DocumentPage ? page.side : undefined;
+    this.#show(kind, eyebrow[kind], item.title, page.content, side);
     this.backend.prepare?.();
   }
 

@@ -25,7 +25,7 @@ export class Screen {
   show(place, stories, experiment) {
     if (this.element.parentNode === place && stories[0] === this.story) return;
     this.hide();
-    [this.story] = stories;
+    this.story = stories[0];
     fill(
       this.tools,
       experiment && control("Open in the sandbox", () => openInSandbox(experiment)),
