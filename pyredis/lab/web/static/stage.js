@@ -1,7 +1,18 @@
 // The stage: nodes, links, timers and messages at one moment.
 
 import { actualCard, believedCard } from "./cards.js";
-import { clamp, duration, fill, fit, html, namedSlots, slotRanges, svg, textWidth, zoom } from "./dom.js";
+import {
+  clamp,
+  duration,
+  fill,
+  fit,
+  html,
+  namedSlots,
+  slotRanges,
+  svg,
+  textWidth,
+  zoom,
+} from "./dom.js";
 import { Layout, SLOT_BAND } from "./layout.js";
 
 const SLOTS = 16384;

@@ -105,7 +105,9 @@ export class Viewer {
     const wasAtEnd = !view.event && view.time >= view.run.story.end;
     const index = this.runs.indexOf(view.run);
     const run = this.#load(stories)[index];
-    this.panes.forEach((pane, at) => (pane.run = pane.stage.run = pane.timeline.run = this.runs[at]));
+    this.panes.forEach(
+      (pane, at) => (pane.run = pane.stage.run = pane.timeline.run = this.runs[at]),
+    );
     const { end, events } = run.story;
     const known = (name) => (run.nodes.has(name) ? name : null);
     const isSelected = ({ time, text }) => time === view.event.time && text === view.event.text;
@@ -341,7 +343,9 @@ function chips(story) {
   const isLive = !trace && !story.source;
   if (isLive) return [html("span.chip", {}, "real processes"), totals(story)];
   // Without expectations, a run with a long outage or lost writes has not "passed" anything.
-  const verdict = /^(expect|eventually|always) /m.test(story.scenario) ? "✓ passed" : "no violation";
+  const verdict = /^(expect|eventually|always) /m.test(story.scenario)
+    ? "✓ passed"
+    : "no violation";
   return [
     html("span.chip", {}, trace ? `seed ${seed}` : "real processes"),
     without.map((name) => html("span.chip.failed", {}, `without ${name}`)),

@@ -57,7 +57,13 @@ export async function askForGroup(limits) {
   const kinds = Object.entries(KINDS).map(([kind, [name, text]], index) => {
     const checked = index ? undefined : "";
     const input = { type: "radio", name: "kind", checked, onchange: () => select(kind) };
-    return html("label", {}, html("input", input), html("strong", {}, name), html("span", {}, text));
+    return html(
+      "label",
+      {},
+      html("input", input),
+      html("strong", {}, name),
+      html("span", {}, text),
+    );
   });
   select("sentinels");
   const onchange = ({ target }) => (choice.withClient = target.checked);

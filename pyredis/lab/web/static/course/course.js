@@ -90,7 +90,11 @@ class Course {
     );
     const given = { jobs: this.jobs, screen: this.screen, footer, restart: () => this.route() };
     const page = new (kind === "exercise" ? ExercisePage : DocumentPage)(item, given);
-    const eyebrow = { lesson: `Lesson ${number}`, pitfall: "Pitfall", exercise: `Exercise: ${type}` };
+    const eyebrow = {
+      lesson: `Lesson ${number}`,
+      pitfall: "Pitfall",
+      exercise: `Exercise: ${type}`,
+    };
     const side = page instanceof DocumentPage ? page.side : undefined;
     this.#show(kind, eyebrow[kind], item.title, page.content, side);
     this.backend.prepare?.();

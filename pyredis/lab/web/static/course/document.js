@@ -159,7 +159,13 @@ export class DocumentPage {
       html(
         "label.number",
         {},
-        html("input", { type: "number", min: 0, step: "any", "aria-label": "Your answer", oninput }),
+        html("input", {
+          type: "number",
+          min: 0,
+          step: "any",
+          "aria-label": "Your answer",
+          oninput,
+        }),
         tolerance > 0 && html("span.note", {}, `± ${tolerance} counts as right`),
       );
     const fields = html(
@@ -326,7 +332,12 @@ export class DocumentPage {
       for (const name of names) results.push(await this.#run(request, name, index));
       const cells = ({ measure }) => results.map(({ values }) => html("td", {}, values[measure]));
       const row = (each) => html("tr", {}, html("th", { scope: "row" }, each.label), cells(each));
-      const head = html("tr", {}, html("td"), names.map((name) => html("th", {}, name)));
+      const head = html(
+        "tr",
+        {},
+        html("td"),
+        names.map((name) => html("th", {}, name)),
+      );
       fill(table, html("table", {}, head, rows.map(row)));
       // The viewer labels each run with the first line in which their scenarios differ.
       const labeled = ({ story }, at) => {
@@ -349,7 +360,11 @@ const heading = (text) => html("h3", {}, text);
 /** List the outages, losses and cache statistics of a run, if there was a run. */
 function harms(story) {
   const lines = story?.summary.filter((line) => /^(Outage(?!: none)|Lost|Cache)/.test(line)) ?? [];
-  return html("ul.harms", {}, lines.map((line) => html("li", {}, line)));
+  return html(
+    "ul.harms",
+    {},
+    lines.map((line) => html("li", {}, line)),
+  );
 }
 
 function reading({ code, docs }) {

@@ -22,7 +22,11 @@ export class ExercisePage {
     this.outcome = html("div", { role: "status" });
     this.checks = html("div");
     this.place = html("div.wide");
-    this.unsaved = html("p.alert", { hidden: "" }, "This browser does not keep your text. Save it.");
+    this.unsaved = html(
+      "p.alert",
+      { hidden: "" },
+      "This browser does not keep your text. Save it.",
+    );
     const keys = ["Ctrl+Enter grades.", isPython && " Tab indents; Esc, Tab leaves the editor."];
     const lesson = item.lesson > 0 && link(`#lesson/${item.lesson}`, `lesson ${item.lesson}`);
     const task = html(
@@ -34,14 +38,21 @@ export class ExercisePage {
     const work = html(
       "div",
       {},
-      html("figure", {}, html("figcaption", {}, html("strong", {}, item.file)), this.editor.element),
+      html(
+        "figure",
+        {},
+        html("figcaption", {}, html("strong", {}, item.file)),
+        this.editor.element,
+      ),
       html(
         "div.row.actions",
         {},
         control("Grade", grade, { class: "main" }),
         html("span.note", {}, keys),
         control("Save", () => this.#download(), { title: `Download ${item.file}` }),
-        control("Reset", () => this.#reset(), { title: "Restore the first text; Ctrl+Z undoes it" }),
+        control("Reset", () => this.#reset(), {
+          title: "Restore the first text; Ctrl+Z undoes it",
+        }),
       ),
       this.unsaved,
       this.status,
@@ -77,7 +88,14 @@ export class ExercisePage {
     for (;;) {
       const { grade, complete, warnings } = await request(body);
       const { checks, total } = grade;
-      fill(this.checks, html("ul.checks", {}, checks.map((each) => this.#check(each))));
+      fill(
+        this.checks,
+        html(
+          "ul.checks",
+          {},
+          checks.map((each) => this.#check(each)),
+        ),
+      );
       if (complete) return this.#showGrade(grade, warnings);
       const hasFailed = checks.some((each) => !each.passed);
       report([
@@ -115,7 +133,10 @@ export class ExercisePage {
       hint && verdict("neutral", "Hint:", hint),
       warnings.map((text) => html("p.note", {}, text)),
       stories.length > 0 && html("p", {}, control(`${label} ↓`, show)),
-      calls.length > 0 && [html("p.note", {}, "The last calls before the failure:"), listing(calls)],
+      calls.length > 0 && [
+        html("p.note", {}, "The last calls before the failure:"),
+        listing(calls),
+      ],
     );
     if (stories.length) screen.show(this.place, stories);
     const [, line] = message.split(`${file}, line `);

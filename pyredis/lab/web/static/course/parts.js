@@ -68,7 +68,11 @@ export function showCode({ file, line, name, text }) {
     html("p.lead", {}, name),
     html("p.note", {}, file),
     html("div.editor", { tabindex: 0 }, html("pre", {}, colorPython(text).map(row))),
-    html("footer", {}, control("Close", () => dialog.close())),
+    html(
+      "footer",
+      {},
+      control("Close", () => dialog.close()),
+    ),
   );
   document.body.append(dialog);
   dialog.showModal();
