@@ -1,4 +1,4 @@
-"""The examples in the lab's README print what the README shows.
+"""The examples in the lab's README, and the walk-through of its guide, print what is shown.
 
 Numbers may differ, since they change with every detail of the server. ``...`` stands for any text
 or any lines.
@@ -15,15 +15,17 @@ import pytest
 
 from pyredis.lab.cli import SHIPPED
 from pyredis.tools.cli import main
+from tests.support import ROOT
 from tests.support.transcripts import commands, matches_lab_output
 
-README = (SHIPPED.parent / "README.md").read_text()
+GUIDE, README = ROOT / "docs/lab.md", SHIPPED.parent / "README.md"
+PAGES = GUIDE.read_text("utf-8") + README.read_text("utf-8")
 FIRST_STEPS = (SHIPPED / "first-steps.txt").read_text()
 
 
 def blocks() -> Iterator[list[str]]:
-    """Yield the README's indented blocks, without their indentation."""
-    for found in re.findall(r"(?:^    .*\n)+", README, re.MULTILINE):
+    """Yield the indented blocks of the guide and the README, without their indentation."""
+    for found in re.findall(r"(?:^    .*\n)+", PAGES, re.MULTILINE):
         yield [line[4:] for line in found.splitlines()]
 
 
