@@ -1,77 +1,128 @@
-"""Plant random faults in the rules of Sentinel and cluster, and count those caught.
+"""Plant random faults in the product, and count those that the quick tests catch.
 
-    python -m tests.soak mutation --seed 1 --count 60
+    python -m tests.soak mutation --seed 1 --count 100 --jobs 2
+    python -m tests.soak mutation --only pyredis/caching --count 20
+    python -m tests.soak mutation --only pyredis/caching/tier.py:88
 
-Prints each fault with the test that catches it. Exits with 1 if more than one in twelve survives.
-Only tests that run inside the process are used, and all time limits are CPU time, so the load of
-the machine does not change a verdict. The same seed draws the same faults until the rules change.
+Prints each fault with the test that catches it, and the results by package. Exits with 1 if fewer
+than 85 % are caught. The same seed draws the same faults until the product changes. `faults.py`
+describes the faults, and the code that gets none.
+
+A fault is caught if a test of `make test` fails with it twice, and passes without it. A test also
+fails if it does not end: after 15 CPU seconds plus 20 times its usual time. A fault has survived
+if no test reaches it, or if none has failed when the time of --limit is used up.
+
+The first run measures which tests reach which code, which takes longer than `make test`. Later
+runs only measure the test files that have changed. Delete the cache after large changes of the
+product, or of the helpers and data of tests.
 """
 
 from __future__ import annotations
 
 import argparse
-import hashlib
 import os
-import shutil
-import subprocess
 import sys
 import tempfile
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
+from queue import SimpleQueue
 
-import pytest
+from tests.soak.mutation.baseline import Baseline
+from tests.soak.mutation.copies import Copy
+from tests.soak.mutation.faults import PRODUCT, Fault, draw, population
+from tests.soak.mutation.trials import judge
 
-from tests.soak.mutation.faults import draw, population
-from tests.soak.mutation.trials import Trials
-
-ROOT = Path(__file__).parents[3]
-TREE = ["pyredis", "sentinel", "cluster", "tests", "compat", "bench"]
-TESTS = ["tests/sentinel", "tests/cluster", "tests/lab/test_scenarios.py"]
+ROOT = Path(__file__).resolve().parents[3]
+BATCH = 12  # the test files that one process measures
 
 
-def main() -> int:
+def parse(arguments: list[str] | None, root: Path) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.soak mutation", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     add = parser.add_argument
     add("--seed", type=int, default=1)
-    add("--count", type=int, default=60, help="how many faults, with the three named ones")
-    add("--limit", type=float, default=60, help="CPU seconds after which a fault has survived")
-    add(
-        "--only",
-        action="append",
-        metavar="FILE[:LINE]",
-        help="try all faults there instead of a sample",
-    )
-    add("--cache", type=Path, metavar="FOLDER", help="keep the baseline; add only new tests to it")
-    add("--in-copy", action="store_true", help=argparse.SUPPRESS)
-    options = parser.parse_args()
-    if not options.in_copy:
-        return run_in_copy(options.cache)
-
-    faults = population(ROOT)
-    drawn = draw(faults, options.seed, options.count)
-    if options.only:
-        places = set(options.only)
-        drawn = [each for each in faults if places & {each.path, f"{each.path}:{each.span[0]}"}]
-    # A baseline refers to faults by their index, so it is valid for one population only.
-    digest = hashlib.sha256(repr(faults).encode()).hexdigest()[:16]
-    options.cache.mkdir(parents=True, exist_ok=True)
-    trials = Trials(faults, drawn, options.limit, options.cache / f"baseline-{digest}.jsonl")
-    if status := pytest.main([*TESTS, "-q", "--tb=no", "--assert=plain"], plugins=[trials]):
-        return status
-    print(f"{trials.caught} of {len(drawn)} faults caught")
-    return int(trials.caught * 12 < len(drawn) * 11)
+    add("--count", type=int, help="how many faults (default: 100, or all with --only)")
+    add("--only", nargs="+", action="extend", metavar="PATH[:LINE]", help="files or folders")
+    add("--limit", type=float, default=30, help="CPU seconds for each fault (default: 30)")
+    add("--jobs", type=int, default=1, help="how many trials run at the same time")
+    add("--cache", type=Path, metavar="FOLDER", help="for the baseline (default: build/mutation)")
+    add("--unreached", action="store_true", help="only list the functions that no test enters")
+    parser.set_defaults(cache=root / "build/mutation")
+    return parser.parse_args(arguments)
 
 
-def run_in_copy(cache: Path | None) -> int:
-    """Run this program in a copy of the tree, so that edits during the run do not affect it."""
-    with tempfile.TemporaryDirectory(prefix="mutation-") as folder:
-        for name in TREE:
-            shutil.copytree(ROOT / name, Path(folder, name), ignore=shutil.ignore_patterns("*.so"))
-        for path in [ROOT / "pyproject.toml", *ROOT.glob("*.md")]:
-            shutil.copy(path, folder)
-        command = [sys.executable, "-u", "-m", "tests.soak.mutation", *sys.argv[1:], "--in-copy"]
-        command += ["--cache", str(cache.resolve() if cache else folder)]
-        return subprocess.call(command, cwd=folder, env={**os.environ, "PYTHONHASHSEED": "0"})
+def main(arguments: list[str] | None = None, root: Path = ROOT) -> int:
+    options = parse(arguments, root)
+    with ExitStack() as stack:
+        folders = [tempfile.TemporaryDirectory(prefix="mut") for _ in range(options.jobs)]
+        first, *others = (Path(stack.enter_context(each)) for each in folders)
+        copies = [Copy(root, first)]
+        copies += [Copy(copies[0].root, each) for each in others]
+        pool = stack.enter_context(ThreadPoolExecutor(options.jobs))
+        for copy in copies:
+            stack.callback(copy.close)
+
+        faults = [] if options.unreached else population(copies[0].root, options.only or PRODUCT)
+        if not faults and not options.unreached:
+            sys.exit("No fault can be planted there.")
+        baseline = Baseline(copies[0], options.cache)
+        update(baseline, copies, pool)
+        if options.unreached:
+            for path, names in baseline.unreached():
+                print(f"{path}: {', '.join(names)}")
+            return 0
+        count = options.count or (len(faults) if options.only else 100)
+        drawn = draw(faults, options.seed, count)
+        print(f"{len(drawn)} of {len(faults)} possible faults", flush=True)
+        return summarize(drawn, list(try_all(drawn, baseline, copies, pool, options.limit)))
+
+
+def update(baseline: Baseline, copies: list[Copy], pool: ThreadPoolExecutor) -> None:
+    """Measure the test files that the baseline lacks, and load it."""
+    if files := baseline.missing():
+        print(f"measuring {len(files)} test files", file=sys.stderr)
+        batches = iter([files[start : start + BATCH] for start in range(0, len(files), BATCH)])
+        list(pool.map(lambda copy: baseline.measure(copy, batches), copies))
+        for file in baseline.missing():
+            print(f"cannot be run, and is not used: {file}", file=sys.stderr)
+    baseline.load()
+
+
+def try_all(
+    drawn: list[Fault],
+    baseline: Baseline,
+    copies: list[Copy],
+    pool: ThreadPoolExecutor,
+    limit: float,
+) -> Iterator[Fault]:
+    """Print the verdict on each fault, and yield those that are caught."""
+    idle: SimpleQueue[Copy] = SimpleQueue()
+    for copy in copies:
+        idle.put(copy)
+
+    def trial(fault: Fault) -> tuple[bool, str]:
+        copy = idle.get()
+        try:
+            return judge(copy, fault, baseline.tests_for(fault, spare=limit / 6), limit)
+        finally:
+            idle.put(copy)
+
+    for fault, (is_caught, detail) in zip(drawn, pool.map(trial, drawn), strict=True):
+        print(f"{'caught  ' if is_caught else 'SURVIVED'} {fault}\n         {detail}", flush=True)
+        if is_caught:
+            yield fault
+
+
+def summarize(drawn: list[Fault], caught: list[Fault]) -> int:
+    """Print the results by package, and return the exit status."""
+    counts = Counter(each.package for each in caught)
+    for package, total in Counter(each.package for each in drawn).items():
+        print(f"{package:20} {counts[package]:3} of {total:3}")
+    print(f"{len(caught)} of {len(drawn)} faults caught, in {sum(os.times()[:4]):.0f} CPU seconds")
+    return int(len(caught) < 0.85 * len(drawn))
 
 
 if __name__ == "__main__":
