@@ -15,7 +15,7 @@ IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 .DEFAULT_GOAL := help
 .PHONY: help run up shop docs test test-all style style-js check bench bench-failover bench-cluster \
     profile compat suites programs today deploy-check wine soak campaign command-matrix \
-    compiled test-compiled bench-compiled clean
+    coverage mutation compiled test-compiled bench-compiled clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -134,6 +134,18 @@ campaign: $(VENV)/.dev  ## run simulations with random faults: ARGS="--cluster -
 
 command-matrix: $(VENV)/.dev  ## print the state of every command of Redis
 	@$(BIN)/python -m compat.command_matrix
+
+coverage: $(VENV)/.dev  ## measure which lines the quick tests run, in build/coverage
+	@rm -rf build/coverage
+	@$(BIN)/python -m compileall -q pyredis sentinel cluster
+	$(BIN)/coverage run $(PYTEST) -m "not slow" $(ARGS)
+	@$(BIN)/coverage combine --quiet
+	@$(BIN)/coverage html --quiet
+	@$(BIN)/python -m tests.line_coverage
+	@echo "Open in a browser: build/coverage/html/index.html"
+
+mutation: $(VENV)/.dev  ## count the planted faults that the quick tests catch: ARGS=--help
+	$(BIN)/python -m tests.soak mutation --jobs 2 $(ARGS)
 
 compiled: $(VENV)/.dev  ## copy the checkout with compiled modules, in build/compiled
 	rm -rf build

@@ -19,9 +19,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tests.soak.mutation.copies import Copy
-from tests.soak.mutation.faults import Fault, Function, definitions, modules, placed
+from tests.soak.mutation.faults import Fault, Function, definitions, modules
 from tests.soak.mutation.runner import HITS, IMPORT
 
+_STATEMENTS = (ast.stmt, ast.ExceptHandler, ast.match_case)
 _MAP_HITS = """
 if not hasattr(__import__("sys"), "__hits__"):
     with open({path!r}, "r+b") as __hits__:
@@ -171,7 +172,13 @@ def _instrument(path: str, source: str, probes: list[Any], hits: Path) -> ast.Mo
     for name, function in _functions(tree).items():
         digest, blocks = _digest(source, function), list(_blocks(function))
         for number, (body, first, _) in enumerate(blocks):
-            probe = placed(ast.parse(f"__hits__[{len(probes)}] = 1").body[0], first)
+            at = {"lineno": first.lineno, "col_offset": first.col_offset}
+            hits_name, index = (
+                ast.Name("__hits__", ast.Load(), **at),
+                ast.Constant(len(probes), **at),
+            )
+            target = ast.Subscript(hits_name, index, ast.Store(), **at)
+            probe = ast.Assign([target], ast.Constant(1, **at), **at)
             body.insert(body.index(first) + _is_preamble(first), probe)
             probes.append((path, name, digest, number, len(blocks)))
     start = sum(1 for each in tree.body[:2] if _is_preamble(each))
@@ -187,10 +194,12 @@ def _is_preamble(node: ast.stmt) -> bool:
 
 def _blocks(function: Function) -> Iterator[tuple[list[ast.stmt], ast.stmt, ast.stmt]]:
     """Yield the runs of statements up to a compound one, outer ones first: list, first, last."""
-    for node in ast.walk(function):
-        for body in (getattr(node, name, None) for name in ("body", "orelse", "finalbody")):
+    nodes: list[Any] = [function]
+    for node in nodes:
+        nodes += [each for each in ast.iter_child_nodes(node) if isinstance(each, _STATEMENTS)]
+        for body in (getattr(node, name, []) for name in ("body", "orelse", "finalbody")):
             first = None
-            for each in body if isinstance(body, list) else ():
+            for each in body:
                 first = first or each
                 if each is body[-1] or hasattr(each, "body") or isinstance(each, ast.Match):
                     yield body, first, each

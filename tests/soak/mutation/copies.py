@@ -49,12 +49,14 @@ class Copy:
         file, source = self.root / path, self.read(path)
         bytecode = Path(cache_from_source(str(file)))
         bytecode.parent.mkdir(exist_ok=True)
-        code = compile(tree, file, "exec", dont_inherit=True)
-        bytecode.write_bytes(_UNCHECKED + marshal.dumps(code))
+        bytecode.write_bytes(
+            _UNCHECKED + marshal.dumps(compile(tree, file, "exec", dont_inherit=True))
+        )
         # Python uses no cached bytecode for a file that it runs as a script.
         is_script = '__name__ == "__main__"' in source and file.name != "__main__.py"
         if is_script:
             file.write_text(ast.unparse(tree), "utf-8")
+        del tree  # those of all modules would take hundreds of megabytes
         try:
             yield
         finally:

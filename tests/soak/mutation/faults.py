@@ -62,9 +62,13 @@ class Fault(NamedTuple):
 
     @property
     def package(self) -> str:
-        """Return "sentinel", "cluster", a package in pyredis/, or "pyredis" for its own modules."""
-        folders = self.path.split("/")[:-1]
-        return "/".join(folders[: 2 if folders[0] == "pyredis" else 1])
+        return package_of(self.path)
+
+
+def package_of(path: str) -> str:
+    """Return "sentinel", "cluster", a package in pyredis/, or "pyredis" for its own modules."""
+    folders = path.split("/")[:-1]
+    return "/".join(folders[: 2 if folders[0] == "pyredis" else 1])
 
 
 def modules(root: Path) -> list[str]:
@@ -143,17 +147,13 @@ def plant(source: str, fault: Fault) -> ast.Module:
         def visit(self, node: ast.AST) -> Any:
             is_there = isinstance(node, ast.expr) and _span(node) == fault.span
             if is_there and ast.unparse(node) == fault.old:
-                return placed(ast.parse(f"({fault.new})", mode="eval").body, node)
+                new = ast.parse(f"({fault.new})", mode="eval").body
+                for each in ast.walk(new):
+                    ast.copy_location(each, node)
+                return new
             return self.generic_visit(node)
 
     return Planter().visit(ast.parse(source))
-
-
-def placed(tree: ast.AST, place: ast.AST) -> Any:
-    """Return ``tree``, with each of its nodes at the line and column of ``place``."""
-    for node in ast.walk(tree):
-        ast.copy_location(node, place)
-    return tree
 
 
 def _changes(node: ast.AST) -> Iterator[tuple[ast.expr, str]]:
