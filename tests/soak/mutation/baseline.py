@@ -63,7 +63,9 @@ class Baseline:
                 stack.enter_context(copy.changed(path, tree))
             (copy.root / HITS).write_bytes(bytes(len(probes)))
             for files in batches:
-                for file, tests, hits in copy.run(files=files):
+                # Another run that shares the cache may have been faster.
+                lacking = [file for file in files if not self._entry(file).exists()]
+                for file, tests, hits in copy.run(files=lacking) if lacking else ():
                     record = Record(tests, {})
                     for probe, bits in hits.items():
                         path, name, digest, block, count = probes[int(probe)]
