@@ -22,6 +22,7 @@ from pyredis.config.file import CommandLine, FatalConfigError
 from pyredis.engine.host import Host
 from pyredis.engine.hotpath import serve
 from pyredis.engine.limits import TOO_MANY_CLIENTS, check_output
+from pyredis.node.node import DataNode, Node
 from pyredis.server.assembly import (
     DataKind,
     NodeKind,
@@ -42,7 +43,6 @@ from pyredis.testing.history import Command, History
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
-    from pyredis.node.node import Node
     from pyredis.testing.listener import Port
     from pyredis.testing.runtime import Runtime
 
@@ -139,6 +139,9 @@ class InProcessNode:
             if config.cluster_enabled and type(kind) is DataKind:
                 raise UsageError("A single server cannot be cluster-enabled; use Cluster.")
             self.parts = build_node(kind, config, ports)
+            if isinstance(self.parts, DataNode):
+                # Even when empty, it must exceed the one byte of ``Faults.out_of_memory``.
+                self.parts.memory.startup_bytes = 2
             engine = self.engine = self.parts.engine
             engine.poll_clients = lambda: self._serve_while_busy(engine)
             load_and_start(self.parts)

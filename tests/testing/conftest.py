@@ -11,7 +11,39 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.testing import clock
+
 RunPytest = Callable[..., subprocess.CompletedProcess[str]]
+
+
+@pytest.fixture
+def stopped_clocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stop both clocks of all servers, so that only ``time.advance`` moves them."""
+    monkeypatch.setattr("time.time", lambda: 1_800_000_000.0)
+    monkeypatch.setattr(clock, "real_ns", lambda: 10**12)
+
+
+@pytest.fixture
+def run_pytest_here(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> RunPytest:
+    """Like ``run_pytest``, but in this process, which is much cheaper and ignores warnings."""
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("PYTEST_ADDOPTS", "")
+
+    def run(source: str, *options: str) -> subprocess.CompletedProcess[str]:
+        path = tmp_path / "test_program.py"
+        path.write_text(textwrap.dedent(source))
+        command = [str(path), "-ppyredis.testing.plugin", "-pno:unraisableexception", "-rs"]
+        command += ["--strict-markers", "--assert=plain", "--capture=sys", *options]
+        try:
+            status = pytest.main(command)
+        finally:
+            sys.modules.pop(path.stem, None)
+        return subprocess.CompletedProcess(command, status, "".join(capsys.readouterr()))
+
+    monkeypatch.syspath_prepend(tmp_path)
+    return run
 
 
 @pytest.fixture

@@ -1,13 +1,15 @@
-"""The pytest plugin, run by a pytest in a subprocess."""
+"""The pytest plugin, run by a second pytest, and the server of ``--pyredis-url``."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
 from pyredis.testing import Server, UsageError
-from pyredis.testing.external import ExternalServer
+from pyredis.testing.external import ExternalServer, claim
 from tests.support import RealRedis
 from tests.testing.conftest import RunPytest
 
@@ -57,7 +59,14 @@ def server() -> Iterator[Server]:
         yield server
 
 
-def test_each_test_gets_fresh_state_with_the_options_of_its_markers(run_pytest: RunPytest) -> None:
+def test_each_test_gets_fresh_state_with_the_options_of_its_markers(
+    run_pytest_here: RunPytest,
+) -> None:
+    assert " 9 passed in " in run_pytest_here(ISOLATED).stdout
+
+
+@pytest.mark.slow
+def test_fixtures_cause_no_warning(run_pytest: RunPytest) -> None:
     assert " 9 passed in " in run_pytest(ISOLATED).stdout
 
 
@@ -80,9 +89,8 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
     assert " 1 passed in " in run_pytest(source).stdout
 
 
-@pytest.mark.slow
 def test_failures_show_the_last_commands_and_bad_options_one_sentence(
-    run_pytest: RunPytest,
+    run_pytest_here: RunPytest,
 ) -> None:
     source = """
         import pytest
@@ -98,27 +106,28 @@ def test_failures_show_the_last_commands_and_bad_options_one_sentence(
         @pytest.mark.pyredis("1mb")
         def test_positional_argument(pyredis_client): ...
     """
-    output = run_pytest(source).stdout
-    assert "Last commands of pyredis_server" in output
-    assert "key29" in output
-    assert "key9 " not in output
+    output = run_pytest_here(source).stdout
+    reports = re.findall(r"- Last commands of (\w+) -+\n([^=_]*)", output)
+    assert reports == [("pyredis_server", "".join(f"SET key{n} value\n" for n in range(10, 30)))]
     assert "\nThere is no option or directive 'maxmemroy'; did you mean 'maxmemory'?\n" in output
     assert "\nThe pyredis marker takes only keyword arguments.\n" in output
     assert "UsageError" not in output
 
 
-@pytest.mark.slow
 def test_url_of_a_server_with_keys_is_refused_unless_flush_is_given(
-    run_pytest: RunPytest, server: Server
+    run_pytest_here: RunPytest, server: Server
 ) -> None:
     other_database = server.client(db=3)
     other_database.set("precious", "data")
-    refused = run_pytest(ISOLATED, f"--pyredis-url={server.url}")
+    refused = run_pytest_here(ISOLATED, f"--pyredis-url={server.url}")
     assert refused.returncode == pytest.ExitCode.USAGE_ERROR
-    assert "holds 1 key" in refused.stdout
+    assert "holds 1 key, which" in refused.stdout
+    collected = run_pytest_here(ISOLATED, f"--pyredis-url={server.url}", "--collect-only")
+    assert collected.returncode == pytest.ExitCode.OK
+    assert "--pyredis-flush needs --pyredis-url." in run_pytest_here("", "--pyredis-flush").stdout
     assert other_database.get("precious") == b"data"
 
-    output = run_pytest(ISOLATED, f"--pyredis-url={server.url}", "--pyredis-flush").stdout
+    output = run_pytest_here(ISOLATED, f"--pyredis-url={server.url}", "--pyredis-flush").stdout
     assert " 6 passed, 3 skipped in " in output
     assert "pyredis_server.time needs a server inside the test process" in output
     client = server.client()
@@ -126,9 +135,8 @@ def test_url_of_a_server_with_keys_is_refused_unless_flush_is_given(
     assert client.config_get("maxmemory") == {"maxmemory": "0"}
 
 
-@pytest.mark.slow
 def test_url_that_cannot_be_used_is_reported_in_one_sentence(
-    run_pytest: RunPytest, server: Server
+    run_pytest_here: RunPytest, server: Server
 ) -> None:
     server.client().replicaof("127.0.0.1", 1)
     for url, expected in [
@@ -136,7 +144,7 @@ def test_url_that_cannot_be_used_is_reported_in_one_sentence(
         (server.url.replace("secret", "wrong"), "Cannot use --pyredis-url: invalid username"),
         ("localhost:6379", "Cannot use --pyredis-url: Redis URL must specify"),
     ]:
-        (line,) = run_pytest(ISOLATED, f"--pyredis-url={url}").stdout.strip().splitlines()
+        (line,) = run_pytest_here(ISOLATED, f"--pyredis-url={url}").stdout.strip().splitlines()
         assert expected in line
 
 
@@ -151,8 +159,7 @@ def test_xdist_workers_take_turns_on_redis(run_pytest: RunPytest, redis_server: 
         real.close()
 
 
-@pytest.mark.slow
-def test_options_of_a_group_reach_only_that_group(run_pytest: RunPytest) -> None:
+def test_options_of_a_group_reach_only_that_group(run_pytest_here: RunPytest) -> None:
     source = """
         import pytest
 
@@ -166,9 +173,15 @@ def test_options_of_a_group_reach_only_that_group(run_pytest: RunPytest) -> None
 
         @pytest.mark.pyredis(shards=1)
         def test_wrong_fixture(pyredis_client): ...
+
+        @pytest.mark.pyredis(host="localhost", shards=1, replicas=0, rename_command="KEYS K")
+        def test_cluster_fails(pyredis_client, pyredis_cluster):
+            (node,) = pyredis_cluster.nodes
+            assert node.client().execute_command("K", "*")
     """
-    output = run_pytest(source).stdout
-    assert " 2 passed, 1 error in " in output
+    output = run_pytest_here(source).stdout
+    assert " 1 failed, 2 passed, 1 error in " in output
+    assert re.findall(r"Last commands of (\w+)", output) == ["node1"]
     assert "\nThe option 'shards' is for pyredis_cluster, not for pyredis_server.\n" in output
 
 
@@ -182,3 +195,62 @@ def test_the_server_of_a_url_is_restored_after_a_test_made_it_refuse_writes(serv
         client.replicaof("127.0.0.1", 1)
         client.client_pause(60_000, all=False)
     assert server.client().set("key", "new", nx=True)
+
+
+def test_claim_refuses_any_data_unless_it_may_flush(server: Server) -> None:
+    client = server.client()
+    claim(server.url, flush=False)
+    client.function_load("#!lua name=library\nredis.register_function('f', function() end)")
+    with pytest.raises(UsageError, match="holds function libraries, which"):
+        claim(server.url, flush=False)
+    client.mset({"a": 1, "b": 2})
+    with pytest.raises(UsageError, match="holds 2 keys, which"):
+        claim(server.url, flush=False)
+    claim(server.url, flush=True)
+    assert (client.dbsize(), client.function_list()) == (0, [])
+
+
+def test_claim_refuses_a_cluster_node(pyredis_cluster: Any) -> None:
+    with pytest.raises(UsageError, match="needs a standalone primary, not a cluster node"):
+        claim(pyredis_cluster.url, flush=True)
+
+
+def test_reset_and_close_of_an_external_server_restore_users_and_settings(server: Server) -> None:
+    def state() -> tuple[object, ...]:
+        users = [rule for line in admin.acl_list()[:-1] for rule in line.split()[1:3]]
+        return users, admin.config_get("save")["save"], admin.dbsize()
+
+    admin = server.client(decode_responses=True)
+    admin.execute_command("ACL SETUSER alice on")
+    admin.config_set("save", "")
+    with ExternalServer(server.url, users={"bob": "on"}, save=(10, 20)) as external:
+        assert (external.host, external.port) == (server.host, server.port)
+        external.client(db=0, decode_responses=True).set("key", 1)
+        admin.execute_command("ACL SETUSER alice off")
+        assert state() == (["alice", "off", "bob", "on"], "10 20", 1)
+        external.reset()
+        assert state() == (["alice", "on", "bob", "on"], "10 20", 0)
+        other = external.client(db=5)
+        assert other.client_info()["db"] == 5
+        assert not hasattr(external, "colour")
+        with pytest.raises(UsageError, match="no option 'colour'"):
+            external.async_client(colour="red")
+    assert state() == (["alice", "on"], "", 0)
+    assert not any(each._sock for each in other.connection_pool._available_connections)
+
+
+@pytest.mark.parametrize(
+    ("options", "outcome", "text"),
+    [
+        ({"password": "other"}, pytest.skip.Exception, "the option password needs a server inside"),
+        ({"users": {"default": "off"}}, pytest.skip.Exception, "a change of the default user"),
+        ({"hz": 20, "databases": 2}, pytest.skip.Exception, "does not accept databases"),
+        ({"hz": 20, "users": {"bob": "nonsense"}}, UsageError, "Invalid user 'bob': "),
+    ],
+)
+def test_option_that_an_external_server_cannot_take_changes_nothing(
+    server: Server, options: dict[str, Any], outcome: type[BaseException], text: str
+) -> None:
+    with pytest.raises(outcome, match=text):
+        ExternalServer(server.url, **options)
+    assert server.client().config_get("hz") == {"hz": "10"}
