@@ -4,10 +4,14 @@
     python -m compat.programs --only rq       selected programs
     python -m compat.programs --reference     against redis-server, to test the jobs themselves
 
-The programs are job queues, Django's cache and two Node.js clients. Each has a script in ``jobs/``
-that does some work and checks the result. Pinned versions are installed into the cache folder (see
-``environments.py``). Each job gets a fresh server, a one-minute timeout, and its own process group,
-which is killed afterwards together with any workers.
+The programs are job queues, Django's cache, a rate limiter and two Node.js clients. A script in
+``jobs/`` does some work and checks the result. Those named ``*_job`` use many features once. Those
+named ``*_traffic`` repeat a program's everyday work, and ``bench/cpu/recording.py`` records them.
+A script finds the server's port in ``REDIS_PORT``, and a prefix for its keys in ``KEY_PREFIX``.
+
+Pinned versions are installed into the cache folder (see ``environments.py``). Each job gets a fresh
+server, a one-minute timeout, and its own process group, which is killed afterwards together with
+any workers.
 """
 
 from __future__ import annotations
@@ -18,6 +22,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -40,38 +45,44 @@ NODE: Final = ("ioredis@6.0.0", "redis@6.3.1")
 
 @dataclass(frozen=True)
 class Program:
-    """A third-party program and its job script, a Python or Node.js file."""
+    """A job script, in Python or Node.js, and the name and packages of its environment."""
 
-    name: str
     script: str
+    environment: str = "programs-python"
+    packages: Sequence[str] = PYTHON
 
 
-PROGRAMS: Final = (
-    Program("rq", "rq_job.py"),
-    Program("celery", "celery_job.py"),
-    Program("huey", "huey_job.py"),
-    Program("django", "django_job.py"),
-    Program("ioredis", "ioredis_job.js"),
-    Program("node-redis", "node_redis_job.js"),
-)
+PROGRAMS: Final = {
+    "rq": Program("rq_job.py"),
+    "celery": Program("celery_job.py"),
+    "huey": Program("huey_job.py"),
+    "django": Program("django_job.py"),
+    "ioredis": Program("ioredis_job.js", "programs-node", NODE),
+    "node-redis": Program("node_redis_job.js", "programs-node", NODE),
+    "rq-traffic": Program("rq_traffic.py"),
+    "celery-traffic": Program("celery_traffic.py"),
+    "django-traffic": Program("django_traffic.py"),
+    "limits-traffic": Program("limits_traffic.py", "limits", ("limits[redis]==5.8.0",)),
+    "bullmq-traffic": Program("bullmq_traffic.js", "bullmq", ("bullmq@6.9.0", "ioredis@6.0.0")),
+}
 
 
 def command_of(program: Program) -> tuple[list[str], dict[str, str]]:
     """Return a job's command line and extra environment, installing its packages if needed."""
     script = JOBS / program.script
     if script.suffix == ".py":
-        return [str(python_environment("programs-python", PYTHON)), str(script)], {}
-    modules = node_environment("programs-node", NODE) / "node_modules"
+        return [str(python_environment(program.environment, program.packages)), str(script)], {}
+    modules = node_environment(program.environment, program.packages) / "node_modules"
     return ["node", str(script)], {"NODE_PATH": str(modules)}
 
 
-def job(program: Program, port: int) -> tuple[bool, str]:
+def job(program: Program, port: int, key_prefix: str = "app:") -> tuple[bool, str]:
     """Run a job and return (whether it succeeded, its output)."""
     command, extra = command_of(program)
+    extra |= {"REDIS_PORT": str(port), "KEY_PREFIX": key_prefix, "PYTHONDONTWRITEBYTECODE": "1"}
     process = subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-        start_new_session=True,
-        env={**os.environ, **extra, "REDIS_PORT": str(port), "PYTHONDONTWRITEBYTECODE": "1"},
+        start_new_session=True, env=os.environ | extra,
     )  # fmt: skip
     try:
         output, _ = process.communicate(timeout=JOB_S)
@@ -88,27 +99,24 @@ def job(program: Program, port: int) -> tuple[bool, str]:
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the command-line interface. Return 1 if a program failed, otherwise 0."""
-    names = [program.name for program in PROGRAMS]
     parser = argparse.ArgumentParser("python -m compat.programs", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--only", choices=names, action="append", help="may be repeated")
+    parser.add_argument("--only", choices=PROGRAMS, action="append", help="may be repeated")
     parser.add_argument("--reference", action="store_true", help="run on redis-server instead")
     options = parser.parse_args(arguments)
     command = reference_command() if options.reference else local.PYREDIS
     failed = []
-    for program in PROGRAMS:
-        if options.only and program.name not in options.only:
-            continue
+    for name in options.only or PROGRAMS:
+        program = PROGRAMS[name]
         command_of(program)  # install first, so that it is not timed
         with new_server(command) as server:
             started = time.monotonic()
             succeeded, output = job(program, server.port)
             spent_s = time.monotonic() - started
         last = output.splitlines()[-1] if output else ""
-        print(f"{program.name:<12}{'works' if succeeded else 'FAILS'} {spent_s:5.1f} s  {last}",
-              flush=True)  # fmt: skip
+        print(f"{name:<16}{'works' if succeeded else 'FAILS'} {spent_s:5.1f} s  {last}", flush=True)
         if not succeeded:
-            failed.append(program.name)
+            failed.append(name)
             print("    " + "\n    ".join(output.splitlines()[-25:]), flush=True)
     return 1 if failed else 0
 

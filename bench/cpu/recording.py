@@ -1,18 +1,16 @@
 """Records what real programs send to redis-server, through a proxy.
 
-Each program has a script in ``jobs/``. On first use it is installed and recorded; the recording is
-kept in the cache folder (``compat/environments.py``) until the script or the versions change.
+Each program is a job of ``compat/programs.py``. On first use it is installed and recorded; the
+recording is kept in the cache folder until the script or the versions change.
 """
 
 import hashlib
-import os
 import selectors
 import socket
-import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgpack
@@ -20,14 +18,13 @@ import msgpack
 from bench.cpu.workloads import PREFIXES, Request
 from bench.servers import Server, Target, cores
 from compat import programs
-from compat.environments import cache, node_environment, python_environment
+from compat.environments import cache
 from pyredis.commands.table import command_table
 from pyredis.protocol.pipelines import parse
 
 PREFIX: Final = PREFIXES[0] + b":"
 """The key prefix that a program is asked to use."""
 
-_JOBS: Final = Path(__file__).parent / "jobs"
 _CHUNK_BYTES: Final = 1 << 20
 _NO_RESULT: Final = (b"*-1\r\n", b"$-1\r\n", b"_\r\n")
 _TABLE: Final = command_table()
@@ -35,23 +32,19 @@ _TABLE: Final = command_table()
 
 @dataclass(frozen=True)
 class Program:
-    """A program, its script, and the name and packages of the environment that it runs in."""
+    """A program's title in the tables, and the name of its job in ``compat.programs``."""
 
     title: str
-    script: str
-    environment: str = "programs-python"
-    packages: Sequence[str] = programs.PYTHON
+    job: str
     fixed_prefix: bytes = b""  # of its keys, if it cannot use ``PREFIX``
 
 
 PROGRAMS: Final = {
-    "celery": Program("Celery", "celery_job.py"),
-    "rq": Program("rq", "rq_job.py", fixed_prefix=b"rq:"),
-    "bullmq": Program("BullMQ", "bullmq_job.js", "bench-bullmq", ("bullmq@6.9.0", "ioredis@6.0.0")),
-    "django": Program("Django's cache and sessions", "django_job.py"),
-    "limits": Program(
-        "limits, a rate limiter", "limits_job.py", "bench-limits", ("limits[redis]==5.8.0",)
-    ),
+    "celery": Program("Celery", "celery-traffic"),
+    "rq": Program("rq", "rq-traffic", fixed_prefix=b"rq:"),
+    "bullmq": Program("BullMQ", "bullmq-traffic"),
+    "django": Program("Django's cache and sessions", "django-traffic"),
+    "limits": Program("limits, a rate limiter", "limits-traffic"),
 }
 
 
@@ -64,40 +57,36 @@ class Write(NamedTuple):
 
 def recording(program: Program, redis: Target) -> list[Write]:
     """Return a program's traffic, in an order in which no request has to wait for a later one."""
-    source = (_JOBS / program.script).read_bytes() + repr(program).encode() + PREFIX
+    job = programs.PROGRAMS[program.job]
+    source = (programs.JOBS / job.script).read_bytes() + repr(job).encode() + PREFIX
     path = cache() / f"traffic-{hashlib.sha1(source).hexdigest()}.msgpack"
     if not path.exists():
-        path.write_bytes(msgpack.packb(_record(program, redis)))
+        path.write_bytes(msgpack.packb(_record(job, redis)))
     return [Write(*each) for each in msgpack.unpackb(path.read_bytes())]
 
 
-def _record(program: Program, redis: Target) -> list[Write]:
-    variables = dict(os.environ)
-    if program.script.endswith(".js"):
-        folder = node_environment(program.environment, program.packages)
-        interpreter, variables["NODE_PATH"] = "node", str(folder / "node_modules")
-    else:
-        interpreter = str(python_environment(program.environment, program.packages))
-    with Server(redis, cores()[0]) as server, socket.create_server(("127.0.0.1", 0)) as listener:
-        arguments = [_JOBS / program.script, str(listener.getsockname()[1]), PREFIX]
-        with subprocess.Popen([interpreter, *arguments], env=variables) as process:
-            try:
-                writes = _relay(listener, server, process)
-            finally:
-                process.kill()
-    if process.returncode:
-        raise subprocess.CalledProcessError(process.returncode, program.script)
+def _record(job: programs.Program, redis: Target) -> list[Write]:
+    with (
+        Server(redis, cores()[0]) as server,
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        outcome = pool.submit(programs.job, job, listener.getsockname()[1], PREFIX.decode())
+        writes = _relay(listener, server, outcome.done)
+    succeeded, output = outcome.result()
+    if not succeeded:
+        raise RuntimeError(f"{job.script} failed:\n{output}")
     return writes
 
 
-def _relay(listener: socket.socket, server: Server, job: subprocess.Popen[bytes]) -> list[Write]:
+def _relay(listener: socket.socket, server: Server, has_ended: Callable[[], bool]) -> list[Write]:
     """Pass bytes between the job's connections and the server until the job ends."""
     writes: list[Write] = []
     with ExitStack() as stack:
         selector = stack.enter_context(selectors.DefaultSelector())
         selector.register(listener, selectors.EVENT_READ)
         count = 0
-        while job.poll() is None:
+        while not has_ended():
             for key, _ in selector.select(0.1):
                 if key.fileobj is listener:
                     client = stack.enter_context(listener.accept()[0])

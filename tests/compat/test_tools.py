@@ -81,7 +81,7 @@ def test_every_command_and_setting_is_as_on_the_reference(
 
 
 def test_every_program_has_its_job() -> None:
-    assert {program.script for program in programs.PROGRAMS} <= {
+    assert {program.script for program in programs.PROGRAMS.values()} <= {
         path.name for path in programs.JOBS.iterdir() if path.suffix in (".py", ".js")
     }
 
@@ -101,6 +101,6 @@ def test_job_result_is_reported(
     job.write_text(script)
     monkeypatch.setattr(programs, "command_of", lambda _: ([sys.executable, str(job)], {}))
     monkeypatch.setattr(programs, "JOB_S", 1 if said == "cut off" else 60)
-    found, output = programs.job(programs.PROGRAMS[0], 7)
+    found, output = programs.job(programs.PROGRAMS["rq"], 7)
     assert found is succeeded
     assert said in output

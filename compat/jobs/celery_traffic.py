@@ -1,12 +1,11 @@
 """Celery with Redis as broker and result backend: tasks are queued, run, and their results read."""
 
 import os
-import sys
 
 from celery import Celery
 from celery.contrib.testing.worker import start_worker
 
-port, prefix = sys.argv[1:]
+port, prefix = os.environ["REDIS_PORT"], os.environ["KEY_PREFIX"]
 url = f"redis://127.0.0.1:{port}"
 os.environ["C_FORCE_ROOT"] = "1"
 app = Celery("shop", broker=url, backend=url)

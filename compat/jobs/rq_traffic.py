@@ -1,12 +1,12 @@
 """rq: jobs are queued and run, and their results read. rq has no setting for a key prefix."""
 
 import operator
-import sys
+import os
 
 from redis import Redis
 from rq import Queue, SimpleWorker
 
-connection = Redis(port=int(sys.argv[1]))
+connection = Redis(port=int(os.environ["REDIS_PORT"]))
 queue = Queue(connection=connection)
 jobs = [queue.enqueue(operator.mul, number, 2) for number in range(25)]
 SimpleWorker([queue], connection=connection).work(burst=True, logging_level="ERROR")

@@ -1,12 +1,12 @@
 """Django's cache and sessions: what views with a login and cached fragments send."""
 
-import sys
+import os
 
 from django.conf import settings
 from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import cache
 
-port, prefix = sys.argv[1:]
+port, prefix = os.environ["REDIS_PORT"], os.environ["KEY_PREFIX"]
 backend = "django.core.cache.backends.redis.RedisCache"
 location = f"redis://127.0.0.1:{port}"
 settings.configure(

@@ -1,7 +1,7 @@
 // BullMQ: jobs are queued, and a worker completes them and keeps the last ten.
 const { Queue, Worker } = require('bullmq');
 
-const [port, prefix] = process.argv.slice(2);
+const { REDIS_PORT: port, KEY_PREFIX: prefix } = process.env;
 const options = { connection: { host: '127.0.0.1', port: Number(port) }, prefix };
 const JOBS = 50;
 

@@ -1,10 +1,10 @@
 """The rate limiter behind Flask-Limiter and SlowAPI, with each of its three strategies."""
 
-import sys
+import os
 
 from limits import parse, storage, strategies
 
-port, prefix = sys.argv[1:]
+port, prefix = os.environ["REDIS_PORT"], os.environ["KEY_PREFIX"]
 store = storage.RedisStorage(f"redis://127.0.0.1:{port}", key_prefix=prefix)
 limit = parse("15/minute")
 for name, strategy in strategies.STRATEGIES.items():
