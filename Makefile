@@ -13,9 +13,9 @@ TESTS_OF_COMPILED := $(addprefix tests/,protocol data engine commands server/net
 IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
-.PHONY: help run up shop docs test test-all style style-js check bench bench-failover bench-cluster \
-    profile compat suites programs today deploy-check wine soak campaign command-matrix \
-    coverage mutation compiled test-compiled bench-compiled clean
+.PHONY: help run up shop docs test test-all style style-js check bench bench-results \
+    bench-failover bench-cluster profile compat suites programs today deploy-check wine soak \
+    campaign command-matrix coverage mutation compiled test-compiled bench-compiled clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -99,6 +99,9 @@ check: style test  ## run style and test, as before a commit
 bench: $(VENV)/.dev  ## measure speed beside redis-server
 	$(BIN)/python -m bench $(ARGS)
 
+bench-results: $(VENV)/.dev  ## measure the figures of bench/RESULTS.md again
+	$(BIN)/python -m bench --only programs cpu commands memory --output bench/RESULTS.md $(ARGS)
+
 bench-failover: $(VENV)/.dev  ## measure failover time beside redis-sentinel: ARGS="--trials 5"
 	$(BIN)/python -m bench.failover $(ARGS)
 
@@ -162,7 +165,7 @@ test-compiled: compiled  ## compare the simulator's traces of both builds, and r
 	$(IN_COMPILED) $(PYTEST) -m slow $(TESTS_OF_COMPILED)
 
 bench-compiled: compiled  ## measure the speed of the compiled build beside redis-server
-	$(IN_COMPILED) -m bench --results ../../bench/results $(ARGS)
+	$(IN_COMPILED) -m bench $(ARGS)
 
 clean:  ## delete the virtual environment, caches, and the data of all nodes
 	rm -rf $(VENV) data build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

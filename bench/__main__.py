@@ -1,4 +1,4 @@
-"""`python -m bench`: benchmark both servers, print the tables and save the results."""
+"""`python -m bench`: benchmark both servers, and print the tables."""
 
 import argparse
 import signal
@@ -7,50 +7,27 @@ from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 
-from bench import compare, report
+from bench import report
 from bench.cpu import measure, replay, sweep
-from bench.plan import sections
-from bench.sections import (
-    aof,
-    datasets,
-    eviction,
-    idle,
-    latency,
-    long_commands,
-    memory,
-    rdb,
-    replication,
-    startup,
-)
+from bench.sections import aof, datasets, eviction, idle, long_commands, startup, throughput
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
-from pyredis.base.compiling import build_name, is_compiled
+from pyredis.base.compiling import build_name
 from pyredis.protocol.client.blocking import ResponseError
 
-SECTIONS = sections(is_compiled())
-RESULTS = Path(__file__).parent / "results"
-OTHERS = (
-    "aof",
-    "datasets",
-    "eviction",
-    "idle",
-    "latency",
-    "long",
-    "memory",
-    "rdb",
-    "replication",
-    "startup",
+SECTIONS = (
+    *("programs", "cpu", "settings", "commands", "throughput", "memory", "datasets"),
+    *("aof", "eviction", "long", "idle", "startup"),
 )
-CHOICES = ("programs", "cpu", "commands", *(section.key for section in SECTIONS), *OTHERS)
 
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="a fifth of the keys, short rounds")
-    parser.add_argument("--only", action="append", choices=CHOICES, help="may be repeated")
+    parser.add_argument("--quick", action="store_true", help="fewer keys, short rounds")
+    parser.add_argument("--only", action="extend", nargs="+", choices=SECTIONS)
     parser.add_argument("--rounds", type=int, default=5, help="rounds per test (default: 5)")
     parser.add_argument("--redis", metavar="CMD", help="first server, with a {port}")
     parser.add_argument("--ours", metavar="CMD", help="second server, with a {port}")
-    parser.add_argument("--results", type=Path, default=RESULTS, help="folder for the result files")
+    parser.add_argument("--output", type=Path, metavar="FILE", help="write the tables to it, too")
     return parser.parse_args()
 
 
@@ -69,39 +46,30 @@ def tables(
     options: argparse.Namespace, targets: tuple[Target, Target], core: int
 ) -> Iterator[report.Table]:
     """Yield each table as soon as it is measured."""
-    wanted = set(options.only or CHOICES)
+    wanted = set(options.only or SECTIONS)
     scale = 0.4 if options.quick else 1.0
+    few_rounds = min(options.rounds, 3)
     plan = measure.Plan(targets, core, options.rounds, scale)
     if "programs" in wanted:
         yield from replay.tables(replay.costs(plan))
     if "cpu" in wanted:
-        yield from measure.tables(plan, is_compiled())
+        yield measure.typical_table(plan)
+    if "settings" in wanted:
+        yield measure.settings_table(plan)
     if "commands" in wanted:
-        yield from sweep.tables(sweep.costs(plan))
-    for section in SECTIONS:
-        with_latency = section.key == "plain" and "latency" in wanted
-        if section.key not in wanted and not with_latency:
-            continue
-        results = compare.measure(section, targets, options.rounds, scale, core)
-        if section.key in wanted:
-            yield compare.table(section, results)
-        if with_latency:
-            yield latency.table(section.title, results)
+        yield sweep.summary_table(sweep.costs(plan))
+    if "throughput" in wanted:
+        yield from throughput.tables(plan)
     if "memory" in wanted:
-        yield memory.table(targets, 200_000 if options.quick else 1_000_000, core)
+        yield datasets.memory_table(targets, 50_000 if options.quick else 500_000, core)
+    if "datasets" in wanted:
+        yield from datasets.tables(targets, few_rounds, options.quick, core)
     if "aof" in wanted:
-        yield from aof.tables(targets, options.rounds, scale, core)
+        yield aof.table(targets, few_rounds, 200_000 if options.quick else 1_000_000, core)
     if "eviction" in wanted:
-        yield from eviction.tables(targets, options.rounds, scale, core)
+        yield eviction.table(targets, scale, core)
     if "long" in wanted:
         yield long_commands.table(targets, options.rounds, scale, core)
-    if "rdb" in wanted:
-        keys = 200_000 if options.quick else 1_000_000
-        yield from rdb.tables(targets, options.rounds, keys, core)
-    if "datasets" in wanted:
-        yield from datasets.tables(targets, min(options.rounds, 3), options.quick, core)
-    if "replication" in wanted:
-        yield from replication.tables(targets, options.rounds, scale, core, cores()[1])
     if "idle" in wanted:
         yield idle.table(3.0 if options.quick else 10.0)
     if "startup" in wanted:
@@ -125,15 +93,13 @@ def main() -> int:
     for name, value in facts.items():
         print(f"{name}: {value}")
     done: list[report.Table] = []
-    try:
-        with pinned(load_core):
-            for table in tables(options, targets, core):
-                done.append(table)
-                print(f"\n{table.render()}", flush=True)
-    finally:
-        if done:
-            path = report.write(options.results, datetime.now(), facts, done)
-            print(f"{report.summary(done)}\n{path}")
+    with pinned(load_core):
+        for table in tables(options, targets, core):
+            done.append(table)
+            print(f"\n{table.render()}", flush=True)
+    print(report.summary(done))
+    if options.output:
+        report.write(options.output, datetime.now(), facts, done)
     return 0
 
 

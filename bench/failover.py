@@ -30,7 +30,6 @@ from pyredis import local
 from pyredis.local import GROUP_NAME, Member, Program, SentinelGroup, State
 from pyredis.protocol.client.blocking import Client, ClientError, Target
 
-RESULTS = Path(__file__).parent / "results"
 POLL_S = 0.002
 TRIAL_S = 120.0
 OURS, REDIS = local.PYREDIS_SENTINEL, local.REDIS_SENTINEL
@@ -192,7 +191,7 @@ def run(
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--trials", type=int, default=30, help="per case and server (default: 30)")
     parser.add_argument("--only", choices=list(known), nargs="+")
-    parser.add_argument("--results", type=Path, default=RESULTS, help="folder for the result files")
+    parser.add_argument("--output", type=Path, metavar="FILE", help="write the table to it, too")
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that servers are stopped
     facts = report.machine() | {"trials": str(options.trials)}
@@ -205,8 +204,9 @@ def run(
             print(f"{found.name}: {figures} ms, n = {options.trials}", file=sys.stderr, flush=True)
     note = "Milliseconds to the first acknowledged write: median and 95 % of all trials"
     done = Table(title, lines, f"{note}, {options.trials} each.")
-    path = report.write(options.results, datetime.now(), facts, [done])
-    print(f"{done.render()}\n{report.summary([done])}\n{path}")
+    print(f"{done.render()}\n{report.summary([done])}")
+    if options.output:
+        report.write(options.output, datetime.now(), facts, [done])
     return 0
 
 

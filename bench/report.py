@@ -1,18 +1,22 @@
-"""Result tables, the check of each row against its bound, and the result files.
+"""Result tables, the check of each row against its bound, and the page of results.
 
-The terminal and the results file use the same aligned Markdown table, which is also readable as
-plain text. A JSON file holds the same rows as numbers, for comparing runs.
+The terminal and the page use the same aligned Markdown table, which is also readable as plain text.
 """
 
-import json
 import os
 import platform
 import sysconfig
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Literal
+
+_PAGE_HEAD = """# Beside redis-server
+
+`bench/README.md` says how this is measured, and how to read the tables. Another machine gives other
+ratios: `make bench` prints yours.
+"""
 
 
 @dataclass(frozen=True)
@@ -120,23 +124,8 @@ def machine() -> dict[str, str]:
     }
 
 
-def write(folder: Path, when: datetime, facts: Mapping[str, str], tables: Sequence[Table]) -> Path:
-    """Write STAMP.json and STAMP.md into the folder, made if absent; return the Markdown path."""
-    folder.mkdir(parents=True, exist_ok=True)
-    path = folder / f"{when:%Y-%m-%dT%H%M%S}.md"
+def write(path: Path, when: datetime, facts: Mapping[str, str], tables: Sequence[Table]) -> None:
+    """Write a Markdown page with the date and facts of a run, its tables and their summary."""
     head = "\n".join(f"- {name}: {value}" for name, value in facts.items())
     body = "\n".join(table.render() for table in tables)
-    path.write_text(f"# {when:%Y-%m-%d %H:%M}\n\n{head}\n\n{body}\n{summary(tables)}\n")
-    document = {
-        "date": when.isoformat(timespec="seconds"),
-        "machine": dict(facts),
-        "tables": [
-            {
-                "title": table.title,
-                "lines": [asdict(line) | {"reached": line.reached} for line in table.lines],
-            }
-            for table in tables
-        ],
-    }
-    path.with_suffix(".json").write_text(json.dumps(document, indent=1) + "\n")
-    return path
+    path.write_text(f"{_PAGE_HEAD}\n- date: {when:%Y-%m-%d}\n{head}\n\n{body}\n{summary(tables)}\n")

@@ -19,7 +19,6 @@ from bench.cpu.settings import SETTINGS
 from bench.cpu.workloads import WORKLOADS
 from bench.report import Table, summary
 from bench.servers import OURS, REDIS, Target, cores
-from pyredis.base.compiling import is_compiled
 
 
 def arguments() -> argparse.Namespace:
@@ -66,8 +65,7 @@ def main() -> None:
     if options.commands is not None or options.programs is not None:
         tables = swept(plan, options)
     elif options.typical:
-        costs = measure.measure_cases(plan, measure.TYPICAL)
-        tables = [measure.ratio_table(costs, costs, measure.mean_ceiling(is_compiled()))]
+        tables = [measure.typical_table(plan)]
     elif options.work or options.setting:
         works, settings = options.work or measure.BASICS, options.setting or ()
         cases = [(work, setting) for setting in ("plain", *settings) for work in works]
@@ -76,7 +74,7 @@ def main() -> None:
         if settings:
             tables = [*tables, measure.penalty_table(costs, costs)]
     else:
-        tables = measure.tables(plan, is_compiled())
+        tables = [measure.typical_table(plan), measure.settings_table(plan)]
     done = []
     for table in tables:
         print(table.render(), flush=True)

@@ -18,6 +18,7 @@ from bench.cpu.settings import SETTINGS, Setting, deployed
 from bench.cpu.workloads import OTHERS, WORKLOADS, Workload
 from bench.report import Bound, Line, Table
 from bench.servers import Server, Target, pinned
+from pyredis.base.compiling import is_compiled
 from pyredis.protocol.client.blocking import Target as Address
 
 Case = tuple[str, str]
@@ -193,13 +194,12 @@ def penalty_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
     return Table("CPU time per request under common settings", lines, note)
 
 
-def mean_ceiling(is_compiled: bool) -> Bound:
-    """Return the bound for the geometric mean of the typical requests."""
-    return Bound("<=", 2.6 if is_compiled else 3.6)
+def typical_table(plan: Plan) -> Table:
+    """Measure the typical requests, and return their table."""
+    mean_ceiling = Bound("<=", 2.6 if is_compiled() else 3.6)
+    return ratio_table(measure_cases(plan, TYPICAL), TYPICAL, mean_ceiling)
 
 
-def tables(plan: Plan, is_compiled: bool) -> Iterator[Table]:
-    """Yield the table of typical requests and the table of settings."""
-    costs = measure_cases(plan, (*TYPICAL, *MATRIX))
-    yield ratio_table(costs, TYPICAL, mean_ceiling(is_compiled))
-    yield penalty_table(costs, MATRIX)
+def settings_table(plan: Plan) -> Table:
+    """Measure the basic requests under each setting, and return the table of penalties."""
+    return penalty_table(measure_cases(plan, MATRIX), MATRIX)

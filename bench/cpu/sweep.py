@@ -155,8 +155,8 @@ def costs(plan: Plan, setting: str = "plain", only: Sequence[str] = ()) -> dict[
     return found
 
 
-def tables(costs: Mapping[str, Cost]) -> Iterator[Table]:
-    """Yield a summary of a sweep without settings, and all its cases, the highest ratio first."""
+def summary_table(costs: Mapping[str, Cost]) -> Table:
+    """Return the summary of a sweep without settings."""
     ratios = {title: cost.ratio for title, cost in costs.items()}
     titles = sorted(ratios, key=ratios.__getitem__, reverse=True)
     cliffs = [title for title in titles if ratios[title] > _CLIFF]
@@ -167,7 +167,7 @@ def tables(costs: Mapping[str, Cost]) -> Iterator[Table]:
         ("commands over 10 times", len(cliffs), None),
         ("of these, without a known reason", len(set(cliffs) - set(REASONS)), Bound("<=", 0)),
     ]
-    yield Table(
+    return Table(
         f"CPU time of {len(costs)} commands: summary",
         [Line(name, {"value": value}, bound, "value") for name, value, bound in figures],
         "\n".join(
@@ -175,6 +175,12 @@ def tables(costs: Mapping[str, Cost]) -> Iterator[Table]:
             for title in cliffs
         ),
     )
+
+
+def tables(costs: Mapping[str, Cost]) -> Iterator[Table]:
+    """Yield the summary of a sweep without settings, and all its cases, the highest ratio first."""
+    yield summary_table(costs)
+    titles = sorted(costs, key=lambda title: costs[title].ratio, reverse=True)
     yield Table("CPU time of each command", [Line(t, costs[t].figures()) for t in titles])
 
 

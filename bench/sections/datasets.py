@@ -16,7 +16,6 @@ from pathlib import Path
 from statistics import median
 
 from bench.report import Bound, Line, Table
-from bench.sections.memory import BATCH, settled_kb
 from bench.servers import Server, Target
 
 MEMORY_CEILING = Bound("<=", 2.0)
@@ -24,6 +23,9 @@ TIME_CEILING = Bound("<=", 4.0)
 BLOCKED_CEILING_S = Bound("<=", 2.5)  # half of the usual down-after-milliseconds of 5000
 OPTIONS = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 TIMEOUT_S = 300.0
+BATCH = 1000
+SETTLE_STEP_S = 0.5
+SETTLE_LIMIT_S = 20.0
 
 Command = Sequence[object]
 Kind = Callable[[str, int], Command]
@@ -47,6 +49,7 @@ def profile(number: int) -> Command:
     return (*contact, "city", "London", "visits", number % 1000, "plan", "pro")
 
 
+STRINGS: dict[str, Kind] = {"string of 64 bytes": lambda key, n: ("SET", key, f"value:{n:058}")}
 COLLECTIONS: dict[str, Kind] = {
     "hash of 5": lambda key, n: ("HSET", key, *profile(n)),
     "list of 3": lambda key, n: ("RPUSH", key, f"job:{n}", f"job:{n + 1}", f"job:{n + 2}"),
@@ -92,6 +95,21 @@ def fill(servers: Sequence[Server], kinds: Sequence[Kind], keys: int) -> None:
             raise RuntimeError(f"{server.name} does not hold {keys} keys")
 
 
+def settled_kb(server: Server) -> int:
+    """Return VmRSS once three readings agree, or the last reading when time is up.
+
+    redis-server frees its old hash table some time after the last write.
+    """
+    readings = [server.memory_kb()]
+    deadline_s = time.monotonic() + SETTLE_LIMIT_S
+    while time.monotonic() < deadline_s:
+        time.sleep(SETTLE_STEP_S)
+        readings.append(server.memory_kb())
+        if len(set(readings[-3:])) == 1 and len(readings) >= 3:
+            break
+    return readings[-1]
+
+
 def cpu_s(server: Server, *command: object) -> float:
     """Run a command, and return the CPU seconds that the server needed."""
     with server.connect(timeout_s=TIMEOUT_S) as client:
@@ -129,9 +147,9 @@ def full_sync_s(primary: Server, target: Target, core: int) -> float:
 
 
 def memory_table(targets: Sequence[Target], keys: int, core: int) -> Table:
-    """Return the resident bytes per key, for each kind of small collection."""
+    """Return the resident bytes per key, for strings and each kind of small collection."""
     lines = []
-    for name, kind in COLLECTIONS.items():
+    for name, kind in (STRINGS | COLLECTIONS).items():
         with Server(targets[0], core) as first, Server(targets[1], core) as second:
             before_kb = [server.memory_kb() for server in (first, second)]
             fill((first, second), [kind], keys)
@@ -141,7 +159,7 @@ def memory_table(targets: Sequence[Target], keys: int, core: int) -> Table:
             )
         figures = {"redis B/key": redis, "ours B/key": ours, "ratio": ours / redis}
         lines.append(Line(name, figures, MEMORY_CEILING))
-    return Table(f"Resident memory of {keys:,} small collections", lines)
+    return Table(f"Resident memory of {keys:,} keys", lines)
 
 
 def snapshot_table(targets: Sequence[Target], rounds: int, keys: int, core: int) -> Table:
@@ -202,9 +220,8 @@ def moving_table(targets: Sequence[Target], elements: int, core: int) -> Table:
 def tables(
     targets: tuple[Target, Target], rounds: int, is_quick: bool, core: int
 ) -> Iterator[Table]:
-    """Yield the three tables; ``is_quick`` selects a tenth of the keys and elements."""
+    """Yield the tables of snapshots and of large values; ``is_quick`` selects a tenth of each."""
     share = 10 if is_quick else 1
     ready = [Target(each.name, each.command + OPTIONS) for each in targets]
-    yield memory_table(ready, 500_000 // share, core)
     yield snapshot_table(ready, rounds, 700_000 // share, core)
     yield moving_table(ready, 1_000_000 // share, core)

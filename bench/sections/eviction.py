@@ -1,23 +1,17 @@
-"""Eviction benchmarks: the hit rate of each policy, and the cost of evicting.
+"""Measures the hit rate of each eviction policy.
 
-Hit rate: both servers act as caches that fit a tenth of the keys, and receive the same traffic:
-GET, then SET after a miss. Key popularity follows Zipf's law. Batches alternate between the servers
-so that both run for the same time, because the LRU clock has a resolution of one second.
+Both servers act as caches that fit a tenth of the keys, and receive the same traffic: GET, then SET
+after a miss. Key popularity follows Zipf's law. Batches alternate between the servers so that both
+run for the same time, because the LRU clock has a resolution of one second.
+
 ``maxmemory`` is set to the memory usage that the server reports with that many keys, then corrected
 twice under traffic, when tables and buffers need more memory. The table also shows each server's
 final number of keys, since more keys give a better hit rate.
-
-Cost: each server runs twice, once full with a memory limit and once without a limit. Nearly all
-keys are new, so with the limit each SET evicts a key. Rounds alternate, and the median ratio is
-reported.
 """
 
 import random
-import subprocess
 from itertools import accumulate
-from statistics import median
 
-from bench.compare import LOAD_TIMEOUT_S, parse_csv
 from bench.report import Bound, Line, Table
 from bench.servers import Server, Target
 
@@ -26,9 +20,6 @@ EXPONENT = 1.0
 BATCH = 100
 VALUE = b"v" * 64
 HIT_RATE_FLOOR = Bound(">=", -1.0)
-COST_FLOOR = Bound(">=", 0.5)
-PIPELINES = (1, 16)
-KEYS_FULL = 50_000
 
 
 class Cache:
@@ -112,58 +103,8 @@ def hit_rates(
     return Line(policy, figures, HIT_RATE_FLOOR, judged="difference")
 
 
-def load(server: Server, pipeline: int, requests: int) -> tuple[float, float]:
-    """Send SETs of random keys; return (requests per second, server CPU µs per request)."""
-    command = ["redis-benchmark", "-p", str(server.port), "-t", "set", "-r", "1000000000"]
-    command += ["-d", "64", "-P", str(pipeline), "-n", str(requests), "--csv"]
-    before_s = server.cpu_s()
-    done = subprocess.run(
-        command, check=True, capture_output=True, text=True, timeout=LOAD_TIMEOUT_S
-    )
-    return parse_csv(done.stdout).rate, (server.cpu_s() - before_s) * 1e6 / requests
-
-
-def cost(target: Target, pipeline: int, rounds: int, requests: int, core: int) -> Line:
-    """Return the throughput of a full server that evicts, and that of one without a limit."""
-    samples: list[tuple[float, float, float, float]] = []
-    with Server(target, core) as free, Server(target, core) as full:
-        full.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
-        full.call("CONFIG", "SET", "maxmemory", "16gb")
-        cache = Cache(full)
-        cache.fill([b"key:%012d" % number for number in range(KEYS_FULL)])
-        cache.close()
-        used = full.info("memory")["used_memory"]
-        full.call("CONFIG", "SET", "maxmemory", used)
-        for _ in range(rounds):
-            free.call("FLUSHALL")
-            samples.append((*load(free, pipeline, requests), *load(full, pipeline, requests)))
-    figures = {
-        "free req/s": median(sample[0] for sample in samples),
-        "evicting req/s": median(sample[2] for sample in samples),
-        "ratio": median(sample[2] / sample[0] for sample in samples),
-        "free CPU µs": median(sample[1] for sample in samples),
-        "evicting CPU µs": median(sample[3] for sample in samples),
-        "CPU ratio": median(sample[1] / sample[3] for sample in samples),
-    }
-    return Line(
-        f"{target.name}, pipeline {pipeline}",
-        figures,
-        COST_FLOOR if target.name == "ours" else None,
-    )
-
-
-def tables(
-    targets: tuple[Target, Target], rounds: int, scale: float, core: int
-) -> tuple[Table, Table]:
-    """Return the hit rate table and the eviction cost table."""
+def table(targets: tuple[Target, Target], scale: float, core: int) -> Table:
+    """Return the table of hit rates."""
     keys, requests = int(100_000 * scale), int(500_000 * scale)
     rates = [hit_rates(targets, policy, keys, requests, core) for policy in POLICIES]
-    lines = [
-        cost(target, pipeline, rounds, int(scale * 100_000) * min(pipeline, 4), core)
-        for pipeline in PIPELINES
-        for target in targets
-    ]
-    return (
-        Table(f"Cache with room for a tenth of {keys:,} keys, Zipf traffic", rates),
-        Table("Evicting a key with each SET", lines),
-    )
+    return Table(f"Cache with room for a tenth of {keys:,} keys, Zipf traffic", rates)

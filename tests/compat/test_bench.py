@@ -1,22 +1,27 @@
 """The pure parts of the benchmarks: parsing, ratios, bounds, tables and plans. Nothing is timed."""
 
 import dataclasses
-import json
 from collections import Counter
 from datetime import datetime
 from pathlib import Path
 
 import pytest
 
-from bench import page, profile
-from bench.compare import Sample, Samples, parse_csv, table
+from bench import profile
 from bench.cpu import commands, measure, recording, replay, sweep
 from bench.cpu.load import pipelines, skip_values
 from bench.cpu.workloads import WORKLOADS
-from bench.inprocess import batches, filling
-from bench.plan import Case, Section, sections
+from bench.profile import batches, filling
 from bench.report import Bound, Line, Table, align, number, summary, write
-from bench.sections import aof, latency, memory
+from bench.sections import aof
+from bench.sections.throughput import (
+    Case,
+    Sample,
+    Samples,
+    latency_line,
+    parse_csv,
+    throughput_line,
+)
 from bench.servers import Target, parse_status
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command
@@ -27,16 +32,6 @@ HEADER = (
     '"test","rps","avg_latency_ms","min_latency_ms","p50_latency_ms",'
     '"p95_latency_ms","p99_latency_ms","max_latency_ms"\n'
 )
-SECTIONS = sections(compiled=False)
-PLAIN = SECTIONS[0]
-
-
-def section(key: str) -> Section:
-    return next(section for section in SECTIONS if section.key == key)
-
-
-def named(section: Section, name: str) -> Case:
-    return next(test for test in section.tests if test.name == name)
 
 
 def test_csv_gives_the_last_test_and_skips_warnings() -> None:
@@ -52,69 +47,30 @@ def test_csv_without_figures_is_an_error(text: str) -> None:
         parse_csv(text)
 
 
-def samples(name: str, redis: list[float], ours: list[float]) -> Samples:
+def samples(redis: list[float], ours: list[float]) -> Samples:
     return Samples(
-        named(PLAIN, name),
+        Case("SET", floor=0.85),
         [Sample(rate, 0.2, 0.4, 8.0) for rate in redis],
         [Sample(rate, 0.3, 0.9, 10.0) for rate in ours],
     )
 
 
 def test_ratio_is_the_median_of_the_rounds_not_the_ratio_of_medians() -> None:
-    line = table(PLAIN, [samples("SET", [100, 200, 100], [90, 90, 80])]).lines[0]
+    line = throughput_line(samples([100, 200, 100], [90, 90, 80]))
     assert line.figures["ratio"] == pytest.approx(0.8)
     assert (line.figures["min"], line.figures["max"]) == pytest.approx((0.45, 0.9))
-    assert line.figures["CPU ratio"] == pytest.approx(0.8)
     assert line.reached is False
 
 
 def test_latency_names_both_percentiles_of_both_servers() -> None:
-    line = latency.table("x", [samples("SET", [1.0], [1.0])]).lines[0]
+    line = latency_line(samples([1.0], [1.0]))
     assert list(line.figures.values()) == [0.2, 0.3, 0.4, 0.9, 2.25]
 
 
 def test_bounds_compare_figures() -> None:
     assert [Bound(">=", 0.85).holds(figure) for figure in (0.85, 0.849)] == [True, False]
     assert [Bound("<=", 1.6).holds(figure) for figure in (1.6, 1.61)] == [True, False]
-    assert str(memory.CEILING) == "<= 1.42"
-
-
-@pytest.mark.parametrize(
-    ("key", "name", "floor"),
-    [
-        ("plain", "SET", 0.90),
-        ("plain", "LRANGE_100", 0.65),
-        ("plain-r", "MSET", 0.58),
-        ("p16", "INCR", 0.40),
-        ("p16-r", "ZADD", 0.45),
-        ("p100", "GET", 0.30),
-    ],
-)
-def test_benchmarks_have_their_floors(key: str, name: str, floor: float) -> None:
-    chosen = section(key)
-    assert chosen.bound(named(chosen, name)) == Bound(">=", floor)
-
-
-def test_a_test_without_floor_is_only_shown() -> None:
-    assert PLAIN.bound(named(PLAIN, "PING_INLINE")) is None
-
-
-def test_arguments_ask_for_whole_pipelines() -> None:
-    chosen = section("p16-r")
-    arguments = chosen.arguments(named(chosen, "MSET"), 0.2)
-    assert " ".join(arguments) == "-n 8000 -c 50 -P 16 -r 100000 --csv -t mset"
-    assert chosen.requests_of(named(chosen, "MSET"), 0.2) == 8000
-
-
-def test_nothing_is_emptied_between_pushing_and_popping() -> None:
-    sources = {"GET": "SET", "SPOP": "SADD", "ZPOPMIN": "ZADD", "LPOP": "RPUSH", "RPOP": "LPUSH"}
-    for chosen in SECTIONS:
-        names = [test.name for test in chosen.tests]
-        for pop, push in sources.items():
-            if pop in names:
-                later = chosen.tests[names.index(push) + 1 : names.index(pop) + 1]
-                assert later, (chosen.key, pop)
-                assert not any(test.fresh for test in later), (chosen.key, pop)
+    assert str(Bound("<=", 1.42)) == "<= 1.42"
 
 
 def test_table_is_aligned_markdown() -> None:
@@ -130,13 +86,12 @@ def test_numbers_are_formatted_compactly() -> None:
     assert numbers == ["0.12", "12.50", "123.2", "12,346"]
 
 
-def test_written_files_hold_lines_and_verdicts(tmp_path: Path) -> None:
+def test_page_holds_facts_lines_and_verdicts(tmp_path: Path) -> None:
     tables = [Table("T", [Line("SET", {"ratio": 0.5}, Bound(">=", 0.85))])]
-    path = write(tmp_path / "new", datetime(2024, 5, 6, 7, 8, 9), {"cpu": "c"}, tables)
-    assert path.name == "2024-05-06T070809.md"
-    assert summary(tables) == "0 of 1 bounds reached. Missed: SET (T)." in path.read_text()
-    line = json.loads(path.with_suffix(".json").read_text())["tables"][0]["lines"][0]
-    assert (line["reached"], line["figures"]) == (False, {"ratio": 0.5})
+    write(tmp_path / "page.md", datetime(2024, 5, 6), {"cpu": "c"}, tables)
+    text = (tmp_path / "page.md").read_text()
+    assert f"- date: 2024-05-06\n- cpu: c\n\n{tables[0].render()}" in text
+    assert summary(tables) == "0 of 1 bounds reached. Missed: SET (T)." in text
 
 
 def test_target_needs_a_port() -> None:
@@ -151,12 +106,6 @@ def test_status_field_is_parsed() -> None:
     assert parse_status(text, "VmRSS") == 1234
     with pytest.raises(KeyError):
         parse_status(text, "VmSwap")
-
-
-def test_dataset_keys_have_their_size_and_differ() -> None:
-    pairs = [memory.pair(index) for index in range(1000)]
-    assert {(len(key), len(value)) for key, value in pairs} == {(16, 64)}
-    assert len({key for key, _ in pairs}) == len({value for _, value in pairs}) == 1000
 
 
 def test_batches_are_repeatable_pipelines() -> None:
@@ -193,15 +142,6 @@ def test_loading_times_come_from_the_log() -> None:
     assert aof.parse_log(text + "0.750 seconds\n") == 0.75
     with pytest.raises(ValueError):
         aof.parse_log(text)
-
-
-def test_aof_cost_is_the_median_of_the_rounds() -> None:
-    plain = [Sample(rate, 0.2, 0.4, 8.0) for rate in (100, 200, 100)]
-    logged = [Sample(rate, 0.2, 0.4, 10.0) for rate in (90, 100, 80)]
-    line = aof.cost_line(aof.SECTIONS[0], plain, logged)
-    assert line.figures["ratio"] == pytest.approx(0.8)
-    assert line.figures["CPU ratio"] == pytest.approx(0.8)
-    assert line.reached is False
 
 
 def test_load_generator_counts_replies_wherever_they_are_split() -> None:
@@ -264,15 +204,3 @@ def test_recording_puts_a_blocked_request_after_the_write_that_ends_the_wait() -
     assert writes == [(1, [push]), (0, [pop])]
     copies = [replay.renamed(writes[0], recording.PROGRAMS["rq"], copy) for copy in (0, 1)]
     assert copies[0].data != copies[1].data
-
-
-def test_page_begins_with_cpu_time_and_keeps_the_part_that_was_not_measured(tmp_path: Path) -> None:
-    def report(*titles: str) -> str:
-        tables = [Table(title, [Line("GET", {"ratio": 1})]) for title in titles]
-        return write(tmp_path, datetime(2024, 5, 6), {"cpu": "c"}, tables).read_text()
-
-    text = page.page(page.page("", [report("Memory", "CPU time A")]), [report("CPU time B")])
-    assert [line for line in text.splitlines() if line.startswith("###")] == [
-        "### CPU time B",
-        "### Memory",
-    ]
