@@ -6,7 +6,7 @@
 There is one line per node, as in CLUSTER NODES, with extra fields after the host name. The format
 is that of Redis, so either server can start from the other's file. It is not meant to be edited.
 
-Votes, epochs and a slot handoff in progress must not be lost; the rest could be learned again.
+Votes and epochs must not be lost; the rest could be learned again.
 """
 
 from __future__ import annotations
@@ -56,11 +56,9 @@ def write(cluster: Cluster) -> str:
     lines.append(
         f"vars currentEpoch {cluster.current_epoch} lastVoteEpoch {cluster.last_vote_epoch}"
     )
-    if cluster.handoff is not None:
-        # Differs from Redis: these two variables are ours. Redis logs and skips them when it reads.
-        node_id, promised = cluster.handoff
-        ranges = slots.describe(promised).replace(" ", ",")
-        lines[-1] += f" handoffTarget {node_id} handoffSlots {ranges}"
+    if cluster.transit_slots:
+        # Differs from Redis: this variable is ours. Redis logs and skips it when it reads.
+        lines[-1] += " transitSlots " + slots.describe(cluster.transit_slots).replace(" ", ",")
     return "\n".join(lines) + "\n"
 
 
@@ -163,11 +161,9 @@ def read(cluster: Cluster, text: str) -> None:
 
 
 def _read_vars(cluster: Cluster, words: list[str]) -> tuple[int, int]:
-    """Load the handoff from the ``vars`` line, and return ``(currentEpoch, lastVoteEpoch)``."""
+    """Load the ``vars`` line, and return ``(currentEpoch, lastVoteEpoch)``."""
     values = dict(zip(words[1::2], words[2::2], strict=False))
-    if "handoffTarget" in values:
-        promised = slots.parse(values["handoffSlots"].replace(",", " "))
-        cluster.handoff = values["handoffTarget"], promised
+    cluster.transit_slots = slots.parse(values.get("transitSlots", "").replace(",", " "))
     return (
         _number(values.get("currentEpoch", "0"), _EPOCH_MAX),
         _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX),

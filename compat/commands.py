@@ -68,8 +68,6 @@ NEW_SETTINGS: Final = {
     "metrics-port": "pyredis",
     "metrics-bind": "pyredis",
     "auto-failover-on-shutdown": "valkey 9",
-    "cluster-slot-migration-handoff-max-lag-bytes": "8.4",
-    "cluster-slot-migration-write-pause-timeout": "8.4",
 }
 OWN_SETTINGS: Final = ("dir", "port")
 """Settings that differ because each server is started with its own value."""

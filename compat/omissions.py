@@ -25,11 +25,12 @@ from pyredis.protocol.specs.synopsis import Argument, arguments
 from pyredis.tools.console import exit_on_signals
 
 REASONS: Final = {
-    "Valkey's atomic slot migration. Slots move with CLUSTER MIGRATION, as in Redis.": (
+    "There is no atomic slot migration. Slots move key by key: pyredis cluster reshard.": (
+        "cluster|migration *, cluster|syncslots *, cluster-slot-migration-handoff-max-lag-bytes, "
+        "cluster-slot-migration-write-pause-timeout, "
         "cluster|migrateslots, cluster|getslotmigrations, cluster|cancelslotmigrations, "
         "cluster-slot-migration-log-max-len, slot-migration-max-failover-repl-bytes"
     ),
-    "Slot migration between nodes uses a protocol of our own.": "cluster|syncslots *",
     "Valkey waits until its replicas have the change; here they learn it from the bus.": (
         "cluster|setslot TIMEOUT"
     ),

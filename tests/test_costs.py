@@ -6,15 +6,14 @@ import time
 
 import pytest
 
-from pyredis.cluster.model.slots import of
 from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.protocol.specs.releases import RELEASES
-from tests.cluster.test_trimming import lose, serving
+from tests.cluster.test_lost_slots import serving
 from tests.commands.modules.examples import EXAMPLES
 from tests.soak.costs import compare_servers
 from tests.support import EngineClient, new_client
-from tests.support.hostile import SERVED_SLOTS, case, populate, targets
+from tests.support.hostile import case, populate, targets
 
 SEED = 1
 LIMIT_S = 1.5
@@ -56,12 +55,11 @@ def test_no_new_command_is_left_out() -> None:
 def test_every_new_command_gets_past_its_checks() -> None:
     """A request that is refused for its syntax says nothing about the cost of the command."""
     plain, (node, clock) = furnished(), serving()
-    lose(node, of(range(int(SERVED_SLOTS) + 1, 16384)))
     clustered, entries = EngineClient(node, clock), targets(new=True)
     missing = {entry.spec.name for entry in entries}
     missing |= {f"RESTORE {example.type_name.decode()}" for example in EXAMPLES.values()}
     missing |= {"RESTORE stream", "GEOSEARCH BYPOLYGON", "GEOSEARCHSTORE BYPOLYGON"}
-    missing.remove("CLUSTER SYNCSLOTS")  # only other nodes may send it
+    missing -= {"CLUSTER MIGRATION", "CLUSTER SYNCSLOTS", "TRIMSLOTS"}  # refused to all clients
     # Commands that delete keys or replace them come last, so that the others find their data.
     for entry in sorted(entries, key=lambda each: each.spec.name in DESTRUCTIVE):
         name = entry.spec.name

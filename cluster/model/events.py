@@ -257,7 +257,6 @@ class ClaimReason(Enum):
     LARGER_EPOCH = auto()  # won
     RELEASED = auto()  # won: the owner no longer claims the slots
     EPOCH_NOT_LARGER = auto()  # lost
-    JUST_IMPORTED = auto()  # lost: it may be a delayed message of the migration's source
 
 
 @dataclass(frozen=True, slots=True)
@@ -425,52 +424,3 @@ class ManualFailoverTimedOut(ClusterDecision):
 
     def describe(self) -> str:
         return "Manual failover timed out."
-
-
-# Atomic slot migration (server/migration/)
-
-
-@dataclass(frozen=True, slots=True)
-class SlotMigrationDecision(ClusterDecision):
-    """The base class of the events of one migration task, on its target or on its source."""
-
-    task_id: str
-    is_import: bool
-    slots: str
-
-    @property
-    def _subject(self) -> str:
-        verb = "Importing" if self.is_import else "Migrating"
-        return f"{verb} slots {self.slots} (task {self.task_id})"
-
-
-@dataclass(frozen=True, slots=True)
-class SlotMigrationStarted(SlotMigrationDecision):
-    """An attempt has started."""
-
-    log_level = "notice"
-
-    def describe(self) -> str:
-        return f"{self._subject} started"
-
-
-@dataclass(frozen=True, slots=True)
-class SlotMigrationCompleted(SlotMigrationDecision):
-    """The target owns the slots."""
-
-    log_level = "notice"
-
-    def describe(self) -> str:
-        return f"{self._subject} completed"
-
-
-@dataclass(frozen=True, slots=True)
-class SlotMigrationAborted(SlotMigrationDecision):
-    """The task was canceled, or this attempt has failed."""
-
-    log_level = "warning"
-    is_canceled: bool
-    error: str
-
-    def describe(self) -> str:
-        return f"{self._subject} {'canceled' if self.is_canceled else 'failed'}: {self.error}"

@@ -58,7 +58,6 @@ class ManualFailover:
         self.since_ms = 0
         self.last_attempt_ms = 0
         self.offset: int | None = None  # the paused primary's final replication offset
-        self.postponed: KnownNode | None = None  # a replica that waits for a slot handoff to end
 
     @property
     def is_electing(self) -> bool:

@@ -56,7 +56,6 @@ HUMAN_NAME: Final = 1
 FORGOTTEN: Final = 2
 SHARD_ID: Final = 3
 OPEN_SLOTS: Final = 0x7079  # pyredis only: see open_slots.py
-SECRET: Final = 0x707A  # pyredis only: see internal.py
 
 
 class Header(NamedTuple):

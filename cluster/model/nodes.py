@@ -110,7 +110,7 @@ class KnownNode(Peer):
         self.offset_ms: int | None = None  # when that was received
         self.supports_extensions = False
         self.extensions: tuple[Extension, ...] = ()
-        self.is_pyredis: bool | None = None  # None until a message from the node has arrived
+        self.is_pyredis = False  # according to its last message
         self.pong_ms: int | None = None  # its last PONG, to us or according to gossip
         self.last_message_ms: int | None = None  # its last message of any type
 

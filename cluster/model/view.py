@@ -89,9 +89,6 @@ class ServerQueries(Protocol):
     def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
         """Return up to ``count`` keys of ``slot``."""
 
-    def slots_in_migration(self) -> int:
-        """Return the bitmap of the slots in an atomic migration from or to this node."""
-
     def send_buffer(self, link: int) -> tuple[int, int]:
         """Return the allocated and the used bytes of a bus link's send buffer."""
 
@@ -150,17 +147,15 @@ class Cluster:
         self.unconfirmed_slots = 0  # slots that our shard has lost only according to an UPDATE
         self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
         self.lost_slots = 0  # on a replica: slots whose keys its primary has yet to delete
+        self.transit_slots = 0  # on a replica: slots that Redis is moving (foreign_stream.py)
 
         # Claims that are not announced yet (withholding.py)
         self.withheld_slots = 0
         self.withheld_ms = 0  # when the last of them was added
 
-        # Slot migration, key by key (open_slots.py) and atomic (server/migration/)
+        # Slot migration (open_slots.py)
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
-        self.paused_slots = 0  # our slots whose writes are paused for a handoff to another node
-        self.handoff: tuple[str, int] | None = None  # the target's ID, and the slots it may claim
-        self.secret = b""  # the password for internal connections to this node (internal.py)
 
         # Whether clients are served (availability.py)
         self.is_ok = False  # cluster_state

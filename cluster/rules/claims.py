@@ -121,7 +121,7 @@ def _apply(cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: in
     wanted = claimed & ~claimant.slots
     if not wanted:
         return
-    wanted = _defend_imported(cluster, claimant, config_epoch, wanted)
+    _defend_imported(cluster, claimant, config_epoch, wanted)
     won = winning_slots(cluster, claimant, config_epoch, wanted)
     for owner in cluster.voters():
         # A failover: a node without slots takes all slots of another.
@@ -135,25 +135,16 @@ def _apply(cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: in
     cluster.assign(won, claimant)
 
 
-def _defend_imported(cluster: Cluster, source: KnownNode, config_epoch: int, wanted: int) -> int:
-    """Outbid a claim to slots that we have just imported. Return the slots left to decide.
+def _defend_imported(cluster: Cluster, source: KnownNode, config_epoch: int, wanted: int) -> None:
+    """Outbid a claim to slots that we have just imported.
 
     Differs from Redis: the source of a migration may still claim the slot in a delayed message,
     with an epoch that it took for another reason. Accepting that would delete the only copy of the
     keys. So we take a larger epoch, until the source has released the slot and for one node timeout
     at most.
     """
-    myself, defended = cluster.myself, wanted & _just_imported(cluster, source)
-    if not defended or config_epoch <= myself.config_epoch:
-        return wanted
-    if epochs.is_frozen(cluster):  # ignore the claim now, and outbid it after the handoff
-        ranges, reason = slots.describe(defended), ClaimReason.JUST_IMPORTED
-        cluster.emit(
-            ClaimLost(source.id, config_epoch, ranges, reason, myself.id, myself.config_epoch)
-        )
-        return wanted & ~defended
-    epochs.bump(cluster)
-    return wanted
+    if wanted & _just_imported(cluster, source) and config_epoch > cluster.myself.config_epoch:
+        epochs.bump(cluster)
 
 
 def _keep_unmoved_keys(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
@@ -249,8 +240,7 @@ def _just_imported(cluster: Cluster, source: KnownNode) -> int:
     """Return our slots that came from ``source`` within a node timeout and are not leaving."""
     if source.imported_ms is None or cluster.now_ms > source.imported_ms + cluster.node_timeout_ms:
         return 0
-    leaving = slots.of(cluster.migrating) | cluster.server.slots_in_migration()
-    return source.imported_slots & cluster.myself.slots & ~leaving
+    return source.imported_slots & cluster.myself.slots & ~slots.of(cluster.migrating)
 
 
 def send_updates(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed: int) -> bool:

@@ -9,10 +9,6 @@ winner (``votes.py``). Some operator commands skip the vote, and the primary tak
 by itself (``bump``). Two primaries can do so at the same time, and all new nodes start with 0, so
 config epochs can collide. ``resolve_collision`` makes them distinct again.
 
-A node that is handing slots over (an atomic migration) has promised the target the newest
-claim to them. Its config epoch is *frozen* until the handoff ends: a larger one would renew its own
-claim, and the writes that the target has acknowledged would be lost.
-
 Only this module changes epochs, so these functions are all that can happen to them. A node's own
 config epoch and its vote are synced to disk before any message contains them.
 
@@ -23,7 +19,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.base.quorum import majority
 from pyredis.cluster.model.events import EpochCollisionResolved
 
 if TYPE_CHECKING:
@@ -53,18 +48,6 @@ def observe(cluster: Cluster, sender: KnownNode, epoch: int) -> None:
 def largest(cluster: Cluster) -> int:
     """Return the largest current or config epoch known here (``clusterGetMaxEpoch``)."""
     return max(cluster.current_epoch, *(node.config_epoch for node in cluster.nodes.values()))
-
-
-def of_majority(cluster: Cluster) -> int:
-    """Return the largest current epoch that a majority of the voters has reached; 0 if none.
-
-    No election in a smaller epoch can be won any more.
-    """
-    known = [
-        cluster.current_epoch if node is cluster.myself else node.current_epoch
-        for node in cluster.voters()
-    ]
-    return sorted(known)[-majority(len(known))] if known else 0
 
 
 # Votes
@@ -102,19 +85,14 @@ def set_own_config_epoch(cluster: Cluster, epoch: int) -> None:
     cluster.changed(is_urgent=True)
 
 
-def is_frozen(cluster: Cluster) -> bool:
-    """Return whether this node must keep its config epoch because of a slot handoff."""
-    return bool(cluster.paused_slots)
-
-
 def bump(cluster: Cluster) -> bool:
-    """Take the next config epoch without a vote; return False if ours is the largest or frozen.
+    """Take the next config epoch without a vote; return False if ours is the largest.
 
     Redis: ``clusterBumpConfigEpochWithoutConsensus``.
     """
     myself, top = cluster.myself, largest(cluster)
     # Ours already beats every other claim, unless it is the 0 with which all nodes start.
-    if myself.config_epoch == top != 0 or is_frozen(cluster):
+    if myself.config_epoch == top != 0:
         return False
     set_own_config_epoch(cluster, top + 1)
     return True
@@ -131,7 +109,7 @@ def resolve_collision(cluster: Cluster, other: KnownNode) -> None:
         return
     # Equal epochs cannot decide between two claims. Comparing IDs makes exactly one of the two
     # nodes move; which one does not matter as long as they have no slot in common.
-    if myself.id < other.id and not is_frozen(cluster):
+    if myself.id < other.id:
         set_own_config_epoch(cluster, cluster.current_epoch + 1)
         cluster.emit(EpochCollisionResolved(other.id, other.config_epoch, myself.config_epoch))
 

@@ -30,7 +30,6 @@ from pyredis.cluster.rules import (
     epochs,
     gossip,
     health,
-    internal,
     members,
     open_slots,
 )
@@ -251,7 +250,6 @@ def _send(cluster: Cluster, link: Link, peer: Peer | None, kind: int, with_exten
     if with_extensions and isinstance(peer, KnownNode):
         announced = open_slots.extension_for(cluster, peer)
         extensions += () if announced is None else (announced,)
-        extensions += internal.extensions_for(cluster, peer)
     body = Heartbeat(entries, extensions)
     cluster.bus.send([link], cluster.message(kind, body))
 

@@ -79,10 +79,6 @@ def on_replica_request(cluster: Cluster, replica: KnownNode) -> None:
     """Handle MFSTART from one of our replicas: pause writes and send it the final offset."""
     if cluster.myself.is_replica or replica.primary is not cluster.myself:
         return
-    # Wait for the end of a slot handoff, or its target and the replica would both get the slots.
-    if cluster.paused_slots:
-        cluster.manual_failover.postponed = replica
-        return
     cluster.emit(ManualFailoverPaused(replica.id, pause_ms(cluster)))
     begin(cluster, ManualState.PAUSING, replica)
     cluster.actions.append(PauseWrites(pause_ms(cluster)))
@@ -93,13 +89,6 @@ def on_primary_request(cluster: Cluster, primary: KnownNode) -> None:
     """Handle MFSTART from our primary, which is shutting down (``shutdown_failover.py``)."""
     if cluster.manual_failover.state is ManualState.IDLE and not cluster.no_failover:
         request(cluster, primary, is_forced=False)
-
-
-def resume(cluster: Cluster) -> None:
-    """Start the manual failover, if any, that was postponed by a slot handoff."""
-    replica, cluster.manual_failover.postponed = cluster.manual_failover.postponed, None
-    if replica is not None:
-        on_replica_request(cluster, replica)
 
 
 def on_paused_offset(cluster: Cluster, primary: KnownNode, message: Message) -> None:

@@ -178,7 +178,7 @@ def leave_shard(cluster: Cluster) -> None:
     myself = cluster.myself
     myself.is_replica, myself.primary = False, None
     myself.shard_id = cluster.new_id()
-    cluster.lost_slots = 0
+    cluster.lost_slots = cluster.transit_slots = 0
     cluster.actions += [StopReplicating(), DropData()]
     cluster.emit(RoleChanged(None, RoleReason.COMMAND))
     cluster.changed(is_urgent=True)
@@ -199,7 +199,7 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
         if node is not myself:
             remove(cluster, node)
     cluster.assign(myself.slots, None)
-    cluster.lost_slots = cluster.unconfirmed_slots = 0
+    cluster.lost_slots = cluster.transit_slots = cluster.unconfirmed_slots = 0
     cluster.forgotten.clear()
     myself.had_replicas = False
     if is_hard:

@@ -102,7 +102,7 @@ def stable_slots(cluster: Cluster, for_reads: bool = False) -> int:
         return 0
     if myself.is_replica:
         return myself.shard.slots if for_reads and myself.primary is not None else 0
-    return myself.slots & ~of(cluster.migrating) & ~of(cluster.importing) & ~cluster.paused_slots
+    return myself.slots & ~of(cluster.migrating) & ~of(cluster.importing)
 
 
 def _refusal(cluster: Cluster, request: Request) -> str | None:

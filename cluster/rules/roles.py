@@ -33,7 +33,7 @@ def become_replica(
     cluster.assign(myself.slots, None)
     cluster.migrating.clear()
     cluster.importing.clear()
-    cluster.lost_slots = cluster.unconfirmed_slots = 0
+    cluster.lost_slots = cluster.transit_slots = cluster.unconfirmed_slots = 0
     myself.is_replica = True
     set_primary_of(cluster, myself, primary)
     cluster.routing_changed()
@@ -55,10 +55,11 @@ def become_primary(
 
 
 def drop_lost_keys(cluster: Cluster) -> None:
-    """After a promotion, delete the keys of lost slots that the old primary has not deleted."""
-    if stale := cluster.lost_slots & ~cluster.myself.slots & ~of(cluster.importing):
+    """After a promotion, delete the keys of other nodes' slots that the old primary has left."""
+    doubtful = cluster.lost_slots | cluster.transit_slots
+    if stale := doubtful & ~cluster.myself.slots & ~of(cluster.importing):
         cluster.actions.append(DropKeys(stale))
-    cluster.lost_slots = 0
+    cluster.lost_slots = cluster.transit_slots = 0
 
 
 def notify_switch(cluster: Cluster, old: KnownNode, new: KnownNode) -> None:

@@ -137,12 +137,6 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
     if cluster.myself.is_replica:
         raise Error("ERR Please use SETSLOT only with masters.")
     slot, word = slot_number(slot_text), action.upper()
-    if cluster.server.slots_in_migration() >> slot & 1:
-        raise Error(
-            f"ERR Slot {slot} is currently in an active atomic slot migration. CLUSTER SETSLOT "
-            "cannot be used at this time. To perform a legacy slot migration instead, first cancel "
-            "the ongoing task with CLUSTER MIGRATION CANCEL"
-        )
     if word == b"STABLE" and not arguments:
         cluster.migrating.pop(slot, None)
         cluster.importing.pop(slot, None)
@@ -184,8 +178,6 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
             f"ERR Can't assign hashslot {slot} to a different node "
             "while I still hold keys for this hash slot."
         )
-    if owner is myself and slot in cluster.importing:
-        _require_unfrozen_epoch(cluster)
     if slot in cluster.migrating and not cluster.server.count_keys(slot):
         del cluster.migrating[slot]
     cluster.assign(1 << slot, owner)
@@ -203,16 +195,8 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
 # Epochs and the file
 
 
-def _require_unfrozen_epoch(cluster: Cluster) -> None:
-    # Differs from Redis: we have promised the target of our handoff the largest config epoch
-    # (``epochs.py``). In Redis the target picks its own, so the source may change its epoch.
-    if epochs.is_frozen(cluster):
-        raise Error("TRYAGAIN The config epoch cannot change during a slot migration handoff")
-
-
 def bumpepoch(cluster: Cluster) -> Reply:
     """Take a new config epoch without a vote, unless ours is the largest: CLUSTER BUMPEPOCH."""
-    _require_unfrozen_epoch(cluster)
     word = "BUMPED" if epochs.bump(cluster) else "STILL"
     return Simple(f"{word} {cluster.myself.config_epoch}".encode())
 

@@ -29,7 +29,7 @@ from pyredis.cluster.rules.redirects import (
     stable_slots,
 )
 from pyredis.cluster.server.routes import Routes
-from pyredis.engine.gates import POSTPONED, flags_of, read_only, requests_of
+from pyredis.engine.gates import flags_of, read_only, requests_of
 from pyredis.protocol.resp import Error, Wire, encode
 from pyredis.protocol.specs.keys import find_keys
 
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Entry
 
 SHARDED: Final = frozenset(("SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH"))
-_WRITING: Final = frozenset(("write", "may_replicate"))
 _NON_LOCAL: Final = "ERR Script attempted to access a non local key in a cluster node"
 _CROSS_SLOT: Final = "ERR Script attempted to access keys that do not hash to the same slot"
 _FOR_SCRIPTS: Final = {  # a script cannot be redirected
@@ -86,7 +85,7 @@ class Admission:
     # The gate
 
     def check(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-        """Return None if the command may run here, otherwise its error reply or ``POSTPONED``."""
+        """Return None if the command may run here, otherwise its error reply."""
         if session.blocked is not None:
             return self.check_blocked(session, is_woken=True)
         run = self._service.node.scripting.run if session.in_script else None
@@ -130,9 +129,6 @@ class Admission:
         requests = requests_of(session, entry, argv)
         stored = [key for each in requests for key in _keys(*each)]
         keys = stored + [channel for each in requests for channel in _channels(*each)]
-        paused = self._service.cluster.paused_slots
-        if paused and _must_wait(keys, paused, engine, session, entry, argv):
-            return Error(_NON_LOCAL) if session.in_script else POSTPONED
         if not keys or self._routes.serves(keys):
             return None
         request = Request(
@@ -212,18 +208,3 @@ def _channels(entry: Entry, argv: list[bytes]) -> list[bytes]:
     if entry.spec.name not in SHARDED:
         return []
     return argv[1:2] if entry.spec.name == "SPUBLISH" else argv[1:]
-
-
-def _must_wait(
-    keys: Sequence[bytes],
-    paused: int,
-    engine: Engine,
-    session: Session,
-    entry: Entry,
-    argv: list[bytes],
-) -> bool:
-    """Return whether a command may write to ``paused``, the slots paused for a handoff."""
-    flags, requests = flags_of(engine, session, entry, argv), requests_of(session, entry, argv)
-    if not keys or any(each.write and not each.spec.keys for each, _ in requests):
-        return "write" in flags  # a write without keys, such as FLUSHALL, may touch any slot
-    return bool(paused >> slot_of(keys[0]) & 1) and not flags.isdisjoint(_WRITING)

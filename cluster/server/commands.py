@@ -15,9 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Publication
 from pyredis.cluster.model.slots import slot_of
-from pyredis.cluster.rules import internal
-from pyredis.cluster.server import admin, explain, slot_commands, status
-from pyredis.cluster.server.migration import commands as migration_commands
+from pyredis.cluster.server import admin, explain, foreign_stream, slot_commands, status
 from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
 from pyredis.commands.table import command_modules
@@ -47,7 +45,6 @@ _SUBCOMMANDS: Final[dict[str, Callable[..., Reply]]] = {
     "REPLICATE": admin.replicate,
     "RESET": admin.reset,
     "SET-CONFIG-EPOCH": admin.set_config_epoch,
-    "SETSLOT": admin.setslot,
 }
 _TIMELESS: Final[dict[str, Callable[..., Reply]]] = {
     "COUNTKEYSINSLOT": lambda ctx, slot: status.countkeysinslot(ctx.node.service.cluster, slot),
@@ -69,7 +66,7 @@ _WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Build a cluster node's command table, with its own statistics. Raises ValueError."""
-    table = Table.of(*command_modules(), sys.modules[__name__], migration_commands, slot_commands)
+    table = Table.of(*command_modules(), sys.modules[__name__], foreign_stream, slot_commands)
     subcommands = table.entries["CLUSTER"].children
     for name, function in _SUBCOMMANDS.items():
         subcommands[name.encode()].handler = _handler(function)
@@ -95,26 +92,10 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
         entry.handler = _unless(refusal, entry.handler)
     start = table.entries["HOTKEYS"].children[b"START"]
     start.handler = partial(start.handler, slot_of=slot_of)
-    migration_commands.adapt_to_stream(table)
-    table.entries["AUTH"].handler = partial(_auth, table.entries["AUTH"].handler)
+    subcommands[b"SETSLOT"].handler = _setslot
     for old, new in renamed:
         table.rename(encode(old), encode(new))
     return table
-
-
-def _auth(as_user: Callable[..., Reply], ctx: ClusterContext, *credentials: bytes) -> Reply:
-    """Handle AUTH, including the login of another node's internal connection."""
-    if len(credentials) != 2 or credentials[0] != internal.USER:
-        return as_user(ctx, *credentials)
-    if not internal.is_secret(ctx.node.service.cluster, credentials[1]):
-        raise Error("WRONGPASS invalid internal password")
-    session = ctx.session
-    if ctx.ks.unit.depth:  # the rest of the transaction would run without the gate
-        raise Error("ERR Command not allowed inside a transaction")
-    session.user, session.restricted = None, internal.permitted
-    session.authenticated = True
-    ctx.engine.refresh(session)
-    return OK
 
 
 # Commands that would access another database, or keys outside their slot
@@ -178,6 +159,11 @@ def _meet(ctx: ClusterContext, *arguments: bytes) -> Reply:
     if len(arguments) > 3:
         subcommand_error(ctx)
     return _perform(ctx, admin.meet, *arguments)
+
+
+def _setslot(ctx: ClusterContext, *arguments: bytes) -> Reply:
+    """Run SETSLOT, unless a Valkey 8 primary has replicated it: the bus reports new owners."""
+    return OK if ctx.session.from_primary else _perform(ctx, admin.setslot, *arguments)
 
 
 def _saveconfig(ctx: ClusterContext) -> Reply:

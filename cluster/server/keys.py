@@ -3,7 +3,7 @@
 A database can have an index of its keys (``pyredis/data/structures/index.py``), which it updates
 for every key that is added or removed. In a cluster that index also groups the keys by slot. It is
 built in O(n) when the keys of a slot are first requested, and maintained from then on, so a node
-whose slots never move pays nothing for it. ``slots_of`` and ``within`` work without it.
+whose slots never move pays nothing for it. Functions that take a bitmap work without it.
 
 Differs from Redis: Redis always stores keys by slot, which costs every write a little.
 """
@@ -13,11 +13,11 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from pyredis.cluster.model.slots import members, of, slot_of
+from pyredis.cluster.model.slots import of, slot_of
 from pyredis.data.structures.index import KeyIndex
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable
 
     from pyredis.data.keyspace.database import Database
 
@@ -84,11 +84,6 @@ def slots_of(db: Database) -> int:
     return of({slot_of(key) for key in db.data})
 
 
-def may_have(db: Database, slots: int) -> bool:
-    """Return whether ``slots`` may have keys: exact with the slot index, else always True."""
-    return not isinstance(db.key_index, SlotIndex) or bool(slots_of(db) & slots)
-
-
 def within(db: Database, slots: int) -> list[bytes]:
     """Return all keys in ``slots``. O(n) without the slot index."""
     if isinstance(db.key_index, SlotIndex):
@@ -97,41 +92,21 @@ def within(db: Database, slots: int) -> list[bytes]:
     return [key for key in db.data if slots >> slot_of(key) & 1]
 
 
-def candidates(db: Database, slots: int) -> dict[bytes, None]:
-    """Return a new ordered set that contains at least the keys in ``slots``.
+def delete(db: Database, slots: int) -> list[bytes]:
+    """Delete all keys in ``slots``, and return them. O(n) without the slot index.
 
-    Without the slot index it contains all keys. That takes O(n), but computes no hash slot.
+    The keys have only moved, so no keyspace event is published. WATCH and tracking see the change.
     """
-    return dict.fromkeys(within(db, slots) if isinstance(db.key_index, SlotIndex) else db.data)
-
-
-def pages(db: Database, slots: int, size: int) -> Iterator[list[bytes]]:
-    """Yield the keys in ``slots``, at most ``size`` at a time. Some may be deleted by then.
-
-    A page takes O(size). The first one also takes O(n), without the slot index only to copy
-    references.
-    """
-    if isinstance(db.key_index, SlotIndex):
-        by_slot = db.key_index.by_slot
-        for slot in members(slots):
-            names = list(by_slot.get(slot, ()))
-            for at in range(0, len(names), size):
-                yield names[at : at + size]
-        return
-    names = list(db.data)
-    for at in range(0, len(names), size):
-        yield [key for key in names[at : at + size] if slots >> slot_of(key) & 1]
+    names = within(db, slots)
+    for key in names:
+        db.ks.free(db.remove(key))
+        db.changed(key, "trimslot")
+    return names
 
 
 def count(db: Database, slot: int) -> int:
     """Return the number of keys in ``slot``. Builds the slot index on first use."""
     return len(_index(db).by_slot.get(slot, ()))
-
-
-def count_within(db: Database, slots: int) -> int:
-    """Return the number of keys in ``slots``. O(slots) once the slot index exists."""
-    by_slot = _index(db).by_slot
-    return sum(len(by_slot.get(slot, ())) for slot in members(slots))
 
 
 def some(db: Database, slot: int, limit: int) -> list[bytes]:

@@ -13,6 +13,7 @@ later.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.base.interfaces.machine import Persist
@@ -33,12 +34,9 @@ from pyredis.cluster.model.actions import (
     Switched,
 )
 from pyredis.cluster.model.events import ClusterDecision
-from pyredis.cluster.model.slots import of, slot_of
-from pyredis.cluster.rules import internal, manual_failover
-from pyredis.cluster.server import admin, keys
+from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.server import admin, foreign_stream, keys
 from pyredis.cluster.server.admission import Admission
-from pyredis.cluster.server.migration.component import Migration
-from pyredis.cluster.server.migration.trimming import Trimmer
 from pyredis.cluster.server.notices import Notices
 from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
 from pyredis.cluster.server.slot_usage import SlotUsage
@@ -96,9 +94,7 @@ class Service(StateMachineComponent):
         self.machine = Machine(self.engine.config, self.engine.rng, self)
         self.cluster: Cluster = self.machine.cluster
         self.admission = Admission(self)
-        self.trimmer = Trimmer(self.engine)
         self.slot_usage = SlotUsage(self.engine)
-        self.migration = Migration(self)
         self.notices = Notices(self.engine, self.cluster)
         self.observers.append(self._log_decision)
         self.handlers |= {
@@ -125,7 +121,6 @@ class Service(StateMachineComponent):
         engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, True)
         engine.cron_jobs += [self._limit_links, self._report_divergence]
         engine.on_exit.append(self._end)
-        engine.on_data_replaced.append(self._data_replaced)
         engine.config.subscribe(SETTINGS, self._settings_changed)
 
     # Lifecycle
@@ -134,17 +129,11 @@ class Service(StateMachineComponent):
         """Join the cluster. Called once the dataset is loaded and links can be opened."""
         engine = self.engine
         self._is_started = True
-        self.cluster.secret = engine.random_bytes(internal.SECRET_BYTES)
         self._is_complete = self.node.replication.has_history
         self._shard_id, self._primary = self.cluster.myself.shard_id, self.cluster.myself.primary
         self.schedule()
         actions = self.machine.start(engine.monotonic_ms)
-        if not self.cluster.myself.is_replica:
-            self.trimmer.resume(self._wanted_slots())
-        else:
-            self._trim_as_replica()
         configuration.check_data(self.cluster)
-        self.migration.resume()
         self._perform_step([*actions, *self.machine.finish()])
 
     def deliver(self, event: Event) -> None:
@@ -204,8 +193,8 @@ class Service(StateMachineComponent):
     def _drop_keys_first(self, actions: list[Action]) -> list[Action]:
         """Perform the ``DropKeys`` actions first, and return the other actions.
 
-        The slots to trim must be on disk before ``nodes.conf`` assigns them to others. Otherwise a
-        node that crashes in between could not tell that these keys are stale.
+        The deletions must be on disk before ``nodes.conf`` assigns the slots to others. Otherwise
+        a node that crashes in between could not tell that these keys are stale.
         """
         for action in actions:
             if type(action) is DropKeys:
@@ -251,33 +240,13 @@ class Service(StateMachineComponent):
             self._is_complete = False  # these are not our primary's data, or no longer
             self._followed_ms = self.engine.monotonic_ms
         self._shard_id, self._primary = shard_id, primary
-        self._trim_as_replica()
         if action.host or replication.address is None:
             replication.follow(*address)
         else:
             replication.suspend("the address of the primary is not known")
 
-    def _data_replaced(self) -> None:
-        """Cancel migrations and reset the slots to trim: a full sync or DEBUG replaced the data."""
-        self.migration.cancel(None)
-        self._trim_as_replica()
-        if not self.cluster.myself.is_replica:
-            self.trimmer.resume(self._wanted_slots())
-
-    def _wanted_slots(self) -> int:
-        """Return the owned and the importing slots, whose keys may be the only copy.
-
-        Their keys stay even if a marker key (``migration/trimming.py``) lists these slots, because
-        a client could have written that key.
-        """
-        return self.cluster.myself.slots | of(self.cluster.importing)
-
-    def _trim_as_replica(self) -> None:
-        self.trimmer.follow(self.cluster.myself.shard.slots)
-
     def _stop_replicating(self, action: StopReplicating) -> None:
         self.node.replication.unfollow()
-        self.trimmer.resume(self._wanted_slots())
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine
@@ -307,19 +276,17 @@ class Service(StateMachineComponent):
         publish = pubsub.spublish if action.is_sharded else pubsub.publish
         publish(action.channel, action.message)
 
-    def pause_slots(self, slots: int) -> None:
-        """Pause writes to exactly these slots, for a handoff; 0 ends the pause."""
-        is_over = bool(self.cluster.paused_slots & ~slots)
-        self.cluster.paused_slots = slots
-        self.admission.update()
-        if is_over:
-            self.engine.unblocker.pause_lifted = True
-            self.cluster.changed()  # re-evaluate postponed claims and epoch collisions
-            manual_failover.resume(self.cluster)
-            self.finish()
-
     def _drop_keys(self, action: DropKeys) -> None:
-        self.trimmer.drop(action.slots)
+        """Delete the keys of lost slots, here and on our replicas (``delKeysInSlot``)."""
+        ks = self.engine.ks
+        if self.engine.role != "master":
+            return
+        for key in keys.delete(ks.dbs[0], action.slots):
+            ks.unit.mark += 1  # not a change by the running command, if there is one
+            ks.propagate(0, (b"UNLINK", key), implied=True)
+        if ks.work_pending and not ks.unit.depth:
+            ks.unit.propagate_separately()  # a transaction must not span slots
+            self.engine.close_unit()
 
     def _drop_data(self, action: DropData) -> None:
         engine = self.engine
@@ -332,7 +299,6 @@ class Service(StateMachineComponent):
 
     def _reroute(self, action: RoutesChanged) -> None:
         """Apply a change of the slot owners or of the cluster state."""
-        self.trimmer.keep(self._wanted_slots())
         self.admission.update()
         self.notices.on_slots_changed()
         if self.engine.ks.unit.depth:
@@ -403,24 +369,17 @@ class Service(StateMachineComponent):
         return self.node.replication.divergence.is_detected
 
     def slots_with_keys(self) -> int:
-        """Return the bitmap of the slots that have visible keys on this node."""
-        return keys.slots_of(self.engine.ks.dbs[0]) & ~self.trimmer.hidden_slots
+        """Return the bitmap of the slots that have keys on this node."""
+        return keys.slots_of(self.engine.ks.dbs[0])
 
     def count_keys(self, slot: int) -> int:
-        """Return the number of keys in ``slot``; 0 if its keys are hidden."""
+        """Return the number of keys in ``slot``."""
         db = self.engine.ks.dbs[0]
-        if not db.data or self.trimmer.hidden_slots >> slot & 1:  # an empty node builds no index
-            return 0
-        return keys.count(db, slot)
-
-    def slots_in_migration(self) -> int:
-        """Return the bitmap of the slots that CLUSTER MIGRATION is moving from or to this node."""
-        return self.migration.tasks.slots
+        return keys.count(db, slot) if db.data else 0  # an empty node builds no index
 
     def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
-        """Return up to ``count`` keys of ``slot``; none if its keys are hidden."""
-        is_hidden = self.trimmer.hidden_slots >> slot & 1
-        return [] if is_hidden else keys.some(self.engine.ks.dbs[0], slot, count)
+        """Return up to ``count`` keys of ``slot``."""
+        return keys.some(self.engine.ks.dbs[0], slot, count)
 
     def send_buffer(self, link: int) -> tuple[int, int]:
         """Return the allocated and used bytes of a link's send buffer, which are equal here."""
@@ -434,11 +393,12 @@ class ClusterNode(DataNode):
     def __init__(self, engine: Engine, shell: Shell) -> None:
         super().__init__(engine)
         self.service = Service(self, shell)
-        self.link_users += [self.service, self.service.migration]
+        self.link_users.append(self.service)
         self.shutdown_failover = ClusterShutdownFailover(self, self.service)
         engine.ctx = ClusterContext(engine, self)
         self.replication.primary.may_full_sync = self._may_full_sync
         self.replication.replica.may_full_sync = self._may_copy_primary
+        self.replication.on_snapshot = partial(foreign_stream.on_snapshot, self.service.cluster)
 
     def start(self) -> None:
         """Start replication and join the cluster."""

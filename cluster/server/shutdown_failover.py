@@ -85,8 +85,7 @@ class ClusterShutdownFailover(ShutdownFailover):
     def _is_in_progress(self) -> bool:
         if self._asked_ms is None:
             return False
-        failover = self._cluster.manual_failover
-        is_under_way = failover.is_pausing or failover.postponed is not None
+        is_under_way = self._cluster.manual_failover.is_pausing
         return is_under_way or self._engine.monotonic_ms < self._asked_ms + ANSWER_MS
 
     def _request_failover(self, replica: AttachedReplica) -> None:

@@ -106,7 +106,7 @@ def _scan_slot(db: Database, slot: int, position: int, count: int) -> tuple[int,
 
 
 def _select(ctx: ClusterContext, names: list[bytes], options: ScanOptions) -> list[bytes]:
-    values = [(key, ctx.db.peek(key)) for key in options.pick(names) if not ctx.db.hides(key)]
+    values = [(key, ctx.db.peek(key)) for key in options.pick(names)]
     ctx.ks.unit.propagate_separately()  # the expired keys may be in different slots
     return [
         key
@@ -130,7 +130,7 @@ def flushslot(ctx: ClusterContext, number: bytes, *mode: bytes) -> Reply:
     if [word.upper() for word in mode] not in ([], [b"ASYNC"], [b"SYNC"]):
         syntax_error()
     is_lazy = mode[0].upper() == b"ASYNC" if mode else ctx.config.lazyfree_lazy_user_flush
-    names = [key for key in keys.some(db, slot, keys.count(db, slot)) if not db.hides(key)]
+    names = keys.some(db, slot, keys.count(db, slot))
     for key in names:
         value = db.remove(key)
         if is_lazy:

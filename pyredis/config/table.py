@@ -449,10 +449,6 @@ class Settings:
     cluster_require_full_coverage: bool = yes_no(True)
     cluster_allow_reads_when_down: bool = yes_no(False)
     cluster_allow_pubsubshard_when_down: bool = yes_no(True)
-    cluster_slot_migration_handoff_max_lag_bytes: int = size(_MB, 0, ULONG_MAX)
-    cluster_slot_migration_write_pause_timeout: int = number(10_000, 0, LONG_MAX)
-    cluster_slot_migration_sync_buffer_drain_timeout: int = number(60_000, 0, LONG_MAX, hidden=True)
-    cluster_slot_migration_max_archived_tasks: int = number(32, 1, hidden=True)
     cluster_slot_stats_enabled: bool = yes_no(
         False,
         note="Measures CPU time and network bytes, which slows down every command; not memory.",

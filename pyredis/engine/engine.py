@@ -373,7 +373,7 @@ class Engine(Hooks):
                     run(self.watches.touch, db, key)
                 if tracking is not None:
                     run(tracking.invalidate, key, self.running)
-            if notify and EVENT_CLASS.get(event, MODULE_CLASS) in notify and not db.hides(key):
+            if notify and EVENT_CLASS.get(event, MODULE_CLASS) in notify:
                 for channel, message in messages(notify, db.index, key, event.encode(), subkeys):
                     run(self.pubsub.publish, channel, message)
 

@@ -547,9 +547,9 @@ def _cluster(node: DataNode) -> Text:
 def _keyspace(node: DataNode) -> Text:
     engine = node.engine
     for db in engine.ks.dbs:
-        if db.data and (count := db.count()):
+        if count := len(db.data):
             yield (
-                f"db{db.index}:keys={count},expires={db.count_expiring()},"
+                f"db{db.index}:keys={count},expires={len(db.expires)},"
                 f"avg_ttl={int(db.ttl_mean_ms)},subexpiry={count_volatile(db)}\r\n"
             )
 

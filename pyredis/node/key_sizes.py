@@ -35,7 +35,7 @@ def key_sizes(node: DataNode) -> Iterator[str]:
         histograms: defaultdict[str, Counter[int]] = defaultdict(Counter)
         for key, value in db.data.items():
             record = type_of(value)
-            if record.name not in _LENGTHS or db.hides(key):
+            if record.name not in _LENGTHS:
                 continue
             histograms[_LENGTHS[record.name]][record.length(value).bit_length()] += 1
             if with_memory and record.name in _MEMORY:

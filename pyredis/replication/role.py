@@ -102,6 +102,7 @@ class Replication(StateMachineComponent):
         self.was_in_sync = False  # this process has received the stream of a primary
         self.received_bytes = 0
         self.on_role_change: Callable[[], None] = lambda: None
+        self.on_snapshot: Callable[[dict[bytes, bytes]], None] = lambda aux: None  # a full sync
         self.hands_over_on_shutdown: Callable[[], bool] = lambda: False
         self.unapplied_bytes = 0  # received but not yet applied: the sum of the next two
         self._pending: list[bytes] = []  # an incomplete command or transaction
@@ -578,6 +579,7 @@ class Replication(StateMachineComponent):
         self.primary.ensure_backlog()
         self.primary.force_select()
         self._open_session()
+        self.on_snapshot(dataset.aux)
         engine.data_replaced()
 
     def _on_snapshot_error(self, error: IncomingSnapshotError) -> None:

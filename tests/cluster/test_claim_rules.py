@@ -151,13 +151,12 @@ def test_an_open_slot_changes_its_peer_only_in_a_failover(letter: str, slots: in
     assert rig.cluster.migrating == {0: rig.e if rig.e.slots == B else rig.b, 1: rig.c}
 
 
-@pytest.mark.parametrize("case", ["at once", "late", "leaving", "frozen", "older"])
+@pytest.mark.parametrize("case", ["at once", "late", "leaving", "older"])
 def test_a_slot_that_was_just_imported_is_defended_against_its_source(case: str) -> None:
     rig = Rig("a")
     claims.claim_imported(rig.cluster, 0, rig.b)
     assert rig.a.config_epoch == 4
     rig.wait(2001 * (case == "late"))
-    rig.cluster.paused_slots = 2 * (case == "frozen")
     rig.cluster.migrating = {0: rig.b} if case == "leaving" else {}
     rig.receive(rig.b, PONG, epoch=5, config_epoch=3 if case == "older" else 5, slots=B | 1)
     assert rig.a.slots & 1 == (case not in ("late", "leaving"))
@@ -331,12 +330,8 @@ def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
         admin.setslot(cluster, slot, b"NODE", rig.a.raw_id)
     assert (list(cluster.migrating), rig.a.config_epoch) == ([0], 1)
     admin.setslot(cluster, b"100", b"IMPORTING", rig.b.raw_id)
-    cluster.paused_slots = 4
     admin.setslot(cluster, b"100", b"NODE", rig.b.raw_id)
     admin.setslot(cluster, b"3", b"NODE", rig.a.raw_id)
-    for command in ((admin.setslot, b"100", b"NODE", rig.a.raw_id), (admin.bumpepoch,)):
-        with pytest.raises(Error, match="TRYAGAIN"):
-            command[0](cluster, *command[1:])
     for slot in (b"0", b"100"):
         admin.setslot(cluster, slot, b"STABLE")
     assert (cluster.migrating, cluster.importing) == ({}, {})
@@ -380,9 +375,6 @@ def test_assigning_and_releasing_slots_by_command() -> None:
     rig.clear()
     admin.saveconfig(cluster)
     assert cluster.must_sync
-    rig.server.slots_in_migration = lambda: 1  # type: ignore[method-assign]
-    with pytest.raises(Error, match="atomic slot migration"):
-        admin.setslot(cluster, b"0", b"STABLE")
 
 
 def test_replicate_moves_a_replica_with_keys_and_can_be_repeated() -> None:

@@ -294,18 +294,14 @@ def test_only_a_larger_epoch_is_adopted_and_saved() -> None:
     assert (rig.cluster.current_epoch, rig.is_saved) == (3, False)
     epochs.adopt(rig.cluster, 4)
     assert (rig.cluster.current_epoch, rig.is_saved) == (4, True)
-    rig.b.current_epoch, rig.c.current_epoch, rig.e.current_epoch = 2, 1, 9
-    assert epochs.of_majority(rig.cluster) == 2
 
 
 @pytest.mark.parametrize("cause", [epochs.bump, epochs.resolve_collision])
-def test_a_new_config_epoch_is_synced_and_waits_for_a_handoff(cause: Any) -> None:
+def test_a_new_config_epoch_is_synced(cause: Any) -> None:
     rig = Rig("a")
     rig.b.config_epoch = 1
-    for held, expected in ((1, (1, False)), (0, (4, True))):
-        rig.cluster.paused_slots = held
-        cause(rig.cluster, *[rig.b][: cause is epochs.resolve_collision])
-        assert (rig.a.config_epoch, rig.cluster.must_sync) == expected
+    cause(rig.cluster, *[rig.b][: cause is epochs.resolve_collision])
+    assert (rig.a.config_epoch, rig.cluster.must_sync) == (4, True)
     assert not epochs.bump(rig.cluster)
 
 
@@ -320,16 +316,12 @@ def test_replicas_have_no_epoch_collisions(me: str) -> None:
 # Manual failover
 
 
-def test_a_primary_pauses_only_for_its_own_replica_and_not_during_a_handoff() -> None:
+def test_a_primary_pauses_only_for_its_own_replica() -> None:
     rig = Rig("a")
     rig.receive(rig.t, MFSTART)
     rig.receive(rig.r, MFSTART, primary_id="")
-    manual_failover.resume(rig.cluster)
-    rig.cluster.paused_slots = 1
-    rig.receive(rig.r, MFSTART)
     assert not rig.cluster.actions
-    rig.cluster.paused_slots = 0
-    manual_failover.resume(rig.cluster)
+    rig.receive(rig.r, MFSTART)
     assert (len(rig.actions_of(PauseWrites)), rig.sent_to(PING), rig.cluster.rules_are_due) == (
         1,
         "r",

@@ -7,11 +7,11 @@ import pytest
 from pyredis.base.interfaces.machine import Decision
 from pyredis.cluster.model import events
 from pyredis.cluster.model.events import ClaimReason, DownReason, Refusal, RoleReason
-from pyredis.cluster.model.messages import AUTH_REQUEST, PONG
+from pyredis.cluster.model.messages import AUTH_REQUEST
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import claims, election, epochs, health
 from pyredis.cluster.server import admin
-from tests.cluster.rig import B, Rig
+from tests.cluster.rig import Rig
 from tests.cluster.test_service import make_node
 from tests.cluster.world import World
 
@@ -103,15 +103,6 @@ def test_one_claim_can_win_and_lose_for_different_reasons() -> None:
         events.ClaimWon(rig.e.id, 2, "100", ClaimReason.RELEASED, rig.b.id, 2),
         events.ClaimLost(rig.e.id, 2, "101", ClaimReason.EPOCH_NOT_LARGER, rig.b.id, 2),
     ]
-
-
-def test_a_late_claim_to_an_imported_slot_loses_during_a_handoff() -> None:
-    rig = Rig("a")
-    claims.claim_imported(rig.cluster, 0, rig.b)
-    rig.cluster.paused_slots = 2
-    rig.receive(rig.b, PONG, epoch=5, config_epoch=5, slots=B | 1)
-    lost = events.ClaimLost(rig.b.id, 5, "0", ClaimReason.JUST_IMPORTED, rig.a.id, 4)
-    assert rig.actions_of(events.ClaimLost) == [lost]
 
 
 def test_a_refusal_carries_the_time_until_it_ends() -> None:

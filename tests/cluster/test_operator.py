@@ -60,7 +60,7 @@ def test_the_campaign_draws_everything_that_operators_do() -> None:
     texts = ["\n".join(show_action(step.words) for step in each.steps) for each in scenarios]
     for action in (
         *("reshard", "abort", "fix", "add-node", "add-replica", "del-node", "restart", "stop"),
-        *("erase", "new-address", "delay {", "IMPORT", "CANCEL", "RESET", "BUMPEPOCH", "FAILOVER"),
+        *("erase", "new-address", "delay {", "RESET", "BUMPEPOCH", "FAILOVER"),
     ):
         assert sum(action in text for text in texts) >= 4, action
     for each in scenarios[:20]:

@@ -101,19 +101,6 @@ def test_a_primary_that_starts_in_a_minority_serves_no_client() -> None:
     run(text)
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("seed", range(1, 5))
-def test_a_power_cut_does_not_undo_the_import_of_a_whole_slot(seed: int) -> None:
-    text = """
-        at 4s b1: CLUSTER MIGRATION IMPORT 0 0
-        at 4050ms power-off b1
-        at 4100ms start b1
-        expect owner 0 == b1
-        end 8s
-    """
-    run(WRITERS + text, seed)
-
-
 @pytest.mark.slow
 def test_a_repair_keeps_the_copy_that_clients_have_used() -> None:
     text = """
@@ -192,14 +179,14 @@ def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) ->
     run(text, seed)
 
 
-def test_writes_move_with_an_atomic_migration() -> None:
+def test_writes_move_with_their_slot() -> None:
     """A slot migrates with its writes, and later returns without them.
 
     The checks must not blame its first owner for the loss.
     """
     text = """
         load x to slot 0 rate 20 from 2s until 3s mix none
-        at 4s b1: CLUSTER MIGRATION IMPORT 0 0
+        at 4s reshard 0 to b1
         at 4400ms kill b1
         at 4500ms start b1
         at 7s reshard 0 to a1

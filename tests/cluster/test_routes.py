@@ -196,31 +196,6 @@ def test_a_change_within_a_pipeline_takes_effect_at_once() -> None:
     assert replies == b"$-1\r\n:0\r\n-ASK %d 10.0.0.2:7001\r\n$-1\r\n" % ONE
 
 
-def test_writes_to_paused_slots_and_keyless_writes_wait() -> None:
-    client = start()
-    client("SET", "a", 1)
-    client("SET", "foo", 1)
-    others = [client.another() for _ in range(4)]
-    others[3]("MULTI")
-    others[3]("SET", "foo", 5)
-    others[3]("FLUSHALL")
-    client.node.service.pause_slots(1 << ONE)
-    assert client.raw(encode_command((b"GET", b"a")) + encode_command((b"INCR", b"foo"))) == (
-        b"$1\r\n1\r\n:2\r\n"
-    )
-    assert others[0].raw(encode_command((b"INCR", b"a"))) == b""
-    script = b"#!lua\nreturn redis.call('INCR', 'a')"
-    assert others[1].raw(encode_command((b"EVAL", script, b"0"))) == b""
-    assert others[2].raw(encode_command((b"FLUSHALL",))) == b""
-    assert others[3].raw(encode_command((b"EXEC",))) == b""
-    client.node.service.pause_slots(0)
-    client.tick()
-    assert [other.take() for other in others] == [
-        *(b":2\r\n", b":3\r\n", b"+OK\r\n", b"*2\r\n+OK\r\n+OK\r\n")
-    ]
-    assert client("DBSIZE") == 0
-
-
 @pytest.mark.parametrize("count", [1, 8])
 def test_a_hash_tag_after_a_line_break_is_not_mistaken_for_another_key(count: int) -> None:
     client = start()

@@ -26,8 +26,6 @@ CHECKS = {
     "no-shutdown-failover": "expectation",
     "pause": "lost-write",
     "open-slots": "moved-write",
-    "one-migration": "whole-move",
-    "frozen-epoch": "expectation",
 }
 """The check that each safeguard's built-in scenario fails without it."""
 

@@ -87,9 +87,6 @@ class StubServer:
     def keys_in_slot(self, slot: int, count: int) -> list[bytes]:
         return [b"key"][: self.count_keys(slot)][:count]
 
-    def slots_in_migration(self) -> int:
-        return 0
-
     def send_buffer(self, link: int) -> tuple[int, int]:
         return 0, 0
 

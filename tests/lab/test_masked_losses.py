@@ -6,11 +6,8 @@ fails when the defect is planted.
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
-from pyredis.cluster import configuration
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
@@ -147,28 +144,6 @@ def test_loss_of_a_key_other_than_the_ledger_is_detected(text: str, name: str, k
     keys = [key.format(number) for number in range(6)]
     assert not causes(run(text + f"at 4500ms {name}: DEL {' '.join(keys)}"))
     assert "lost the key ns" in violation(run(text, (4.5, unobserved(name, "DEL", *keys))))
-
-
-@pytest.mark.slow
-def test_a_restart_does_not_excuse_a_source_that_forgets_its_handoff(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    write = configuration.write
-    monkeypatch.setattr(
-        configuration, "write", lambda cluster: re.sub(" handoffTarget.*", "", write(cluster))
-    )
-    text = """cluster {a1} {b1,b2} {c1}
-config *: cluster-node-timeout 8000
-config *: appendonly yes
-load w to slot 0 from 3s until 10s mix none
-at 4s delay b2 -> b1 4s
-at 4s b1: CLUSTER MIGRATION IMPORT 0 0
-at 4100ms partition a1 -> b1
-at 4200ms stop a1
-at 4300ms start a1
-at 9s heal
-end 14s"""
-    assert "another node serves their slot without them" in violation(run(text))
 
 
 def test_a_stale_read_is_detected() -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -338,18 +338,12 @@ class Cluster(Deployment):
 
     def reshard(self) -> None:
         """Move the slot of the large values key by key, with the commands of redis-cli."""
-        self._move_there_and_back(self._move_by_keys)
-
-    def whole_move(self) -> None:
-        self._move_there_and_back(self._move_whole)
-
-    def _move_there_and_back(self, move: Callable[[int, Server, Server], None]) -> None:
         primary = self.roles()[0]
         slot = primary.ok("CLUSTER", "KEYSLOT", "{b}")
         keys = primary.ok("CLUSTER", "COUNTKEYSINSLOT", slot)
         assert keys
         for source, target in ((primary, self.other), (self.other, primary)):
-            move(slot, source, target)
+            self._move_by_keys(slot, source, target)
             self.wait_until_stable()
             assert target.ok("CLUSTER", "COUNTKEYSINSLOT", slot) == keys
             assert b"MOVED" in source("GET", "{b}")
@@ -364,12 +358,3 @@ class Cluster(Deployment):
             source.ok("MIGRATE", *destination, *login, "KEYS", *keys)
         for node in (target, source):
             node.ok("CLUSTER", "SETSLOT", slot, "NODE", target_id)
-
-    def _move_whole(self, slot: int, source: Server, target: Server) -> None:
-        task = target.ok("CLUSTER", "MIGRATION", "IMPORT", slot, slot)
-
-        def is_completed(node: Server) -> bool:
-            tasks = node.ok("CLUSTER", "MIGRATION", "STATUS", "ID", task)
-            return bool(tasks) and b"completed" in tasks[0]
-
-        until(lambda: is_completed(target) and is_completed(source), LIMIT_S, "the move completes")

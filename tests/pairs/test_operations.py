@@ -23,7 +23,7 @@ PROFILES: Final = (
 COMMON: Final = ("full_sync", "planned_switch", "failover", "planned_switch", "restart", "backup")
 OPERATIONS: Final[dict[type[Deployment], tuple[str, ...]]] = {
     SentinelGroup: COMMON,
-    Cluster: ("reshard", "whole_move", *COMMON),
+    Cluster: ("reshard", *COMMON),
 }
 
 

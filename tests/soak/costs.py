@@ -30,7 +30,7 @@ from bench.servers import cpu_time_s
 from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.registry import Entry
 from tests.support import WireClient
-from tests.support.hostile import SERVED_SLOTS, Input, case, populate, targets
+from tests.support.hostile import Input, case, populate, targets
 from tests.support.world import Server, wait_until
 
 LIMIT_S: Final = 0.2
@@ -66,7 +66,7 @@ class Side:
         self.other = self._connect()
         self.writes_left = 0  # until the data is recreated
         if is_cluster:
-            self.other("CLUSTER", "ADDSLOTSRANGE", 0, SERVED_SLOTS)
+            self.other("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
             wait_until(lambda: b"cluster_state:ok" in self.other("CLUSTER", "INFO"), _TIMEOUT_S)
 
     def _connect(self, protocol: int = 2) -> WireClient:

@@ -32,8 +32,6 @@ from tests.support import new_client
 from tests.support.payloads import seal
 
 INPUT_MAX_BYTES: Final = 64 * 1024
-SERVED_SLOTS: Final = b"16000"
-"""The last slot of a cluster node. TRIMSLOTS needs some that the node does not serve."""
 
 _ALSO: Final = ("SORT", "SORT_RO", "KEYS")
 _EXTENDED: Final = ("RESTORE", "GEOSEARCH", "GEOSEARCHSTORE")
@@ -247,7 +245,7 @@ _OWN_POOLS: Final[dict[str, Sequence[bytes]]] = {
     **dict.fromkeys(("ifdeq-digest", "ifdne-digest"), (b"0123456789abcdef",)),
     **dict.fromkeys(("longitude", "latitude"), (b"0", b"7.5", b"15", b"30", b"-85")),
     **dict.fromkeys(("startslot", "endslot"), (b"16001", b"16383")),
-    **dict.fromkeys(("slot", "start-slot", "end-slot"), (b"0", b"1000", SERVED_SLOTS)),
+    **dict.fromkeys(("slot", "start-slot", "end-slot"), (b"0", b"1000", b"16000")),
     "metric": (b"key-count",),
     "cursor": (b"0", b"x-{06S}-0", b"x-{set}-9999999999"),
     "sha1": (sha1(_SCRIPT).hexdigest().encode(),),

@@ -41,7 +41,7 @@ _FLUSH_HISTORY = [
 )
 def dbsize(ctx: Context) -> Reply:
     """Returns the number of keys in the database, including expired keys not yet deleted."""
-    return ctx.db.count()
+    return len(ctx.db.data)
 
 
 @command(

@@ -78,10 +78,6 @@ class DataType(ABC, Generic[V]):
         """Return the state that replication must preserve although DEBUG DIGEST ignores it."""
         return ()
 
-    def linked_keys(self, value: V) -> Iterable[bytes]:
-        """Return the other keys that a command on this value may change without naming them."""
-        return ()
-
     def renamed(
         self, value: V, old: bytes, new: bytes, lookup: Callable[[bytes], object]
     ) -> Iterable[bytes]:
@@ -113,7 +109,7 @@ class DataType(ABC, Generic[V]):
     def free_effort(self, value: V) -> int:
         """Return roughly how many objects the value consists of.
 
-        A value with many is freed lazily, and is sent in several commands by a slot migration.
+        A value with many is freed lazily.
         """
         return self.length(value)
 

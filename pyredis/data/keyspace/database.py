@@ -16,7 +16,7 @@ counters are in ``access.py``.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from copy import copy
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
@@ -51,19 +51,6 @@ _CONTENTS: Final = (
 )
 
 
-class Hidden(Protocol):
-    """A set of keys that are stored in a database but invisible to clients."""
-
-    def __contains__(self, key: object) -> bool:
-        """Return whether a key is hidden."""
-
-    def __len__(self) -> int:
-        """Return the number of hidden keys."""
-
-    def count_expiring(self) -> int:
-        """Return the number of hidden keys that have a TTL."""
-
-
 class ValueIndex(Protocol):
     """An index of keys by their values, such as that of time series by label.
 
@@ -90,7 +77,6 @@ class Database(AccessTracker):
         "expires_cursor",
         "expires_index",
         "field_deadlines",
-        "hidden",
         "index",
         "key_index",
         "ledger",
@@ -115,9 +101,6 @@ class Database(AccessTracker):
         # Hashes with expiring fields, each with a lower bound of its next field expiry. An
         # overwritten key may stay listed until that time.
         self.field_deadlines = Deadlines()
-        # Keys that are not yet or no longer visible. Commands that name them never reach the
-        # database, and iteration skips them.
-        self.hidden: Hidden | None = None
         # The memory accounting of ``memory/ledger.py``, or None while it is off.
         self.ledger: Any = None
         self.packer = Packer()
@@ -465,23 +448,19 @@ class Database(AccessTracker):
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
-        cursor, page = self.indexed().scan(cursor, count)
-        return cursor, page if self.hidden is None else self._visible(page)
+        return self.indexed().scan(cursor, count)
 
     def random_key(self, rng: Rng) -> bytes | None:
         """Return a uniformly random unexpired key, or None if empty. The first use costs O(n).
 
         If expired keys may not be deleted and 100 samples were all expired, returns an expired key.
         """
-        keys, hidden = self.indexed(), self.hidden
+        keys = self.indexed()
         for _ in range(100):
             key = keys.sample(rng)
-            if hidden is not None and key in hidden:
-                continue
             if key is None or key not in self.expires or not self._expire_if_needed(key):
                 return key
-        # So many misses happen only where expired keys may not be deleted, or most are hidden.
-        return key if hidden is None else next(iter(self.live_keys()), None)
+        return key
 
     def indexed(self) -> KeyIndex:
         """Return the index of all keys, building it in O(n) on first use."""
@@ -496,28 +475,12 @@ class Database(AccessTracker):
         return self.expires_index
 
     def live_keys(self) -> list[bytes]:
-        """Return a new list of all keys that are neither expired nor hidden. O(n)."""
-        keys = list(self.data) if self.hidden is None else self._visible(self.data)
+        """Return a new list of all keys that are not expired. O(n)."""
+        keys = list(self.data)
         if not self.expires or self.ks.ignore_expiry:
             return keys
         expires, now_ms = self.expires, self.ks.now_ms
         return [key for key in keys if key not in expires or expires[key] >= now_ms]
-
-    def hides(self, key: bytes) -> bool:
-        """Return whether a key is hidden from clients."""
-        return self.hidden is not None and key in self.hidden
-
-    def count_expiring(self) -> int:
-        """Return the number of keys with a TTL, excluding hidden keys."""
-        return len(self.expires) - (0 if self.hidden is None else self.hidden.count_expiring())
-
-    def _visible(self, keys: Iterable[bytes]) -> list[bytes]:
-        hidden = self.hidden
-        return [key for key in keys if hidden is None or key not in hidden]
-
-    def count(self) -> int:
-        """Return the number of keys, including expired keys not yet deleted but not hidden keys."""
-        return len(self.data) - (0 if self.hidden is None else len(self.hidden))
 
     def clear(self) -> tuple[dict[bytes, Value], dict[bytes, int]]:
         """Empty the database, and return the old ``(data, expires)`` dicts for lazy freeing."""

@@ -51,7 +51,6 @@ SLOW_CPU_PERCENT: Final = 25
 STALE_PERCENT: Final = 10
 DBS_PER_CYCLE: Final = 16
 PAGE_FIELDS: Final = 64
-HIDDEN_MS: Final = 1000  # the delay before a hidden hash is checked again
 FIELDS_SHARE: Final = 4  # hash fields get at least 1/4 of a cycle's time budget
 
 
@@ -123,8 +122,7 @@ class ActiveExpire:
         for db in ks.dbs:
             due = [(when_ms, key) for key, when_ms in db.expires.items() if when_ms < ks.now_ms]
             for when_ms, key in sorted(due):
-                is_hidden = db.hidden is not None and key in db.hidden
-                if db.expires.get(key) == when_ms and not is_hidden:
+                if db.expires.get(key) == when_ms:
                     db.delete_expired(key)
                     self.close_unit()
         self._walk_fields(self.clock.monotonic_ns(), 1 << 60)
@@ -175,9 +173,6 @@ class ActiveExpire:
         value = db.data.get(key)
         if type(value) is not Hash or value.deadlines is None:
             return  # written over since it was listed
-        if db.hidden is not None and key in db.hidden:
-            db.field_deadlines.set(key, ks.now_ms + HIDDEN_MS)
-            return
         gone = value.deadlines.due(ks.now_ms - 1, PAGE_FIELDS)
         for field in gone:
             value.remove(field)
@@ -194,8 +189,8 @@ class ActiveExpire:
     def _page(self, db: Database, count: int) -> tuple[int, int]:
         """Expire the next page of a database's keys; return (keys deleted, keys checked)."""
         ks = self.ks
-        now_ms, hidden = ks.now_ms, db.hidden
-        dead = alive = kept = left_ms = 0
+        now_ms = ks.now_ms
+        dead = alive = left_ms = 0
         db.expires_cursor, page = db.expiring().scan(db.expires_cursor, count)
         for key in page:
             when_ms = db.expires.get(key)
@@ -204,9 +199,6 @@ class ActiveExpire:
             if when_ms >= now_ms:
                 alive += 1
                 left_ms += when_ms - now_ms
-                continue
-            if hidden is not None and key in hidden:
-                kept += 1
                 continue
             dead += 1
             db.delete_expired(key)
@@ -217,4 +209,4 @@ class ActiveExpire:
             if db.ttl_mean_ms:
                 mean_ms = db.ttl_mean_ms * 0.98 + mean_ms * 0.02
             db.ttl_mean_ms = mean_ms
-        return dead, dead + alive + kept
+        return dead, dead + alive

@@ -140,7 +140,7 @@ class AclEnforcer:
     def _restriction(self, session: Session) -> Gate | None:
         """Return the permission check to run before the session's commands, or None if unneeded."""
         if session.user is None:
-            return session.restricted  # not an ACL user: it keeps the gate that it was given
+            return None  # the primary, or the loader of the append-only file
         return (
             None if self._acl.users.get(session.user, self._nobody).unrestricted else self.permitted
         )

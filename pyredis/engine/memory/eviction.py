@@ -50,8 +50,6 @@ from pyredis.engine.memory.ledger import NO_LIMIT, evict
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from pyredis.data.keyspace.database import Database
     from pyredis.data.structures.index import KeyIndex
     from pyredis.engine.engine import Engine
@@ -64,7 +62,6 @@ POOL_MAX: Final = 16
 SLACK_BYTES: Final = 256 * 1024
 
 _BATCH_MAX: Final = 64  # maximum number of victims selected at once
-_RANDOM_MAX: Final = 1000  # approximate largest sample when looking for a non-hidden key
 _COMPACT_STEPS: Final = 8  # index cleanup steps per sampling: a moved victim leaves a stale entry
 _SPARE_SHARE: Final = 1000  # evict one extra key per this many keys ...
 _SPARE_MAX: Final = 15  # ... but at most this many extra keys
@@ -111,11 +108,9 @@ class Evictor:
         "_engine",
         "_exceeded_since_ns",
         "_exceeded_total_ns",
-        "_is_suspended",
         "_memory",
         "_pool",
         "evicted_keys",
-        "exempt_bytes",
         "full",
         "on",
         "unfinished",
@@ -132,8 +127,6 @@ class Evictor:
         self._exceeded_since_ns: int | None = None
         self._exceeded_total_ns = 0
         self.evicted_keys = 0
-        self._is_suspended = False
-        self.exempt_bytes: Callable[[], int] = lambda: 0  # not counted yet; see ``measure_write``
         self.on = False  # a limit is set
         self.full = False  # the last attempt has found nothing to evict
         self.unfinished = False  # eviction must continue after the next batch
@@ -237,7 +230,7 @@ class Evictor:
         return self._done(outcome)
 
     def _excess_bytes(self) -> int:
-        return self._memory.excess_bytes(self._engine.config.maxmemory) - self.exempt_bytes()
+        return self._memory.excess_bytes(self._engine.config.maxmemory)
 
     def _pack_slice(self) -> bool:
         """Free memory without losing data, by packing some values. Return False if none is left."""
@@ -249,39 +242,12 @@ class Evictor:
     def _is_allowed(self) -> bool:
         """Return whether eviction may run now.
 
-        It may not while writes are paused, during ``measure_write``, or on a replica with
-        replica-ignore-maxmemory.
+        It may not while writes are paused, or on a replica with replica-ignore-maxmemory.
         """
         engine = self._engine
         if engine.role == "replica" and engine.config.replica_ignore_maxmemory:
             return False
-        return not (engine.pause.pauses_writes or self._is_suspended)
-
-    def measure_write(self, write: Callable[[], None]) -> int:
-        """Call ``write`` with eviction suspended. Return the bytes added, or 0 without a limit.
-
-        This is for data that may yet be discarded, such as that of a slot being imported. The
-        caller reports its size through ``exempt_bytes``.
-        """
-        if not self._account.complete:
-            write()
-            return 0
-        before = self._memory.data_bytes() or 0
-        self._is_suspended = True
-        try:
-            write()
-        finally:
-            self._is_suspended, self.unfinished = False, True
-        return (self._memory.data_bytes() or 0) - before
-
-    def has_room_for_exempt(self) -> bool:
-        """Return whether the data now exempt from ``maxmemory`` will fit once it is counted."""
-        config = self._engine.config
-        if not self._account.complete:
-            return True
-        if config.maxmemory_policy.startswith("allkeys"):  # any other key can be evicted for them
-            return self.exempt_bytes() <= config.maxmemory
-        return self._memory.excess_bytes(config.maxmemory) <= 0
+        return not engine.pause.pauses_writes
 
     def _done(self, outcome: Outcome) -> Outcome:
         """Record and return the outcome, track the time over the limit, and reject writes
@@ -361,12 +327,8 @@ class Evictor:
         if stale:
             index.compact(_COMPACT_STEPS)
         # Accessing a key is a CPU cache miss, so only the lowest ranks are checked for existence.
-        for exact in (by_ttl or db.hidden is not None, True):
-            places = (
-                self._random_positions(db, index, count)
-                if exact
-                else index.spread(self._engine.rng, count)
-            )
+        for exact in (by_ttl, True):
+            places = (index.draw if exact else index.spread)(self._engine.rng, count)
             if by_ttl:
                 ranks = [db.expires[order[place]] for place in places]
             else:
@@ -387,12 +349,8 @@ class Evictor:
         """
         found: list[Candidate] = []
         for db, group in groupby(self._pool, key=_database):
-            table, hidden = db.expires if volatile else db.data, db.hidden
-            places = {
-                key: place
-                for _, key, place, _ in group
-                if key in table and (hidden is None or key not in hidden)
-            }
+            table = db.expires if volatile else db.data
+            places = {key: place for _, key, place, _ in group if key in table}
             ranks = map(table.get, places) if by_ttl else db.eviction_ranks(map(hash, places))
             found += zip(ranks, places, places.values(), repeat(db))
         return found
@@ -406,26 +364,9 @@ class Evictor:
             self._db_next += 1
             if db.expires if volatile else db.data:
                 index = db.expiring() if volatile else db.indexed()
-                if places := self._random_positions(db, index, wanted):
+                if places := index.draw(self._engine.rng, wanted):
                     return [(0, index.order[place], place, db) for place in places]
         return []
-
-    def _random_positions(self, db: Database, index: KeyIndex, wanted: int) -> list[int]:
-        """Return random positions in ``index``, excluding keys in ``db.hidden``.
-
-        Hidden keys belong to cluster slots that this node does not serve, and are never evicted. If
-        all samples are hidden, the sample size is increased, so the result is empty only if nearly
-        all keys are hidden.
-        """
-        places, hidden = index.draw(self._engine.rng, wanted), db.hidden
-        if hidden is None:
-            return places
-        while True:
-            shown = [place for place in places if index.order[place] not in hidden]
-            if shown or wanted >= min(len(index), _RANDOM_MAX):
-                return shown
-            wanted *= 4
-            places = index.draw(self._engine.rng, wanted)
 
     def _delete(self, victims: list[Candidate], volatile: bool) -> int:
         """Evict the given keys, propagating each deletion separately. Return the bytes freed."""

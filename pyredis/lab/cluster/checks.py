@@ -13,7 +13,6 @@
     failover-time  A primary that dies in a healthy cluster is replaced right after
                    cluster-node-timeout.
     agreement      Two primaries that reach each other soon have different config epochs.
-    whole-move     The source of an atomic migration that its target has completed loses the slots.
     moved-write    A replica that takes over during a migration redirects clients to the keys that
                    have left.
 
@@ -28,7 +27,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
-from pyredis.cluster.model.slots import parse, slot_of
+from pyredis.cluster.model.slots import slot_of
 from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import ledgers, seconds
 from pyredis.lab.clients.client import ReplyPosition
@@ -77,7 +76,6 @@ class ClusterChecks:
         self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
         self._collided_us: dict[tuple[str, str], int] = {}  # since when a pair has collided
         self.liveness = ClusterLiveness(run, self._faults)
-        self._imported: dict[str, tuple[SimClusterNode, int]] = {}  # target and time, by task
         for node in self._nodes.values():
             node.on_change = self._on_change
         for client in run.clients.values():
@@ -162,13 +160,6 @@ class ClusterChecks:
                 self._manual[node.name] = True
             case events.ManualFailoverTimedOut():
                 self._manual.pop(node.name, None)
-            case events.SlotMigrationCompleted(is_import=True):
-                self._on_imported(node, decision.task_id)
-            case (
-                events.SlotMigrationCompleted(is_import=False)
-                | events.SlotMigrationAborted(is_import=False)
-            ):
-                self._on_exported(node, decision.task_id, decision.slots)
 
     def _on_takeover(self, node: SimClusterNode) -> None:
         """Record a CLUSTER FAILOVER TAKEOVER, which can create a second majority in a partition."""
@@ -319,22 +310,6 @@ class ClusterChecks:
             self._fail("failover-time", f"{new.name} was elected {detail}")
 
     # Slot migrations
-
-    def _on_imported(self, node: SimClusterNode, task_id: str) -> None:
-        self._imported[task_id] = node, self._world.now_us - _output_delay_us(node)
-
-    def _on_exported(self, node: SimClusterNode, task_id: str, ranges: str) -> None:
-        """Check that a migration's source has given up the slots that its target has claimed."""
-        if task_id not in self._imported:
-            return
-        target, since_us = self._imported.pop(task_id)
-        had_fault = target.fault_free_us >= since_us or self._was_flagged(target, since_us)
-        if had_fault or target.cluster.myself.is_replica:
-            return  # the claim of the target may never have left it
-        self._checks_made["whole-move"] += 1
-        if node.cluster.myself.slots & parse(ranges):
-            detail = f"has imported the slots {ranges}, but {node.name} still owns them"
-            self._fail("whole-move", f"{target.name} {detail}")
 
     def _check_moved_keys(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the new primary would recreate a key that the old one had migrated away."""

@@ -6,9 +6,7 @@ misses these, or has voted for another shard in that epoch, any replica may win.
 
 The move of a slot is not atomic with a failover or a restart. From such an event during a move
 until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
-The same holds after an operator has assigned the slot to a node without its keys. An atomic
-migration (CLUSTER MIGRATION) survives a restart of its source: the source must still delete only
-writes that the target has received.
+The same holds after an operator has assigned the slot to a node without its keys.
 """
 
 from __future__ import annotations
@@ -44,8 +42,6 @@ class ClusterFailoverModel(FailoverModel):
         self._nodes = cast(dict[str, SimClusterNode], run.nodes)
         self._excuses: dict[str, Verdict] = {}  # by client, until its slot has settled
         self._separated: set[str] = set()  # clients that have ever had an excuse
-        self._exporting_at_end: set[tuple[str, str]] = set()  # node and client; atomic migrations
-        self._sources: dict[str, str] = {}  # by client, if such a restart is the only excuse
         self._moving_at_end: set[tuple[str, str]] = set()  # node and client
 
     def serves(self, node: SimDataNode, client: SimClient) -> bool:
@@ -171,9 +167,6 @@ class ClusterFailoverModel(FailoverModel):
             node, slot = self._nodes[deleter.name], slot_of(client.ledger)
             if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
                 return None  # an owner deletes a key only after MIGRATE has sent it
-        source = self._sources.get(client.name)
-        if source is not None and not is_sent and (deleter is None or deleter.name == source):
-            return None
         return self._excuses.get(client.name)
 
     def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
@@ -186,24 +179,16 @@ class ClusterFailoverModel(FailoverModel):
             is_moving = _is_moving(ends, slot)
             was_end = (new.name, client.name) in self._moving_at_end
             self._moving_at_end.discard((new.name, client.name))
-            was_source = (new.name, client.name) in self._exporting_at_end
-            self._exporting_at_end.discard((new.name, client.name))
             if was_end or (is_moving and (new in ends or old in ends)):
                 now = seconds(self.run.world.now_us)
                 why = f"{node.name} {how} at {now}, during the migration of slot {slot}"
-                is_first = client.name not in self._excuses
                 self._excuse(client, Verdict(Cause.INTERRUPTED_MOVE, why))
-                if is_first and was_source and old is node:
-                    self._sources[client.name] = node.name
 
     def on_end(self, node: SimDataNode) -> None:
         """Remember an exiting node's migrating and importing slots, which a restart may forget."""
         for client in self.run.clients.values():
-            ended, slot = self._nodes[node.name], slot_of(client.ledger)
-            if _is_open(ended, slot):
+            if _is_open(self._nodes[node.name], slot_of(client.ledger)):
                 self._moving_at_end.add((node.name, client.name))
-            if _owns(ended, slot) and ended.cluster.server.slots_in_migration() >> slot & 1:
-                self._exporting_at_end.add((node.name, client.name))
 
     def on_command(self, command: OperatorCommand) -> None:
         """Record the slots that an operator's command has reassigned without moving their keys."""
@@ -228,7 +213,6 @@ class ClusterFailoverModel(FailoverModel):
 
     def _excuse(self, client: SimClient, verdict: Verdict) -> None:
         self._separated.add(client.name)
-        self._sources.pop(client.name, None)
         if client.name not in self._excuses:
             self._excuses[client.name] = verdict
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
@@ -242,7 +226,6 @@ class ClusterFailoverModel(FailoverModel):
             self.run.world.after(_PERIOD_US, self._end_excuse, client)
         else:
             del self._excuses[client.name]
-            self._sources.pop(client.name, None)
 
     def _primaries(self, old: SimDataNode | None = None) -> list[SimClusterNode]:
         """Return the primaries, including ``old`` and any that are down but not yet replaced."""
@@ -268,10 +251,9 @@ def _owns(node: SimClusterNode, slot: int) -> bool:
 
 
 def _is_open(node: SimClusterNode, slot: int) -> bool:
-    """Return whether the slot is migrating from or to the node, key by key or atomically."""
+    """Return whether the slot is migrating from or to the node."""
     cluster = node.cluster
-    is_atomic = cluster.server.slots_in_migration() >> slot & 1
-    return bool(is_atomic) or slot in cluster.migrating or slot in cluster.importing
+    return slot in cluster.migrating or slot in cluster.importing
 
 
 def _is_moving(ends: list[SimClusterNode], slot: int) -> bool:

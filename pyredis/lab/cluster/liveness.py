@@ -25,7 +25,7 @@ At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Two cases add
 
 - A primary is lost permanently, so an election is needed: 1.5 T to detect it, 2 T for which voters
   refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T).
-- Writes are paused for a planned failover or a slot migration: the limit of that pause.
+- Writes are paused for a planned failover: the limit of that pause.
 
 **What only an operator can fix** is exempt, as in Redis: slots that an operator's command has
 unassigned, slots of an erased primary without an electable replica, and an ASK to a node that has
@@ -328,6 +328,4 @@ def _is_electable(node: SimClusterNode) -> bool:
 
 def _pause_ms(node: SimClusterNode) -> int:
     """Return the longest possible duration of a node's current write pause; 0 if none."""
-    if node.cluster.paused_slots:
-        return node.engine.config.cluster_slot_migration_write_pause_timeout
     return pause_ms(node.cluster) if node.engine.pause.pauses_writes else 0

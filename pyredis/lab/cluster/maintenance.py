@@ -13,7 +13,6 @@ from typing import Final
 from pyredis.lab.cluster.faults import ClusterFaults
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.protocol.nodes import divide_slots
 
 _NEW_ADDRESSES_MAX: Final = 2  # nodes that have moved find each other through the others
 
@@ -42,44 +41,39 @@ class Maintenance(ClusterFaults):
 
     # Slots
 
-    def _move(self, time_us: int, slot: int, target: str, is_atomic: bool) -> Step:
-        """Migrate a client's slot, sometimes with its neighbors: atomically if ``is_atomic``."""
+    def _move(self, time_us: int, slot: int, target: str) -> Step:
+        """Migrate a client's slot, sometimes with its neighbors."""
         self.owners[slot] = target
         last = slot + self.chance(8) * self.one_of(1, 3)
-        if is_atomic:
-            return _command(time_us, target, f"CLUSTER MIGRATION IMPORT {slot} {last}")
         return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
 
     def rebalance(self, time_us: int) -> Iterator[Step]:
-        """Migrate several slots, at once or in turn, atomically or key by key."""
+        """Migrate several slots, at once or in turn."""
         slots = self.rng.sample(sorted(self.owners), self.one_of(2, 3, 3))
         targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
-        ways = self.one_of((True,), (True,), (True,), (False,), (True, False))
         gap_ms = self.one_of(2, 20, 200, 400)
         if self.one_of(True, True, False):
             yield from self.slow_links(time_us)
         for slot, target in zip(slots, targets, strict=True):
             is_any = target == self.owners[slot] or self.chance(4)
             goal = self._other_primary(slot) if is_any else target
-            yield self._move(time_us, slot, goal, self.one_of(*ways))
+            yield self._move(time_us, slot, goal)
             time_us = self.soon(time_us, gap_ms)
         if self.chance(2):
             yield from self.bump_epoch(self.soon(time_us, gap_ms, 300))
 
     def swap_slots(self, time_us: int) -> Iterator[Step]:
-        """Start atomic migrations in parallel that swap or rotate slots between primaries."""
+        """Start migrations in parallel that swap or rotate slots between primaries."""
         slots = self.rng.sample(sorted(self.owners), self.one_of(2, 2, 3))
         targets = [self.owners[slot] for slot in (slots[-1], *slots[:-1])]
-        owners = dict(self.owners)
         for slot, target in zip(slots, targets, strict=True):
-            yield self._move(time_us, slot, target, is_atomic=True)
-        self.owners = owners  # nodes that are asked in both directions at once may refuse
+            yield self._move(time_us, slot, target)
 
     def move_and_lose(self, time_us: int) -> Iterator[Step]:
         """Start a migration, then take down or manually fail over its source or target."""
         slot = self.one_of(*self.owners)
         ends = self.owners[slot], self._other_primary(slot)
-        yield self._move(time_us, slot, ends[1], self.chance(2))
+        yield self._move(time_us, slot, ends[1])
         end, fault_us = self.one_of(*ends), self.soon(time_us, 10, 30, 100)
         replicas = [node for shard in self.shards if shard[0] == end for node in shard[1:]]
         if replicas and self.chance(3):
@@ -93,14 +87,8 @@ class Maintenance(ClusterFaults):
         return Step(time_us, (*words, "steps", str(self.one_of(*commands))))
 
     def cancel_migration(self, time_us: int) -> Iterator[Step]:
-        """Cancel a migration; or interrupt one, and then abort it, fix it, or leave it open."""
+        """Interrupt a migration, and then abort it, fix it, or leave it open."""
         slot = self.one_of(*self.owners)
-        if self.chance(4):
-            source, target = self.owners[slot], self._other_primary(slot)
-            yield self._move(time_us, slot, target, is_atomic=True)
-            canceler = self.one_of(source, target)
-            yield _command(self.soon(time_us, 5, 40), canceler, "CLUSTER MIGRATION CANCEL ALL")
-            return
         yield self._interrupt(time_us, slot, 1, 2, 2, 3, 4, 4, 5, 6, 7)
         if words := self.one_of(("abort", f"{slot}-{slot}"), ("fix",), ("fix",), ()):
             yield Step(self.soon(time_us, 100, 1000), words)
@@ -162,7 +150,7 @@ class Maintenance(ClusterFaults):
         else:
             yield Step(time_us, ("add-node", node := self.spares.pop()))
             move_us = self.soon(time_us + 200 * US_PER_MS, 500)
-            yield self._move(move_us, self.one_of(*self.owners), node, self.chance(2))
+            yield self._move(move_us, self.one_of(*self.owners), node)
 
     def shrink(self, time_us: int) -> Iterator[Step]:
         """Remove a replica, sometimes stopping the tool halfway."""
@@ -170,13 +158,15 @@ class Maintenance(ClusterFaults):
         yield Step(time_us, ("del-node", self._replica(), *steps))
 
     def drain(self, time_us: int) -> Iterator[Step]:
-        """Migrate a primary's initial slots to another in one atomic migration, and remove it."""
-        (first, last), shard = self.one_of(
-            *zip(divide_slots(len(self.shards)), self.shards, strict=True)
-        )
-        self.owners[first] = target = self._other_primary(first)
-        yield _command(time_us, target, f"CLUSTER MIGRATION IMPORT {first} {last}")
-        yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), ("del-node", shard[0]))
+        """Take the slots from a primary that ``grow`` has added, and remove it; else a replica."""
+        added = sorted(set(self.owners.values()) - set(self._primaries()))
+        if not added:
+            yield from self.shrink(time_us)
+            return
+        node = self.one_of(*added)
+        for slot in [slot for slot, owner in self.owners.items() if owner == node]:
+            yield self._move(time_us, slot, self._other_primary(slot))
+        yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), ("del-node", node))
 
     def rejoin(self, time_us: int) -> Iterator[Step]:
         """Reset a replica and add it again, possibly to another shard."""

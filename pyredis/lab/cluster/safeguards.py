@@ -28,8 +28,6 @@ from pyredis.cluster.rules import (
     open_slots,
     votes,
 )
-from pyredis.cluster.server.migration.component import Migration
-from pyredis.cluster.server.migration.tasks import IMPORT
 from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
 from pyredis.lab.run.safeguards import Safeguard
 
@@ -148,17 +146,6 @@ def inherit_no_open_slots(cluster: Cluster, primary: KnownNode) -> None:
     """Inherit no migrating or importing slots, so that a failover forgets a migration."""
 
 
-def busy_per_direction(migration: Migration, operation: str) -> bool:
-    """Check imports and exports for conflicts separately, so that a node can run both at once."""
-    end = migration.import_driver if operation == IMPORT else migration.export_driver
-    return end.task is not None
-
-
-def never_frozen(cluster: Cluster) -> bool:
-    """Never freeze the config epoch, so that it can change during a slot handoff."""
-    return False
-
-
 SAFEGUARDS: Final = (
     Safeguard(
         "persist-vote",
@@ -254,15 +241,5 @@ SAFEGUARDS: Final = (
         "open-slots",
         "A new primary inherits migrating slots; otherwise it recreates keys that have moved.",
         *(open_slots, "inherit", inherit_no_open_slots),
-    ),
-    Safeguard(
-        "one-migration",
-        "A node never imports and exports at once; otherwise its new epoch overrides its handoff.",
-        *(Migration, "is_busy", busy_per_direction),
-    ),
-    Safeguard(
-        "frozen-epoch",
-        "The config epoch is frozen during a slot handoff; otherwise it overrides the new owner.",
-        *(epochs, "is_frozen", never_frozen),
     ),
 )

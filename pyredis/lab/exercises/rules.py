@@ -21,7 +21,6 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import SLOTS
 from pyredis.cluster.rules import claims, health, redirects
 from pyredis.cluster.server import admission, commands, keys, routes, service, status
-from pyredis.cluster.server.migration import copying, trimming
 from pyredis.lab.exercises.submission import Module, SubmissionError
 from pyredis.lab.run.safeguards import Patch, patched
 from pyredis.protocol.resp import Error
@@ -209,7 +208,7 @@ def _no_fast_path() -> Patch:
 
 
 def _key_slot(function: Function) -> Sequence[Patch]:
-    users = admission, commands, copying, keys, redirects, routes, service, status, trimming
+    users = admission, commands, keys, redirects, routes, service, status
     return [*((module, "slot_of", function) for module in users), _no_fast_path()]
 
 

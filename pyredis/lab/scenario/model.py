@@ -59,7 +59,7 @@ GROUP_CHECKS: Final = (
 """The additional checks in runs with Sentinels: see ``pyredis/lab/sentinel/checks.py``."""
 CLUSTER_CHECKS: Final = (
     *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
-    *("failover-time", "moved-write", "whole-move", "one-owner", "served", "agreement", "repair"),
+    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair"),
 )
 """The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
 

@@ -91,16 +91,13 @@ TEMPLATES: Final[dict[type[Decision], str]] = {
     cluster.ManualFailoverPaused: "paused writes, so that {replica_id} can catch up",
     cluster.ManualFailoverCaughtUp: "caught up with the paused primary at offset {offset}",
     cluster.ManualFailoverTimedOut: "gave up the manual failover after {limit_ms:ms}",
-    cluster.SlotMigrationStarted: "began to {is_import:direction} slots {slots}",
-    cluster.SlotMigrationCompleted: "completed the {is_import:direction} of slots {slots}",
-    cluster.SlotMigrationAborted: "aborted the {is_import:direction} of slots {slots}: {error}",
 }
 """The sentence for each decision, without its subject. ``_FORMATS`` defines the format specs."""
 
 MAJOR: Final = frozenset(
     "MarkedSdown MarkedOdown TiltEntered TiltExited Elected ElectionLost FailoverAborted "
     "ReplicaPromoted MarkedPfail MarkedFail ElectionWon ElectionTimedOut RoleChanged "
-    "ReplicaMigrated SlotMigrationCompleted SlotMigrationAborted ManualFailoverTimedOut".split()
+    "ReplicaMigrated ManualFailoverTimedOut".split()
 )
 """The class names of the decisions that are major events, which the summary lists."""
 
@@ -111,7 +108,6 @@ _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
     "lower": str.lower,
     "words": lambda name: name.lower().replace("_", " "),
     "role": lambda primary: f"a replica of {primary}" if primary else "a primary",
-    "direction": lambda is_import: "import" if is_import else "export",
     "service": lambda reason: (
         f"stopped serving: {_FORMATS['words'](reason)}" if reason else "began to serve clients"
     ),

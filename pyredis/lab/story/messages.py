@@ -94,7 +94,7 @@ class MessageRecorder:
                 self._on_requests(stream, data)
             else:
                 self._on_replies(stream, self._streams.get((endpoint.name, sender)), data)
-        except ValueError:  # such as the snapshot of a slot migration
+        except ValueError:  # neither RESP nor a packet
             stream.is_opaque = True
 
     def on_arrival(self, connection: str, receiver: str, data: bytes) -> None:

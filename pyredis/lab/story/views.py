@@ -13,7 +13,6 @@ from pyredis.base.timers import NEVER
 from pyredis.cluster.model import slots
 from pyredis.cluster.rules.election import delay_end_ms
 from pyredis.cluster.server import explain as cluster_explain
-from pyredis.cluster.server.migration.tasks import IMPORT
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.node.node import DataNode
@@ -148,17 +147,12 @@ def _cluster_state(node: ClusterNode, clock: Clock, names: Names) -> State:
 
 
 def _open_slots(node: ClusterNode, names: Names) -> State:
-    """Return the keys for the slots that are moving, whether key by key or atomically."""
+    """Return the keys for the slots that are moving."""
     cluster = node.service.cluster
     moves: dict[str, Counter[str]] = {"migrating": Counter(), "importing": Counter()}
     for key, peers in (("migrating", cluster.migrating), ("importing", cluster.importing)):
         for slot, peer in peers.items():
             moves[key][peer.id] |= 1 << slot
-    for task in node.service.migration.tasks:
-        if not task.is_finished and task.operation == IMPORT:
-            moves["importing"][task.source_id] |= task.slots
-        elif not task.is_finished:
-            moves["migrating"][task.dest_id] |= task.slots
     return {
         key: [[*each, names.named(peer)] for peer in masks for each in slots.ranges(masks[peer])]
         for key, masks in moves.items()

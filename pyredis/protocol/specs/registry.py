@@ -438,7 +438,7 @@ class Table:
         return entry
 
     def find_propagated(self, argv: Sequence[bytes]) -> Entry | None:
-        """Look up a command of the primary's stream, the AOF or a slot migration, like ``find``.
+        """Look up a command of the primary's stream or the AOF, like ``find``.
 
         Differs from Redis: a renamed or disabled write is also found by its original name. Servers
         propagate some effects under that name, such as an expiry as DEL and SPOP as SREM. Other

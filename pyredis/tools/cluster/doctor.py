@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model.slots import describe, of
@@ -105,14 +105,6 @@ class Inspector:
         primaries = self.primaries()
         return [diagnose(slot, primaries, self.count(slot)) for slot in opened(primaries)]
 
-    def tasks(self, view: View) -> list[dict[bytes, Any]]:
-        """Return a node's atomic slot migration tasks; empty if it lacks CLUSTER MIGRATION."""
-        try:
-            found = self._clients[view.myself.id].call("CLUSTER", "MIGRATION", "STATUS", "ALL")
-        except ResponseError:
-            return []
-        return [dict(zip(task[::2], task[1::2], strict=True)) for task in found]
-
     def perform(self, step: Step) -> None:
         """Execute one repair step. Raises ClientError."""
         client = self._clients[step.node.id]
@@ -191,8 +183,6 @@ def examine(inspector: Inspector, diagnoses: Iterable[Diagnosis]) -> list[Findin
         )  # fmt: skip
     found += [_explain(inspector, each) for each in diagnoses]
     found += _disagreements(views)
-    for view in inspector.primaries():
-        found += [each for task in inspector.tasks(view) if (each := _task(view, task)) is not None]
     return found + _single_points_of_failure(views)
 
 
@@ -209,18 +199,6 @@ def _explain(inspector: Inspector, diagnosis: Diagnosis) -> Finding:
         address = inspector.views[0].myself.address
         lines.append(f"  to run these steps: pyredis cluster doctor {address} --repair")
     return Finding("\n".join(lines))
-
-
-def _task(view: View, task: dict[bytes, Any]) -> Finding | None:
-    """Return a finding for an atomic slot import that is running or being retried, else None."""
-    state, error = (task[name].decode("utf-8", "replace") for name in (b"state", b"last_error"))
-    if task[b"operation"] != b"import" or state in ("completed", "canceled"):
-        return None
-    slots, task_id = task[b"slots"].decode(), task[b"id"].decode()
-    text = f"{view.myself.address} is importing slots {slots} (task {task_id}, {state})"
-    if error:
-        text += f". The last attempt failed: {error}"
-    return Finding(text, is_note=not error)
 
 
 def _disagreements(views: list[View]) -> Iterable[Finding]:

@@ -105,23 +105,6 @@ def test_volatile_policies_spare_keys_without_a_ttl(policy: str) -> None:
         db._check()
 
 
-@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-random", "volatile-ttl"])
-def test_eviction_finds_visible_keys_among_many_hidden_ones(policy: str) -> None:
-    client = new_client(maxmemory="1gb", maxmemory_policy=policy)
-    for number in range(300):
-        client("SET", f"k{number}", "x" * 100, "EX", 1000 + number)
-        client.clock.advance(1000)
-    hidden = frozenset(b"k%d" % number for number in range(300) if number % 100 != 99)
-    client.engine.ks.dbs[0].hidden = hidden
-    for left in (2, 1, 0):
-        limit(client, used(client) - 10)
-        assert client("DBSIZE") == left
-        assert GateOrder.MEMORY not in client.engine.gates
-    limit(client, used(client) - 10)
-    assert GateOrder.MEMORY in client.engine.gates
-    assert client.engine.ks.dbs[0].data.keys() == hidden
-
-
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random"])
 def test_keys_are_evicted_from_all_databases(policy: str) -> None:
     client = new_client(maxmemory="1gb", maxmemory_policy=policy)

@@ -100,5 +100,5 @@ def find(db: Database, matchers: Sequence[Matcher]) -> list[bytes]:
     return sorted(
         key
         for key in index.search(matchers)
-        if type(db.data.get(key)) is Series and not db.is_expired(key) and not db.hides(key)
+        if type(db.data.get(key)) is Series and not db.is_expired(key)
     )

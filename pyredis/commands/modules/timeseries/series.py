@@ -192,9 +192,6 @@ class SeriesType(OpaqueType[Series]):
         twin.rules = {name: copy(rule) for name, rule in value.rules.items()}
         return twin
 
-    def linked_keys(self, value: Series) -> list[bytes]:
-        return [*value.rules] if value.source is None else [*value.rules, value.source]
-
     def renamed(self, value: Series, old: bytes, new: bytes, lookup: Lookup) -> list[bytes]:
         destinations = value.destinations(old, lookup)
         for destination in destinations.values():

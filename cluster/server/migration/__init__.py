@@ -1,1 +1,0 @@
-"""Atomic slot migration (CLUSTER MIGRATION). Start with README.md."""

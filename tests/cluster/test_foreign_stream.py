@@ -1,0 +1,198 @@
+"""A replica applies what a Redis primary sends while it moves slots; clients get an error.
+
+The commands are as Redis 8.8 sends them. ``tests/compat/test_slot_migration.py`` runs it for real.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.cluster import configuration
+from pyredis.cluster.model.slots import ALL, slot_of
+from pyredis.cluster.rules import roles
+from pyredis.protocol.resp import encode_command
+from tests.cluster.test_lost_slots import record_stream, serving
+from tests.cluster.test_service import add_known_node, make_node
+from tests.support import EngineClient
+
+SLOT = slot_of(b"b")
+
+
+class Replica:
+    """A replica with the keys ``a`` and ``b``, whose shard owns all slots but that of ``b``."""
+
+    def __init__(self) -> None:
+        self.node, clock = make_node()
+        self.cluster = self.node.service.cluster
+        self.old, self.other = (add_known_node(self.node, letter) for letter in "ab")
+        self.cluster.assign(ALL, self.old)
+        self.cluster.assign(1 << SLOT, self.other)
+        self.node.service.start()
+        roles.become_replica(self.cluster, self.old)
+        self.node.service.finish()
+        self.client, self.stream = EngineClient(self.node, clock), EngineClient(self.node, clock)
+        session = self.stream.session
+        session.from_primary = session.trusted = True
+        session.user = None
+        self.node.engine.refresh(session)
+        self.stream("SET", "a", 1)
+        self.stream("SET", "b", 1)
+
+    @property
+    def keys(self) -> bytes:
+        return b"".join(sorted(self.node.engine.ks.dbs[0].data))
+
+    def report(self, progress: str) -> None:
+        """Send the state of a task, such as ``import:connecting``, for the slot of ``b``."""
+        assert self.stream("CLUSTER", "SYNCSLOTS", "CONF", "ASM-TASK", task(progress)) == b"OK"
+
+    def promote(self) -> None:
+        assert self.client("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        assert self.node.engine.role == "master"
+
+
+def task(progress: str) -> bytes:
+    return f"{'1' * 40}:{'2' * 40}:{'3' * 40}:{progress}:7-9 {SLOT}-{SLOT}".encode()
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "CLUSTER MIGRATION",
+        "CLUSTER MIGRATION IMPORT 0 100",
+        "CLUSTER MIGRATION STATUS ALL",
+        "CLUSTER SYNCSLOTS CONF SLOT-INFO 1:1:0",
+        "TRIMSLOTS",
+        "TRIMSLOTS RANGES 1 0 16383",
+    ],
+)
+def test_a_client_is_told_to_reshard(words: str) -> None:
+    client = EngineClient(*serving())
+    client("SET", "b", 1)
+    assert client(*words.split()) == (
+        b"ERR Atomic slot migration is not supported. Move slots with 'pyredis cluster reshard'."
+    )
+    assert client("DBSIZE") == 1
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "left"),
+    [(SLOT, SLOT, b"a"), (6, SLOT - 1, b"ab"), (SLOT + 1, 16383, b"b"), (6, 16383, b"")],
+)
+def test_trimslots_deletes_exactly_its_ranges(first: int, last: int, left: bytes) -> None:
+    replica = Replica()
+    assert replica.stream("TRIMSLOTS", "RANGES", 2, first, last, 0, 5) == b"OK"
+    assert replica.keys == left
+
+
+def test_trimslots_reaches_the_append_only_file_and_can_be_loaded_from_it() -> None:
+    replica, words = Replica(), (b"TRIMSLOTS", b"RANGES", b"1", b"0", b"%d" % SLOT)
+    written = record_stream(replica.node, "aof")
+    replica.stream(*words)
+    assert b"".join(written) == encode_command(words)
+    replica.stream("SET", "b", 1)
+    replica.report("import:connecting")
+    replica.stream.session.from_primary = False  # as the loader of the file
+    assert (replica.stream(*words), replica.keys) == (b"OK", b"a")
+    assert replica.cluster.transit_slots >> SLOT & 1, "an old TRIMSLOTS ends no later import"
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "TRIMSLOTS RANGES 0",
+        "TRIMSLOTS RANGES 2 0 16383",
+        "TRIMSLOTS SLOTS 1 0 16383",
+        "TRIMSLOTS RANGES 2 0 16383 5 4",
+        "TRIMSLOTS RANGES 1 0 16384",
+        "CLUSTER SYNCSLOTS CONF ASM-TASK import:0-5",
+        "CLUSTER SYNCSLOTS CONF OTHER 1",
+    ],
+)
+def test_a_malformed_command_of_the_primary_fails_and_deletes_nothing(words: str) -> None:
+    replica = Replica()
+    assert replica.stream(*words.split()).startswith(b"ERR")
+    assert (replica.keys, replica.cluster.transit_slots) == (b"ab", 0)
+
+
+def test_hints_of_redis_and_the_setslot_of_valkey_are_skipped() -> None:
+    replica = Replica()
+    assert replica.stream("CLUSTER", "SYNCSLOTS", "CONF", "SLOT-INFO", f"{SLOT}:2:0") == b"OK"
+    assert replica.stream("CLUSTER", "SETSLOT", 1, "MIGRATING", "b" * 40) == b"OK"
+    assert not replica.cluster.migrating
+
+
+@pytest.mark.parametrize(
+    ("reports", "left"),
+    [
+        ("", b"ab"),  # imported key by key, and so the only copy
+        ("import:connecting", b"a"),
+        ("import:connecting import:failed", b"a"),
+        ("import:connecting import:completed", b"ab"),  # the bus has yet to report the claim
+        ("migrate:wait-rdbchannel", b"a"),
+        ("migrate:wait-rdbchannel migrate:completed", b"a"),
+        ("migrate:wait-rdbchannel migrate:failed", b"ab"),
+    ],
+)
+def test_a_promoted_replica_deletes_what_its_primary_had_yet_to_trim(
+    reports: str, left: bytes
+) -> None:
+    replica = Replica()
+    for progress in reports.split():
+        replica.report(progress)
+    assert replica.keys == b"ab"
+    written = record_stream(replica.node)
+    replica.promote()
+    assert (replica.keys, replica.cluster.transit_slots) == (left, 0)
+    assert b"".join(written) == (encode_command((b"UNLINK", b"b")) if left == b"a" else b"")
+
+
+def test_a_promoted_replica_keeps_the_slots_that_have_not_left() -> None:
+    replica = Replica()
+    replica.cluster.assign(1 << SLOT, replica.old)
+    replica.report("migrate:wait-rdbchannel")
+    replica.promote()
+    assert replica.keys == b"ab"
+
+
+@pytest.mark.parametrize("was_empty", [False, True])
+def test_a_failed_import_does_not_cost_the_keys_of_a_later_resharding(was_empty: bool) -> None:
+    replica = Replica()
+    replica.report("import:connecting")
+    if was_empty:
+        replica.stream("DEL", "b")
+    replica.report("import:failed")
+    if not was_empty:
+        replica.stream("TRIMSLOTS", "RANGES", 1, SLOT, SLOT)
+    replica.stream("SET", "b", 2)
+    replica.promote()
+    assert replica.keys == b"ab"
+
+
+@pytest.mark.parametrize(
+    ("field", "left"), [(task("import:wait-stream-eof"), b"a"), (b"", b"ab"), (b"?", b"ab")]
+)
+@pytest.mark.parametrize("was_importing", [False, True])
+def test_a_snapshot_replaces_the_task(field: bytes, left: bytes, was_importing: bool) -> None:
+    replica = Replica()
+    if was_importing:
+        replica.report("import:connecting")
+    replica.node.replication.on_snapshot({b"cluster-asm-task": field})
+    replica.promote()
+    assert replica.keys == left
+
+
+def test_an_unfinished_import_is_remembered_across_a_restart() -> None:
+    replica, restarted = Replica(), make_node()[0].service.cluster
+    replica.node.flush()
+    replica.report("import:connecting")
+    replica.node.flush()
+    configuration.read(restarted, replica.node.service.shell.text)  # type: ignore[attr-defined]
+    assert restarted.transit_slots == 0b111 << 7 | 1 << SLOT
+
+
+def test_the_task_of_an_earlier_primary_is_forgotten() -> None:
+    replica = Replica()
+    replica.report("import:connecting")
+    roles.become_replica(replica.cluster, replica.other)
+    assert not replica.cluster.transit_slots

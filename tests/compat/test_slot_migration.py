@@ -1,0 +1,218 @@
+"""Redis 8.8 primaries move slots with CLUSTER MIGRATION, and their pyredis replicas take over.
+
+A client increments counters all the time, and counts the increments that were acknowledged. In the
+end each counter must have that value, and must exist on the owner of its slot and on no other
+primary. The client rests while a primary is killed, so replication itself may lose nothing.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import cycle
+from pathlib import Path
+from threading import Event, Thread
+from typing import Final
+
+import pytest
+
+from compat.environments import redis_server
+from pyredis import local
+from pyredis.cluster.model.slots import slot_of
+from pyredis.local import Member, Shard, wait_until
+from pyredis.protocol.client.blocking import ResponseError
+
+pytestmark = pytest.mark.needs("micromamba")
+
+LIMIT_S: Final = 60
+KEYS: Final = [b"counter:%d" % number for number in range(600)]
+MOVED: Final = range(1000, 4000)  # slots of the first shard
+DIRECTIVES: Final = ("appendonly yes", "enable-debug-command yes", "repl-diskless-sync-delay 0")
+
+
+class Deployment:
+    """Three shards, of which ``source`` gives the slots ``MOVED`` to ``target``."""
+
+    def __init__(self, cluster: local.Cluster) -> None:
+        self.shards = cluster.shards
+        self.source, self.target, _ = cluster.shards
+        self.acknowledged: Counter[bytes] = Counter()
+        for key in KEYS:
+            self._increment(key)
+
+    def _increment(self, key: bytes) -> None:
+        """Offer the write to each primary in turn; a node that refuses it has not applied it."""
+
+        def is_accepted() -> bool:
+            for shard in self.shards:
+                try:
+                    with shard.primary.connect() as client:
+                        client.call("INCR", key)
+                    return True
+                except ResponseError as error:
+                    if not error.reply.startswith(("MOVED", "TRYAGAIN", "CLUSTERDOWN")):
+                        raise
+            return False
+
+        wait_until(is_accepted, LIMIT_S, f"{key!r} is served")
+        self.acknowledged[key] += 1
+
+    @contextmanager
+    def load(self) -> Iterator[None]:
+        """Increment the counters in turn, in another thread."""
+        stop = Event()
+
+        def run() -> None:
+            for key in cycle(KEYS):
+                self._increment(key)
+                if stop.is_set():
+                    return
+
+        thread = Thread(target=run)
+        thread.start()
+        try:
+            yield
+            self.await_writes()
+        finally:
+            stop.set()
+            thread.join()
+
+    def await_writes(self) -> None:
+        """Wait until the load has written each counter once more."""
+        goal = self.acknowledged.total() + len(KEYS)
+        wait_until(lambda: self.acknowledged.total() > goal, LIMIT_S, "the client writes")
+
+    def begin_import(self) -> None:
+        """Start an import that copies the keys and the writes, but does not end by itself."""
+        self.source.primary.call("DEBUG", "ASM-FAILPOINT", "migrate-main-channel", "handoff-prep")
+        self.target.primary.call("CLUSTER", "MIGRATION", "IMPORT", MOVED[0], MOVED[-1])
+        self.await_state("wait-stream-eof")
+
+    def finish_import(self) -> None:
+        self.source.primary.call("DEBUG", "ASM-FAILPOINT", "", "")
+        self.await_state("completed")
+
+    def await_state(self, state: str) -> None:
+        def is_reached() -> bool:
+            (task,) = self.target.primary.call("CLUSTER", "MIGRATION", "STATUS", "ALL")
+            return bool(task[task.index(b"state") + 1] == state.encode())
+
+        wait_until(is_reached, LIMIT_S, f"the import is in the state {state}")
+
+    def promote(self, shard: Shard, from_file: bool = False) -> None:
+        """Kill a primary whose replica has all its writes, and wait for the election.
+
+        With ``from_file`` the replica restarts, and so has only what its append-only file holds.
+        """
+        old, new = shard.primary, shard.replica
+        catch_up(shard)
+        assert new.info("stats")["unexpected_error_replies"] == "0"
+        if from_file:
+            wait_until(lambda: is_logging(new), LIMIT_S, "the append-only file is complete")
+            new.stop()
+        old.kill()
+        if from_file:
+            new.start()
+            new.call("CLUSTER", "FAILOVER", "TAKEOVER")  # it cannot tell how old its data is
+        wait_until(lambda: new.call("ROLE")[0] == b"master", LIMIT_S, "the replica is elected")
+        shard.primary, shard.replicas = new, [old]
+
+    def check(self, owner: Shard) -> None:
+        """Check every counter, and that ``owner`` has the slots ``MOVED``."""
+        for key in KEYS:
+            self._increment(key)
+        held = [shard.primary.call("KEYS", "*") for shard in self.shards]
+        assert Counter(key for keys in held for key in keys) == Counter(KEYS)
+        assert sum(shard.primary.call("DBSIZE") for shard in self.shards) == len(KEYS)
+        for shard, keys in zip(self.shards, held, strict=True):
+            assert any(slot_of(key) in MOVED for key in keys) == (shard is owner)
+            for key in keys:
+                assert int(shard.primary.call("GET", key)) == self.acknowledged[key], key
+
+
+@pytest.fixture
+def deployment(tmp_path: Path) -> Iterator[Deployment]:
+    shard = (redis_server("8.8.0"),), local.PYREDIS
+    with local.Cluster([shard] * 3, directives=DIRECTIVES, folder=tmp_path) as cluster:
+        yield Deployment(cluster)
+
+
+def catch_up(shard: Shard) -> None:
+    """Wait until the replica has applied all that its primary has sent so far."""
+    offset = int(shard.primary.info("replication")["master_repl_offset"])
+
+    def is_level() -> bool:
+        info = shard.replica.info("replication")
+        return info["master_link_status"] == "up" and int(info["slave_repl_offset"]) >= offset
+
+    wait_until(is_level, LIMIT_S, f"{shard.replica.name} has caught up")
+
+
+def sync_anew(shard: Shard) -> None:
+    """Give the replica a full sync, after which it knows nothing from the earlier stream."""
+    before = full_syncs(shard.primary)
+    shard.primary.call("DEBUG", "CHANGE-REPL-ID")
+    shard.primary.call("CLIENT", "KILL", "TYPE", "replica")
+    wait_until(lambda: full_syncs(shard.primary) > before, LIMIT_S, "a full sync begins")
+    catch_up(shard)
+
+
+def is_logging(node: Member) -> bool:
+    info = node.info("persistence")
+    return info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0"
+
+
+def full_syncs(primary: Member) -> int:
+    return int(primary.info("stats")["sync_full"])
+
+
+def test_the_replicas_of_source_and_target_take_over_after_a_move(deployment: Deployment) -> None:
+    with deployment.load():
+        deployment.begin_import()
+        deployment.await_writes()
+        deployment.finish_import()
+    for shard in (deployment.target, deployment.source):
+        catch_up(shard)
+        assert shard.replica.call("DBSIZE") == shard.primary.call("DBSIZE")
+        deployment.promote(shard)
+    deployment.check(owner=deployment.target)
+
+
+def test_a_move_survives_a_full_sync_and_a_restart_of_replicas(deployment: Deployment) -> None:
+    with deployment.load():
+        deployment.begin_import()
+        sync_anew(deployment.target)
+        deployment.finish_import()
+    for shard in (deployment.target, deployment.source):
+        deployment.promote(shard, from_file=True)
+    deployment.check(owner=deployment.target)
+
+
+def test_a_canceled_import_leaves_no_key_on_the_replica(deployment: Deployment) -> None:
+    with deployment.load():
+        deployment.begin_import()
+        assert deployment.target.primary.call("CLUSTER", "MIGRATION", "CANCEL", "ALL") == 1
+    deployment.promote(deployment.target, from_file=True)
+    deployment.check(owner=deployment.source)
+
+
+@pytest.mark.parametrize("mishap", ["none", "full sync", "restart"])
+def test_a_replica_that_takes_over_during_an_import_keeps_none_of_its_keys(
+    deployment: Deployment, mishap: str
+) -> None:
+    target = deployment.target
+    with deployment.load():
+        deployment.begin_import()
+        if mishap == "full sync":
+            sync_anew(target)
+    catch_up(target)
+    assert any(slot_of(key) in MOVED for key in target.replica.call("KEYS", "*"))
+    deployment.promote(target, from_file=mishap == "restart")
+    deployment.check(owner=deployment.source)
+    # Keys that were only out of sight would come back with a restart, as slots being imported.
+    held = target.primary.call("DBSIZE")
+    target.primary.stop()
+    target.primary.start()
+    assert target.primary.call("DBSIZE") == held
+    assert b"-<-" not in target.primary.call("CLUSTER", "NODES")
