@@ -24,6 +24,13 @@ _RUNNER = Path(__file__).with_name("runner.py").read_text()
 _UNCHECKED = MAGIC_NUMBER + b"\1" + bytes(11)  # bytecode that is valid for any source (PEP 552)
 _NOT_COPIED = {".git", ".venv", ".mypy_cache", ".hypothesis", "build", "data", "node_modules"}
 
+# The product runs these by their path, and Python then uses no cached bytecode.
+_SCRIPTS = {
+    "pyredis/base/system/limits.py",
+    "pyredis/base/system/watchdog.py",
+    "pyredis/lab/exercises/submission.py",
+}
+
 
 class Copy:
     """A copy of ``source`` in ``folder``, which later edits of the original do not affect."""
@@ -52,16 +59,14 @@ class Copy:
         bytecode.write_bytes(
             _UNCHECKED + marshal.dumps(compile(tree, file, "exec", dont_inherit=True))
         )
-        # Python uses no cached bytecode for a file that it runs as a script.
-        is_script = '__name__ == "__main__"' in source and file.name != "__main__.py"
-        if is_script:
+        if path in _SCRIPTS:
             file.write_text(ast.unparse(tree), "utf-8")
         del tree  # those of all modules would take hundreds of megabytes
         try:
             yield
         finally:
             bytecode.unlink()
-            if is_script:
+            if path in _SCRIPTS:
                 file.write_text(source, "utf-8")
 
     def run(self, **task: object) -> list[Any]:
