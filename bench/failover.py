@@ -47,20 +47,12 @@ class Case:
     p95_ms: int | None = None
     fault: Callable[[Member], None] = Member.kill
     sentinels: Sequence[Program] = (OURS, OURS, OURS)
-    options: tuple[str, ...] = ()
 
 
 CASES = (
     Case("kill-200", "SIGKILL, down-after 200", 200, 350, 700),
     Case("kill-1000", "SIGKILL, down-after 1000", 1000, 1150, 1500),
     Case("kill-5000", "SIGKILL, down-after 5000", 5000, 5150, 5500),
-    Case(
-        "fast",
-        "SIGKILL, down-after 5000, fast-fail",
-        5000,
-        400,
-        options=(f"fast-fail {GROUP_NAME} yes",),
-    ),
     Case("freeze", "SIGSTOP, down-after 1000", 1000, 1700, fault=Member.pause),
     Case(
         "two-ours",
@@ -126,7 +118,7 @@ def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
         if condition in known
         else {REDIS: partial(SentinelGroup, [local.REDIS] * 3, [REDIS] * 3)}
     )
-    kinds[OURS] = partial(SentinelGroup, [local.PYREDIS] * 3, case.sentinels, options=case.options)
+    kinds[OURS] = partial(SentinelGroup, [local.PYREDIS] * 3, case.sentinels)
     times_ms: dict[Program, list[float]] = {kind: [] for kind in kinds}
     with contextlib.ExitStack() as stack:
         groups = {

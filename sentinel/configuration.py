@@ -6,8 +6,7 @@ line. Whatever their order in the file, lines are applied in three phases: globa
 ``monitor`` lines, then per-group settings. Redis: ``sentinelHandleConfiguration``.
 
 ``write`` uses Redis' order and format, so each program can read the other's file. Words are quoted
-only where necessary, as older versions of Redis read quotes but write none. The ``fast-fail`` lines
-are specific to pyredis, and are written only if they differ from the defaults.
+only where necessary, as older versions of Redis read quotes but write none.
 
 Every file that is written can be read again. Without ``resolve-hostnames`` it holds IP addresses
 only, even for servers that have announced a name (``identity.is_usable``).
@@ -197,14 +196,6 @@ def _reboot_down_after(context: _Context, name: str, text: str) -> None:
     group.settings.reboot_down_after_ms = _number(context, text)
 
 
-def _fast_fail(context: _Context, name: str, text: str) -> None:
-    context.group(name).settings.fast_fail = _boolean("fast-fail", text)
-
-
-def _fast_fail_grace(context: _Context, name: str, text: str) -> None:
-    context.group(name).settings.fast_fail_grace_ms = _period(context, text)
-
-
 def _config_epoch(context: _Context, name: str, text: str) -> None:
     epochs.set_config_epoch(context.group(name), _number(context, text))
 
@@ -338,16 +329,6 @@ DIRECTIVES: Final = {
     "primary-reboot-down-after-period": Directive(
         _reboot_down_after, "GROUP MS", "Valkey's name for `master-reboot-down-after-period`."
     ),
-    "fast-fail": Directive(
-        _fast_fail,
-        "GROUP yes/no",
-        "Not in Redis: a server whose port refuses connections is down. Default: no.",
-    ),
-    "fast-fail-grace": Directive(
-        _fast_fail_grace,
-        "GROUP MS",
-        "Not in Redis: how long the port must stay closed. Default: 200.",
-    ),
     "config-epoch": Directive(
         _config_epoch, "GROUP EPOCH", "The epoch of the last failover. Written by Sentinel."
     ),
@@ -459,8 +440,6 @@ def _options(settings: GroupSettings) -> Iterable[tuple[str, object, object]]:
     yield "auth-pass", settings.auth_pass, ""
     yield "auth-user", settings.auth_user, ""
     yield "master-reboot-down-after-period", settings.reboot_down_after_ms, 0
-    yield "fast-fail", "yes" if settings.fast_fail else "no", "no"
-    yield "fast-fail-grace", settings.fast_fail_grace_ms, GroupSettings.fast_fail_grace_ms
 
 
 def _address(group: Group, instance: Instance) -> str:

@@ -214,9 +214,7 @@ class Sentinel:
             members = (each for group in self.groups.values() for each in group.members())
             for link in dict.fromkeys(each.link for each in members if not each.is_down):
                 # A refused connection is an answer, so a backlog does not explain that silence.
-                link.discount_stall(
-                    now_ms, late_ms if link.refused_connects else max(late_ms, unread_ms)
-                )
+                link.discount_stall(now_ms, late_ms if link.is_refused else max(late_ms, unread_ms))
 
     def run_rules(self, now_ms: int) -> None:
         """Run the rules of every group that is scheduled or due, then scripts and delayed saves."""

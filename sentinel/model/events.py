@@ -75,7 +75,6 @@ class SdownReason(Enum):
     """Why a member is SDOWN. These are the five conditions of ``rules/detection.py``, in order."""
 
     NO_VALID_REPLY = auto()
-    PORT_CLOSED = auto()
     REPORTS_REPLICA_ROLE = auto()
     SLOW_RESTART = auto()
     RESTARTED_EMPTY = auto()
@@ -224,7 +223,6 @@ class Ineligibility(Enum):
     IS_PRIMARY = "it is the primary under another name"
     EMPTY = "it is empty"
     FOREIGN_DATA = "it has foreign data"
-    NEVER_CONNECTED = "it has not been connected to the primary, which may still be starting"
     LINK_DOWN_TOO_LONG = "it has been disconnected from its primary"
     NOT_SYNCED = "its replication link is down"  # excludes it from a coordinated failover only
     PROMOTION_FAILED = "its promotion has failed in this attempt"

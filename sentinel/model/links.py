@@ -163,8 +163,7 @@ class Link:
         self.valid_reply_ms = now_ms  # the last valid reply to PING
         self.ping_reply_ms = now_ms  # the last reply to PING, valid or not
         self.pong_ms = now_ms  # the last PONG
-        self.refused_connects = 0  # consecutive refused connection attempts
-        self.refused_since_ms = 0
+        self.is_refused = False  # the last connection attempt found the port closed
         self.ping_error = ""  # the last reply to PING, if it was not valid
         self.is_pyredis = False  # the other end is a pyredis Sentinel, according to its INFO
         self._sentinel_id = sentinel_id
@@ -285,7 +284,7 @@ class Link:
             if now_ms < at_ms:
                 return at_ms
             commands.close()
-            self.refused_connects = 0
+            self.is_refused = False
         longest_ms = self._periods.ping_ms
         if self.silence_ms(now_ms) < down_after_ms:  # do not miss a server that returns in time
             longest_ms = min(longest_ms, down_after_ms // 10)
@@ -336,7 +335,7 @@ class Link:
             if address is not None:
                 self.local_ip = _host_of(address.local)
             self.ip = self._attempt_ip
-            self.refused_connects = self._attempts = 0
+            self.is_refused, self._attempts = False, 0
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
             if self._sentinel_id:  # first, so that no vote or PONG of another Sentinel is counted
                 self.request("SENTINEL", "MYID", on_reply=self._on_myid_reply)
@@ -359,11 +358,7 @@ class Link:
         was_stable = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
         connection.close()
         if connection is self.commands:
-            if is_refused:
-                self.refused_since_ms = self.refused_since_ms if self.refused_connects else now_ms
-                self.refused_connects += 1
-            else:
-                self.refused_connects = 0
+            self.is_refused = is_refused
             if was_stable:  # a short-lived connection does not reset the backoff
                 self._lost_ms = now_ms
             self._start_silence(now_ms)

@@ -80,6 +80,4 @@ class GroupSettings:
     auth_user: str = ""
     auth_pass: str = ""
     reboot_down_after_ms: int = 0  # 0: a restarted primary may load for as long as it takes
-    fast_fail: bool = False  # a closed port causes SDOWN before down-after has passed
-    fast_fail_grace_ms: int = 200  # ... unless it is open again within this time
     renamed: dict[str, str] = field(default_factory=dict)  # upper-case command -> new name

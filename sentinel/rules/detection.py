@@ -4,28 +4,25 @@ An instance is **subjectively down** (SDOWN) as soon as one of these conditions 
 ``sentinelCheckSubjectivelyDown``):
 
 1. It has given no valid reply to PING for ``down-after-milliseconds``.
-2. With ``fast-fail``: its port has refused several connections in a row, for longer than the grace
-   time. The host is up and the process is not, so waiting gains nothing. This applies only to a
-   data node that has answered before; any other may still be starting.
-3. It is the group's primary, but has reported the replica role for longer than a switch in progress
+2. It is the group's primary, but has reported the replica role for longer than a switch in progress
    explains. The limit is shorter if the server that it follows reports the primary role: the switch
    is over, and its leader should have announced it in a hello message. It is also shorter if the
    primary follows a dead member (``is_demoted_without_successor``): the switch has failed.
-4. It is the primary, has restarted, and has not answered PONG within
+3. It is the primary, has restarted, and has not answered PONG within
    ``master-reboot-down-after-period``.
-5. It is the primary, has restarted empty with ``startup-guard``, and a replica has the data.
+4. It is the primary, has restarted empty with ``startup-guard``, and a replica has the data.
 
 A primary is **objectively down** (ODOWN) when at least ``quorum`` Sentinels, including this one,
 see it as SDOWN. ODOWN only allows an election to start; winning it takes a majority
 (``election.votes_needed``). Replicas and Sentinels are never ODOWN.
 
-Differs from Redis: Redis has neither conditions 2 and 5 nor the shorter limits in condition 3.
+Differs from Redis: Redis has neither condition 4 nor the shorter limits in condition 2.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.events import (
@@ -41,9 +38,6 @@ from pyredis.sentinel.rules.replication_history import has_data
 if TYPE_CHECKING:
     from pyredis.sentinel.model.group import Group
 
-REFUSALS_MIN: Final = 3
-"""Refused connections that ``fast-fail`` requires. One may only mean a full listen backlog."""
-
 
 def down_at_ms(group: Group, instance: Instance) -> int:
     """Return the time at which an instance is SDOWN unless its state changes, or ``NEVER``."""
@@ -51,25 +45,20 @@ def down_at_ms(group: Group, instance: Instance) -> int:
 
 
 def _first_deadline(group: Group, instance: Instance) -> tuple[int, SdownReason]:
-    """Return when the first of the five conditions will hold, and which one that is."""
+    """Return when the first of the four conditions will hold, and which one that is."""
     settings, since_ms = group.settings, instance.link.ping_pending_since_ms
     at_ms = NEVER if since_ms is None else since_ms + settings.down_after_ms
     first = at_ms, SdownReason.NO_VALID_REPLY
-    if isinstance(instance, Node) and (instance is group.primary or settings.fast_fail):
-        for other in _other_deadlines(group, instance):
+    if instance is group.primary:
+        for other in _primary_deadlines(group):
             if other[0] < first[0]:
                 first = other
     return first
 
 
-def _other_deadlines(group: Group, node: Node) -> Iterator[tuple[int, SdownReason]]:
-    """Yield the deadlines of those of the conditions 2 to 5 that apply to a data node."""
-    settings, link = group.settings, node.link
-    # Differs from Redis: with fast-fail, a closed port shows that the process is gone.
-    if settings.fast_fail and link.refused_connects >= REFUSALS_MIN and node.info_ms is not None:
-        yield link.refused_since_ms + settings.fast_fail_grace_ms, SdownReason.PORT_CLOSED
-    if node is not group.primary:
-        return
+def _primary_deadlines(group: Group) -> Iterator[tuple[int, SdownReason]]:
+    """Yield the deadlines of those of the conditions 2 to 4 that apply to the primary."""
+    settings, node = group.settings, group.primary
     if not node.report.is_primary:  # it answers PING, but as a replica it accepts no writes
         yield _demoted_at_ms(group), SdownReason.REPORTS_REPLICA_ROLE
     if node.rebooted_ms is not None and node.is_rebooting:  # LOADING is a valid reply to PING

@@ -10,17 +10,14 @@ The basis is "Replica selection and priority" in the Sentinel documentation (Red
 4. its priority is not 0, which means *never*, and no other server has taken over its address;
 5. it is not empty or foreign (``replication_history.py``) while a server with the data may be
    alive;
-6. it has been connected to the primary, or the primary has been silent for the whole of
-   ``down-after-milliseconds``. With ``fast-fail``, a replica that starts before its primary would
-   otherwise win with older data;
-7. it lost its link to the primary at most ten times ``down-after-milliseconds`` before the primary
+6. it lost its link to the primary at most ten times ``down-after-milliseconds`` before the primary
    failed.
 
-If no replica is eligible, SENTINEL FAILOVER waives rules 6 and 7 for a primary that is down, and
+If no replica is eligible, SENTINEL FAILOVER waives rule 6 for a primary that is down, and
 rule 5 if no server with the data answers. The primary itself is a candidate too if it has become a
 replica of a dead server (``detection.is_demoted_without_successor``).
 
-Rule 7 cannot assess a server that has restarted or was detached. If such a server is the best one,
+Rule 6 cannot assess a server that has restarted or was detached. If such a server is the best one,
 the rule is waived for the replicas that are known to have later data (``_is_ahead``).
 
 The eligible servers are sorted by these criteria, the most important first:
@@ -39,7 +36,7 @@ The eligible servers are sorted by these criteria, the most important first:
 INFO is requested as soon as the primary is SDOWN, and the selection waits briefly for the replies
 (``has_fresh_info``), because offsets that are ten seconds old do not show which replica is ahead.
 
-Differs from Redis: Redis has no eligibility rules 5 and 6, and sorts by criteria 6 to 8 only
+Differs from Redis: Redis has no eligibility rule 5, and sorts by criteria 6 to 8 only
 (``compareSlavesForPromotion``). It can therefore promote a replica without the group's data.
 """
 
@@ -72,7 +69,7 @@ INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the prev
 def why_ineligible(
     group: Group, now_ms: int, replica: Node, is_forced: bool = False
 ) -> Ineligibility | None:
-    """Return why a server cannot be promoted, or None if it can: rules 1 to 7 above.
+    """Return why a server cannot be promoted, or None if it can: rules 1 to 6 above.
 
     ``is_forced`` waives those that SENTINEL FAILOVER may waive. Redis: ``sentinelSelectSlave``.
     """
@@ -120,9 +117,7 @@ def _data_holder(group: Group, now_ms: int, replica: Node, is_forced: bool) -> N
     for node in group.nodes():
         # A silent server may be frozen or partitioned. Only a refused connection proves it dead.
         # That its last INFO showed no keys proves nothing: it may have accepted writes since.
-        may_be_alive = (
-            is_responsive(group, now_ms, node) if is_forced else not node.link.refused_connects
-        )
+        may_be_alive = is_responsive(group, now_ms, node) if is_forced else not node.link.is_refused
         if may_be_alive and has_data(group, node) and (is_empty or node.info_ms is not None):
             return node
     return None
@@ -131,11 +126,6 @@ def _data_holder(group: Group, now_ms: int, replica: Node, is_forced: bool) -> N
 def _outdated(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
     """Return why a replica's data may be much older than the primary's, or None."""
     primary, report, down_after_ms = group.primary, replica.report, group.settings.down_after_ms
-    # Rule 6: ``fast-fail`` has declared the primary down early, and it may only be slow to start.
-    is_early = primary.link.refused_connects > 0 and primary.link.silence_ms(now_ms) < down_after_ms
-    is_detached = report.is_primary and not has_taken_over(group, replica)
-    if is_early and (report.has_never_synced or is_detached):
-        return Ineligibility.NEVER_CONNECTED
     # Replicas lose a primary that restarts or is demoted long before it counts as down.
     lost_ms = now_ms if primary.down_since_ms is None else primary.down_since_ms
     if not primary.report.is_primary:
@@ -245,7 +235,7 @@ def candidates(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> list[N
         ]
     key = partial(sort_key, group)
     if eligible:
-        # Rule 7 must not exclude a replica in favor of a server with even older data.
+        # Rule 6 must not exclude a replica in favor of a server with even older data.
         best = min(eligible, key=key)
         ahead = [node for node in nodes if node not in eligible and _is_ahead(node, best)]
         eligible += [

@@ -194,12 +194,6 @@ def _login_option(attribute: str) -> Callable[[Group, str, str], None]:
     return change
 
 
-def _fast_fail(group: Group, option: str, value: str) -> None:
-    if value.lower() not in ("yes", "no"):
-        _bad_value(option, value)
-    group.settings.fast_fail = value.lower() == "yes"
-
-
 OPTIONS: Final[dict[str, Callable[[Group, str, str], None]]] = {
     "down-after-milliseconds": _number_option("down_after_ms", 1),
     "failover-timeout": _number_option("failover_timeout_ms", 1),
@@ -211,8 +205,6 @@ OPTIONS: Final[dict[str, Callable[[Group, str, str], None]]] = {
     "quorum": _number_option("quorum", 1),
     "master-reboot-down-after-period": _number_option("reboot_down_after_ms", 0),
     "primary-reboot-down-after-period": _number_option("reboot_down_after_ms", 0),
-    "fast-fail": _fast_fail,
-    "fast-fail-grace": _number_option("fast_fail_grace_ms", 1),
 }
 """Options of SENTINEL SET with one value."""
 

@@ -184,12 +184,8 @@ def _progress(group: Group, now_ms: int) -> tuple[Requirement, str]:
 
 def _expected(group: Group) -> str:
     """Describe how long clients would be without a primary if it crashed now."""
-    settings = group.settings
-    detect_ms = settings.down_after_ms
-    setting = f"down-after-milliseconds {settings.down_after_ms}"
-    if settings.fast_fail and settings.fast_fail_grace_ms < detect_ms:
-        detect_ms = settings.fast_fail_grace_ms
-        setting = f"fast-fail-grace {settings.fast_fail_grace_ms}"
+    detect_ms = group.settings.down_after_ms
+    setting = f"down-after-milliseconds {detect_ms}"
     return f"about {seconds(detect_ms + 3 * STEP_MS)} after a crash, mostly due to {setting}"
 
 

@@ -10,7 +10,6 @@ import pytest
 from compat import today
 from compat.commands import NEW_SETTINGS
 from pyredis.config.config import Config
-from pyredis.sentinel.model.settings import GroupSettings
 
 SECTIONS = today.sections()
 
@@ -35,10 +34,8 @@ def test_every_file_is_used() -> None:
 
 def test_table_of_pyredis_directives_is_complete() -> None:
     text = (today.EXAMPLES / "README.md").read_text()
-    rows = dict(re.findall(r"^\| `([a-z -]+)(?: <group>)?` \| (\S+) \|", text, re.M))
+    rows = dict(re.findall(r"^\| `([a-z -]+)` \| (\S+) \|", text, re.M))
     own = {name for name, since in NEW_SETTINGS.items() if since in ("pyredis", "valkey 9")}
-    config, group = Config(), GroupSettings(1, 1, 1)
+    config = Config()
     expected = {name: config.show(name) or "none" for name in own}
-    expected["sentinel fast-fail"] = "yes" if group.fast_fail else "no"
-    expected["sentinel fast-fail-grace"] = str(group.fast_fail_grace_ms)
     assert rows == expected

@@ -242,15 +242,6 @@ def test_global_settings_are_applied_first() -> None:
     assert group.primary.host == "localhost"
 
 
-def test_pyredis_settings_are_written_only_if_set() -> None:
-    text = "\n".join(line for _, line in write(load(parse(M))))
-    assert "fast-fail" not in text
-    changed = M + "sentinel fast-fail m yes\nsentinel fast-fail-grace m 50"
-    lines = [line for _, line in write(load(parse(changed)))]
-    assert "sentinel fast-fail m yes" in lines
-    assert "sentinel fast-fail-grace m 50" in lines
-
-
 @pytest.mark.parametrize(
     ("text", "value", "warns"),
     [("5000ms", 5000, True), ("60000.0", 60_000, True), ("1.8e+06", 1_800_000, False)],

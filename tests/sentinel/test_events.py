@@ -111,8 +111,6 @@ def test_sdown_has_its_reason(reason: SdownReason) -> None:
     settings, link = rig.group.settings, rig.a.link
     if reason is SdownReason.NO_VALID_REPLY:
         link.ping_pending_since_ms = rig.now - 1000
-    elif reason is SdownReason.PORT_CLOSED:
-        settings.fast_fail, link.refused_connects, link.refused_since_ms = True, 3, rig.now - 200
     elif reason is SdownReason.REPORTS_REPLICA_ROLE:
         rig.report(rig.a, is_primary=False)
         rig.a.role_since_ms = rig.now - 21_000

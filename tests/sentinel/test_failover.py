@@ -390,25 +390,6 @@ def test_a_forced_failover_needs_no_majority() -> None:
     assert one.group.config_epoch > 1, "others may have held an election for the next one"
 
 
-def test_fast_fail_does_not_wait_for_down_after() -> None:
-    world = ready(down_after_ms=30_000, options=(f"fast-fail {NAME} yes",))
-    old = world.primary()
-    world.kill(old)
-    assert world.run(400, world.has_converged)
-    assert world.primary() is not old
-
-
-def test_fast_fail_tolerates_a_restart_within_the_grace_time() -> None:
-    options = (f"fast-fail {NAME} yes", f"fast-fail-grace {NAME} 3000")
-    world = ready(down_after_ms=30_000, options=options)
-    old = world.primary()
-    world.kill(old)
-    world.run(1500)
-    world.start(old)
-    world.run(10_000)
-    assert world.primary() is old
-
-
 def test_every_vote_is_on_disk_before_it_is_sent() -> None:
     """If power fails just before a Sentinel saves its vote, the vote has not been sent either."""
     world = ready()

@@ -166,18 +166,6 @@ def test_time_since_a_demotion_or_restart_does_not_age_a_replica(rig: Rig) -> No
     assert not selection.why_ineligible(rig.group, rig.now, rig.b)
 
 
-@pytest.mark.parametrize("facts", [{"has_never_synced": True}, {"is_primary": True}], ids=str)
-def test_an_unconnected_replica_waits_for_a_starting_primary(rig: Rig, facts: Any) -> None:
-    rig.report(rig.b, **facts)
-    assert not selection.why_ineligible(rig.group, rig.now, rig.b)
-    rig.a.link.refused_connects, rig.a.link.ping_pending_since_ms = 3, rig.now - 999
-    assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.NEVER_CONNECTED
-    assert not selection.why_ineligible(rig.group, rig.now, rig.c)
-    assert not selection.why_ineligible(rig.group, rig.now + 1, rig.b)
-    rig.b.promoted_while_down = True
-    assert bool(selection.why_ineligible(rig.group, rig.now, rig.b)) != rig.b.report.is_primary
-
-
 def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
     rig.b.link.commands.since_ms = rig.now + 1
     assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.NO_RECENT_INFO

@@ -148,7 +148,7 @@ def test_a_lost_link_reconnects_with_backoff() -> None:
     assert max(later - one for one, later in itertools.pairwise(tries)) == 1000
     assert len(tries) < 30
     assert harness.link.ping_pending_since_ms == lost_ms
-    assert harness.link.refused_connects > 20
+    assert harness.link.is_refused
 
 
 def test_a_connection_attempt_times_out() -> None:

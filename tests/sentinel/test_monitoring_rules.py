@@ -294,23 +294,18 @@ def test_a_silent_subscription_is_reopened(rig: Rig) -> None:
     assert (count(rig, Close), count(rig, Connect), link.is_open) == (1, 1, True)
 
 
-def test_only_refusals_in_a_row_are_counted(rig: Rig) -> None:
+def test_only_the_last_attempt_shows_a_closed_port(rig: Rig) -> None:
     link = rig.b.link
-    for later_ms in (0, 1):
-        link.lost(rig.now + later_ms, link.commands, is_refused=True)
+    link.lost(rig.now, link.commands, is_refused=True)
     assert link.messages is not None
     link.lost(rig.now, link.messages)
-    assert (link.refused_connects, link.refused_since_ms, rig.group.rules_are_due) == (
-        2,
-        rig.now,
-        True,
-    )
+    assert (link.is_refused, rig.group.rules_are_due) == (True, True)
     for later_ms in (100, 100 + CONNECT_TIMEOUT_MS):
         link.maintain(rig.now + later_ms, 1000)
-    assert (link.refused_connects, count(rig, Connect), count(rig, Close)) == (0, 2, 3)
+    assert (link.is_refused, count(rig, Connect), count(rig, Close)) == (False, 2, 3)
     for is_refused in (True, False):
         link.lost(rig.now, link.commands, is_refused)
-    assert link.refused_connects == 0
+    assert not link.is_refused
 
 
 def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
@@ -409,7 +404,6 @@ def test_new_credentials_reconnect_the_links_that_use_them(rig: Rig) -> None:
         ("set_options", (NAME, ["auth-pass", "a\nb"]), "control characters"),
         ("set_options", (NAME, ["quorum"]), "number of arguments"),
         ("set_options", (NAME, ["quorum", "0"]), "Invalid argument"),
-        ("set_options", (NAME, ["fast-fail", "maybe"]), "Invalid argument"),
         ("set_options", (NAME, ["unknown", "a", "b"]), "Unknown option"),
         ("set_options", (NAME, ["rename-command", "a"]), "number of arguments"),
         ("set_options", (NAME, ["rename-command", "a", ""]), "Invalid argument"),
@@ -453,10 +447,10 @@ def test_options_and_periods_take_effect(rig: Rig) -> None:
     rig.shared.settings.deny_scripts_reconfig = False
     with pytest.raises(Error, match="non executable"):
         admin.set_options(rig.machine, rig.now, NAME, ["notification-script", "/missing"])
-    words = "parallel-syncs 3 fast-fail yes auth-user u rename-command a b rename-command a A"
+    words = "parallel-syncs 3 auth-user u rename-command a b rename-command a A"
     admin.set_options(rig.machine, rig.now, NAME, [*words.split(), "notification-script", ""])
     settings = rig.group.settings
-    assert (settings.parallel_syncs, settings.fast_fail, settings.auth_user) == (3, True, "u")
+    assert (settings.parallel_syncs, settings.auth_user) == (3, "u")
     assert not settings.renamed
     rig.clear()
     for words in ("ping-period", "ping-period 0", "unknown 1"):

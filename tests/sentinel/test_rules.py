@@ -61,15 +61,13 @@ def test_nothing_happens_before_the_deadline() -> None:
 
 
 def test_the_conditions_for_sdown() -> None:
-    world = ready(down_after_ms=1000, options=(f"fast-fail {NAME} yes",))
+    world = ready(down_after_ms=1000)
     group, now_ms = first(world), world.now_ms
     primary = group.primary
     assert down_at_ms(group, primary) == NEVER
     primary.link.ping_pending_since_ms = now_ms - 10
     assert down_at_ms(group, primary) == now_ms + 990
-    primary.link.refused_connects, primary.link.refused_since_ms = 3, now_ms
-    assert down_at_ms(group, primary) == now_ms + 200
-    primary.link.ping_pending_since_ms, primary.link.refused_connects = None, 0
+    primary.link.ping_pending_since_ms = None
     primary.report, primary.role_since_ms = Report(is_primary=False), now_ms
     assert down_at_ms(group, primary) == now_ms + 1000 + 20_000
     primary.report = Report(is_primary=True)

@@ -174,25 +174,6 @@ end 10s
     play(steps, nodes="a b", replicas="b", down_after="5s")
 
 
-@pytest.mark.parametrize("sentinels_restart", [True, False])
-def test_fast_fail_waits_for_a_primary_that_starts_last(sentinels_restart: bool) -> None:
-    others = "bstu" if sentinels_restart else "b"
-    restarts = "".join(f"at 4s kill {each}\nat 4500ms start {each}\n" for each in others)
-    steps = f"""
-config sentinels: sentinel fast-fail m yes
-at 2s b: SAVE
-at 3s a: SET k new
-at 3500ms a: SAVE
-at 4s kill a
-{restarts}
-at 7s start a
-expect at 9s primary m == a
-expect at 9s b: GET k == new
-end 9s
-"""
-    play(steps, nodes="a b", replicas="b", down_after="5s")
-
-
 def test_an_operator_can_promote_a_replica_that_lost_its_primary_long_ago() -> None:
     steps = """
 at 2s kill s

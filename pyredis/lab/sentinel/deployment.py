@@ -95,7 +95,6 @@ class Deployment(FaultGenerator):
         options = {
             **self.group_options(),
             "parallel-syncs": self.one_of(1, 2),
-            "fast-fail": self.one_of("yes", "no", "no", "no"),
         }
         for sentinel in self.sentinels:
             lines = self._sentinel_lines(sentinel, options)
