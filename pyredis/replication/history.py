@@ -17,6 +17,7 @@ Source: redis.io, "Replication", section "Replication ID explained"; Redis'
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -25,6 +26,15 @@ if TYPE_CHECKING:
 
 NO_REPLID: Final = "0" * 40
 NO_OFFSET: Final = -1
+
+
+class Refusal(Enum):
+    """Why a PSYNC request cannot be a partial resync."""
+
+    FULL_SYNC_REQUESTED = auto()  # the ID is "?"
+    UNKNOWN_REPLID = auto()  # the replica has followed another stream
+    PAST_THE_FORK = auto()  # it has bytes of the old stream that this server has not
+    NOT_IN_BACKLOG = auto()
 
 
 def new_replid(rng: Rng) -> str:
@@ -67,8 +77,10 @@ class History:
         self.replid, self.offset = replid, offset
         self.clear_replid2()
 
-    def why_no_partial_resync(self, backlog: Backlog | None, replid: str, offset: int) -> str:
-        """Return why ``PSYNC replid offset`` cannot be a partial resync, or "" if it can.
+    def why_no_partial_resync(
+        self, backlog: Backlog | None, replid: str, offset: int
+    ) -> Refusal | None:
+        """Return why ``PSYNC replid offset`` cannot be a partial resync, or None if it can.
 
         Both conditions must hold:
 
@@ -77,18 +89,12 @@ class History:
         2. The backlog holds the stream from ``offset`` to its end (which may be zero bytes).
         """
         name = replid.lower()
-        if name != self.replid and (name != self.replid2 or offset > self.second_offset):
-            if name == "?":
-                return "a full sync was requested"
-            if name != self.replid2:
-                return (
-                    f"Replication ID mismatch (Replica asked for '{replid}', my replication IDs "
-                    f"are '{self.replid}' and '{self.replid2}')"
-                )
-            return (
-                f"Requested offset for second ID was {offset}, but I can reply up to "
-                f"{self.second_offset}"
-            )
+        if name == "?":
+            return Refusal.FULL_SYNC_REQUESTED
+        if name not in (self.replid, self.replid2):
+            return Refusal.UNKNOWN_REPLID
+        if name != self.replid and offset > self.second_offset:
+            return Refusal.PAST_THE_FORK
         if backlog is None or not backlog.holds(offset):
-            return f"lack of backlog (Replica request was: {offset})"
-        return ""
+            return Refusal.NOT_IN_BACKLOG
+        return None

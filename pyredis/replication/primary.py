@@ -25,6 +25,7 @@ from pyredis.protocol.resp import NO_REPLY, Error, encode_command
 from pyredis.replication.attached_replica import AttachedReplica, Phase
 from pyredis.replication.backlog import Backlog
 from pyredis.replication.diskless import CHUNK_BYTES, Diskless
+from pyredis.replication.history import Refusal
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -173,23 +174,11 @@ class Primary:
         log("notice", f"Replica {name} asks for synchronization")
         if not uses_sync:
             refusal = self.history.why_no_partial_resync(self.backlog, replid, offset)
-            if not refusal:
+            if refusal is None:
                 self._accept_partial_resync(replica, offset)
                 return NO_REPLY
-            if replid == "?":
-                log("notice", f"Full resync requested by replica {name}")
-            else:
-                self.partial_refusals += 1
-                if refusal.startswith("lack"):
-                    log("notice", f"Unable to partial resync with replica {name} for {refusal}.")
-                    if offset > self.history.offset:
-                        log(
-                            "warning",
-                            f"Warning: replica {name} tried to PSYNC with an offset that is "
-                            "greater than the master replication offset.",
-                        )
-                else:
-                    log("notice", f"Partial resynchronization not accepted: {refusal}")
+            self.partial_refusals += refusal is not Refusal.FULL_SYNC_REQUESTED
+            self._log_refusal(refusal, name, replid, offset)
         # Only an empty node can join a shard, but it sends the ID that it had as a primary.
         is_joining = engine.config.cluster_enabled and offset == 1
         reason = self.may_full_sync(replid != "?" and not is_joining)
@@ -209,6 +198,27 @@ class Primary:
         self._find_snapshot(replica)
         engine.refresh(session)
         return NO_REPLY
+
+    def _log_refusal(self, refusal: Refusal, name: str, replid: str, offset: int) -> None:
+        """Log why the replica ``name`` gets a full sync, in the words that tools know of Redis."""
+        history, log = self.history, self.engine.log
+        texts = {
+            Refusal.FULL_SYNC_REQUESTED: f"Full resync requested by replica {name}",
+            Refusal.UNKNOWN_REPLID: "Partial resynchronization not accepted: Replication ID "
+            f"mismatch (Replica asked for '{replid}', my replication IDs are '{history.replid}' "
+            f"and '{history.replid2}')",
+            Refusal.PAST_THE_FORK: "Partial resynchronization not accepted: Requested offset for "
+            f"second ID was {offset}, but I can reply up to {history.second_offset}",
+            Refusal.NOT_IN_BACKLOG: f"Unable to partial resync with replica {name} for lack of "
+            f"backlog (Replica request was: {offset}).",
+        }
+        log("notice", texts[refusal])
+        if refusal is Refusal.NOT_IN_BACKLOG and offset > history.offset:
+            log(
+                "warning",
+                f"Warning: replica {name} tried to PSYNC with an offset that is greater than the "
+                "master replication offset.",
+            )
 
     def _accept_partial_resync(self, replica: AttachedReplica, offset: int) -> None:
         assert self.backlog is not None

@@ -12,7 +12,7 @@ from pyredis.lab.clients.client import missing_writes
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_S
-from pyredis.replication.history import History
+from pyredis.replication.history import History, Refusal
 
 BASE = """\
 nodes a b c
@@ -139,8 +139,8 @@ class _Refusing:
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self._history, name, value)
 
-    def why_no_partial_resync(self, backlog: object, replid: str, offset: int) -> str:
-        return "no"
+    def why_no_partial_resync(self, backlog: object, replid: str, offset: int) -> Refusal:
+        return Refusal.NOT_IN_BACKLOG
 
 
 @pytest.mark.parametrize("loglevel", ["notice", "nothing"])

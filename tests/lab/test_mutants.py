@@ -22,7 +22,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.clock import SimClock
 from pyredis.persistence.aof.feed import AofFeed
 from pyredis.replication.attached_replica import Phase
-from pyredis.replication.history import History
+from pyredis.replication.history import History, Refusal
 from pyredis.replication.primary import Primary
 from pyredis.replication.role import Replication
 
@@ -37,12 +37,14 @@ at 7s b: REPLICAOF NO ONE
 """
 
 
-def refuse_every_psync(history: History, *asked: Any) -> str:
-    return "no"
+def refuse_every_psync(history: History, *asked: Any) -> Refusal:
+    return Refusal.NOT_IN_BACKLOG
 
 
-def accept_any_replication_id(history: History, backlog: Any, replid: str, offset: int) -> str:
-    return "" if backlog is not None and backlog.holds(offset) else "no"
+def accept_any_replication_id(
+    history: History, backlog: Any, replid: str, offset: int
+) -> Refusal | None:
+    return None if backlog is not None and backlog.holds(offset) else Refusal.NOT_IN_BACKLOG
 
 
 def extend_old_replication_id(history: History, replid: str) -> None:

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.replication.backlog import Backlog
-from pyredis.replication.history import NO_OFFSET, NO_REPLID, History
+from pyredis.replication.history import NO_OFFSET, NO_REPLID, History, Refusal
 
 
 def a_history(offset: int = 0) -> History:
@@ -77,12 +77,12 @@ def test_refusal_of_a_partial_resync_states_its_reason() -> None:
     history.fork()
     history.offset = 150
     held = backlog(51, 100)
-    assert history.why_no_partial_resync(held, "?", -1) == "a full sync was requested"
-    assert "mismatch" in history.why_no_partial_resync(held, "f" * 40, 60)
-    assert "up to 101" in history.why_no_partial_resync(held, old, 102)
-    assert "lack of backlog" in history.why_no_partial_resync(held, old, 50)
-    assert "lack of backlog" in history.why_no_partial_resync(held, history.replid, 152)
-    assert "lack of backlog" in history.why_no_partial_resync(None, history.replid, 120)
+    assert history.why_no_partial_resync(held, "?", -1) is Refusal.FULL_SYNC_REQUESTED
+    assert history.why_no_partial_resync(held, "f" * 40, 60) is Refusal.UNKNOWN_REPLID
+    assert history.why_no_partial_resync(held, old, 102) is Refusal.PAST_THE_FORK
+    assert history.why_no_partial_resync(held, old, 50) is Refusal.NOT_IN_BACKLOG
+    assert history.why_no_partial_resync(held, history.replid, 152) is Refusal.NOT_IN_BACKLOG
+    assert history.why_no_partial_resync(None, history.replid, 120) is Refusal.NOT_IN_BACKLOG
     assert not history.why_no_partial_resync(held, history.replid.upper(), 120)
 
 

@@ -25,6 +25,7 @@ from pyredis.lab.exercises.submission import Module, SubmissionError
 from pyredis.lab.run.safeguards import Patch, patched
 from pyredis.protocol.resp import Error
 from pyredis.replication.history import History
+from pyredis.replication.history import Refusal as ResyncRefusal
 from pyredis.sentinel.model.votes import Refusal, Vote, why_refused
 from pyredis.sentinel.rules import election, selection
 
@@ -149,15 +150,17 @@ def defined_rules(module: Module, filename: str) -> list[Rule]:
 def _partial_resync(function: Function) -> Sequence[Patch]:
     built_in = History.why_no_partial_resync
 
-    def adapter(history: History, backlog: Backlog | None, replid: str, offset: int) -> str:
+    def adapter(
+        history: History, backlog: Backlog | None, replid: str, offset: int
+    ) -> ResyncRefusal | None:
         reason = built_in(history, backlog, replid, offset)
         if backlog is None:
             return reason
         ids = history.replid, history.replid2, history.second_offset
         window = backlog.first, backlog.first + backlog.length - 1
         if function(replid.lower(), offset, *ids, *window):
-            return ""
-        return reason or "can_continue returned False"
+            return None
+        return reason or ResyncRefusal.NOT_IN_BACKLOG  # the log needs some reason
 
     return [(History, "why_no_partial_resync", adapter)]
 
