@@ -22,7 +22,7 @@ from pyredis.commands.table import command_modules
 from pyredis.config.config import encode
 from pyredis.protocol.hash_slots import cross_slot_sort_options
 from pyredis.protocol.resp import OK, Error, Reply
-from pyredis.protocol.specs.registry import CommandGroup, Table
+from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
@@ -66,36 +66,40 @@ _WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Build a cluster node's command table, with its own statistics. Raises ValueError."""
-    table = Table.of(*command_modules(), sys.modules[__name__], foreign_stream, slot_commands)
-    subcommands = table.entries["CLUSTER"].children
-    for name, function in _SUBCOMMANDS.items():
-        subcommands[name.encode()].handler = _handler(function)
-    for name, function in _TIMELESS.items():
-        subcommands[name.encode()].handler = function
-    for name, function in _WITH_PORTS.items():
-        subcommands[name.encode()].handler = _handler_with_ports(function)
-    subcommands[b"SLOTS"].handler = _slots
-    subcommands[b"SHARDS"].handler = _shards
-    subcommands[b"MEET"].handler = _meet
-    subcommands[b"SAVECONFIG"].handler = _saveconfig
-    subcommands[b"HELP"].handler = lambda ctx: help_reply(ctx, "CLUSTER")
-    for name, handler in (
-        ("ASKING", asking),
-        ("READONLY", readonly),
-        ("READWRITE", readwrite),
-        ("PUBLISH", publish),
-        ("SPUBLISH", spublish),
-    ):
-        table.entries[name].handler = handler
-    for name, refusal in _REFUSALS.items():
-        entry = table.entries[name]
-        entry.handler = _unless(refusal, entry.handler)
-    start = table.entries["HOTKEYS"].children[b"START"]
-    start.handler = partial(start.handler, slot_of=slot_of)
-    subcommands[b"SETSLOT"].handler = _setslot
+    modules = *command_modules(), sys.modules[__name__], foreign_stream, slot_commands
+    table = Table.of(*modules, overrides=_overrides())
     for old, new in renamed:
         table.rename(encode(old), encode(new))
     return table
+
+
+def _overrides() -> dict[str, Override]:
+    """Return the commands that work differently in cluster mode."""
+    handlers: dict[str, Handler] = {
+        **{f"CLUSTER {name}": _handler(each) for name, each in _SUBCOMMANDS.items()},
+        **{f"CLUSTER {name}": each for name, each in _TIMELESS.items()},
+        **{f"CLUSTER {name}": _handler_with_ports(each) for name, each in _WITH_PORTS.items()},
+        "CLUSTER HELP": lambda ctx: help_reply(ctx, "CLUSTER"),
+        "CLUSTER MEET": _meet,
+        "CLUSTER SAVECONFIG": _saveconfig,
+        "CLUSTER SETSLOT": _setslot,
+        "CLUSTER SHARDS": _shards,
+        "CLUSTER SLOTS": _slots,
+        "ASKING": asking,
+        "READONLY": readonly,
+        "READWRITE": readwrite,
+        "PUBLISH": publish,
+        "SPUBLISH": spublish,
+    }
+    return {
+        **{name: _instead(handler) for name, handler in handlers.items()},
+        **{name: partial(_unless, refusal) for name, refusal in _REFUSALS.items()},
+        "HOTKEYS START": lambda usual: partial(usual, slot_of=slot_of),
+    }
+
+
+def _instead(handler: Handler) -> Override:
+    return lambda usual: handler
 
 
 # Commands that would access another database, or keys outside their slot

@@ -17,7 +17,7 @@ is a minimum. A *container* (CONFIG, CLIENT) has subcommands, which are written 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
@@ -33,6 +33,7 @@ from pyredis.protocol.specs.releases import NEWEST
 from pyredis.protocol.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
+Override = Callable[[Handler], Handler]
 
 _ARITY_MAX: Final = (1 << 30) - 1  # CPython compares larger integers more slowly
 # The commands in a replication stream that are not writes.
@@ -412,9 +413,20 @@ class Table:
                 yield self.entries[name]
 
     @classmethod
-    def of(cls, *modules: ModuleType) -> Table:
-        """Build a table from all command handlers that these modules define."""
-        return cls(catalog_of(*modules))
+    def of(cls, *modules: ModuleType, overrides: Mapping[str, Override] | None = None) -> Table:
+        """Build a table from all command handlers that these modules define.
+
+        ``overrides`` is for commands that work differently on this kind of server. It maps a name
+        such as ``CLUSTER INFO`` to a function that gets the usual handler, and returns the one to
+        use. Raises KeyError for a name that the modules do not define.
+        """
+        table = cls(catalog_of(*modules))
+        for name, override in (overrides or {}).items():
+            command, _, word = name.partition(" ")
+            entry = table.entries[command]
+            entry = entry.children[word.encode()] if word else entry
+            entry.handler = override(entry.handler)
+        return table
 
     def find(self, argv: Sequence[bytes]) -> Entry | None:
         """Return the entry for a request's command or subcommand, or None if it is unknown.
