@@ -127,7 +127,11 @@ def count_reports(cluster: Cluster, node: KnownNode) -> int:
 
 
 def count_agreeing_voters(cluster: Cluster, node: KnownNode) -> int:
-    """Return how many voters, including this node, flag ``node`` PFAIL or FAIL."""
+    """Return how many voters, including this node, flag ``node`` PFAIL or FAIL.
+
+    Differs from Redis 7.4, which also counts primaries without slots. They are not part of the
+    total of which a majority is needed, so with them a minority of the voters could set FAIL.
+    """
     return count_reports(cluster, node) + (cluster.myself.is_voter and node.health is not Health.OK)
 
 

@@ -6,9 +6,9 @@ no second declaration. A directive's name is its attribute name with hyphens for
 import time the rows are moved from the class into `TABLE`, leaving only the annotations. The values
 are stored in instances of `pyredis.config.config.Config`.
 
-Names, defaults and ranges follow Redis 7.2. A directive only stores a value; the component that
-reads it defines its effect. If the effect differs from Redis, or there is none, the directive's
-`note` says so.
+Names, defaults and ranges follow Redis 8.8; `compat/omissions.py` lists the directives that are
+missing. A directive only stores a value; the component that reads it defines its effect. If the
+effect differs from Redis, or there is none, the directive's `note` says so.
 """
 
 from collections.abc import Mapping

@@ -11,7 +11,7 @@ growing and the replica can catch up. This server then becomes a replica of the 
 PSYNC with the FAILOVER option, which orders the target to promote itself. Paused clients resume
 afterwards, and find that this server is a replica.
 
-Source: redis.io, "FAILOVER"; Redis' ``failoverCommand`` and ``checkClientPauseTimeout``.
+Source: redis.io, "FAILOVER"; Redis' ``failoverCommand`` and ``updateFailoverStatus``.
 """
 
 from __future__ import annotations

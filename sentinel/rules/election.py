@@ -144,6 +144,9 @@ def become_candidate(group: Group, now_ms: int, mode: Mode = Mode.AUTOMATIC) -> 
     """Start a failover attempt: enter a new epoch, vote for ourselves, and ask the peers for votes.
 
     Redis: ``sentinelStartFailover``.
+
+    Differs from Redis: Redis casts its own vote later, in ``sentinelGetLeader``, and gives it to
+    the leading candidate if the peers' replies already show one.
     """
     attempt = group.failover
     attempt.mode, attempt.started_ms = mode, now_ms

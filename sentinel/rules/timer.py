@@ -5,7 +5,9 @@ its next deadline, or ``NEVER``. A rule that changes state on which other rules 
 ``Group.schedule_rules``, and all rules run again.
 
 Differs from Redis: Redis runs the corresponding steps (``sentinelHandleRedisInstance``) from a
-timer, about ten times a second. Here they run after an event and at their deadlines.
+timer. It draws the rate anew at each tick, between 10 and 19 Hz, so that Sentinels drift apart and
+rarely split a vote. Here the steps run after an event and at their deadlines, and candidates are
+kept apart by their election delays (``election.py``).
 """
 
 from __future__ import annotations
