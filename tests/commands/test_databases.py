@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.data.keyspace.lazyfree import LazyFree
 from tests.support import EngineClient, Twin
+from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
 
 
@@ -49,19 +49,11 @@ def test_flush_async_frees_later(client: EngineClient) -> None:
     assert lazyfree.pending == 1
 
 
-class SlowClock(ManualClock):
-    """A clock that advances by one millisecond on every read."""
-
-    def monotonic_ns(self) -> int:
-        self.advance(1)
-        return super().monotonic_ns()
-
-
 def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
     """Fill a database with so many keys that freeing it lazily takes many steps."""
     client("MSET", *(word for n in range(5000) for word in (n, n)))
     lazyfree = client.engine.lazyfree
-    monkeypatch.setattr(lazyfree, "_clock", SlowClock())
+    monkeypatch.setattr(lazyfree, "_clock", TickingClock())
     monkeypatch.setattr("pyredis.data.keyspace.lazyfree._BULK_MAX", 100)
     return lazyfree
 

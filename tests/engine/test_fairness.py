@@ -7,27 +7,17 @@ import socket
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, Node, to_argv
-
-
-class BusyClock(ManualClock):
-    """A clock that advances by one millisecond on every read."""
-
-    __slots__ = ()
-
-    def monotonic_ns(self) -> int:
-        self.monotonic_ms += 1
-        return super().monotonic_ns()
+from tests.support.clocks import TickingClock
 
 
 def busy_client() -> EngineClient:
-    clock = BusyClock()
+    clock = TickingClock()
     engine = Engine(Config(), clock, random.Random(1), command_table())
     return EngineClient(DataNode(engine), clock)
 

@@ -10,7 +10,7 @@ import pytest
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
-from tests.scripting.test_scripting import PassingClock
+from tests.support.clocks import TickingClock
 from tests.support.disks import safe_bytes
 from tests.support.samples import VALUES
 from tests.support.simlog import (
@@ -294,7 +294,7 @@ def test_debug_loadaof_loses_no_data_on_an_internal_error(monkeypatch: pytest.Mo
 @pytest.mark.slow
 def test_other_clients_get_a_loading_error_during_debug_loadaof() -> None:
     server = SimServer(
-        SimDisk(), PassingClock(), enable_debug_command="yes", busy_reply_threshold=1
+        SimDisk(), TickingClock(), enable_debug_command="yes", busy_reply_threshold=1
     )
     script = "redis.call('set', KEYS[1], 1) for i = 1, 10000 do redis.call('ping') end"
     name = FOLDER + "appendonly.aof.1.incr.aof"

@@ -11,7 +11,7 @@ from pyredis.persistence.saver import RdbFile
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.process.disk import Directory
-from tests.persistence.test_saver import Server, loading_server
+from tests.persistence.test_saver import loading_server
 from tests.support.group import Group, Member
 from tests.support.simserver import SimServer
 
@@ -68,14 +68,14 @@ def test_directory_can_change_during_a_background_save(
     old.mkdir()
     new.mkdir()
     monkeypatch.chdir(old)
-    server = Server(Directory())  # type: ignore[arg-type]
+    server = SimServer(Directory(), appendonly="no")  # type: ignore[arg-type]
     results: list[RdbFile | None] = []
     server.node.saver.on_save_end.append(results.append)
     server("SET", "a", "1")
     server("BGSAVE")
     monkeypatch.chdir(new)
     server.children.finish()
-    server.cron()
+    server.tick(0)
     assert results[0] is not None
     file = results[0].open()
     assert file.size == (old / "dump.rdb").stat().st_size
@@ -129,14 +129,14 @@ def test_rewrite_leaves_nothing_in_the_previous_directory(
 def test_debug_waits_until_all_data_are_loaded(words: str) -> None:
     server = loading_server()
     server.engine.config.enable_debug_command = "yes"
-    before = server.disk.files["dump.rdb"]
+    before = server.disk.files()["dump.rdb"]
     saver = server.node.saver
     assert saver.begin_loading()
     assert server("DEBUG", *words.split()) == LOADING
     assert server("DEBUG", "SET-ACTIVE-EXPIRE", "1") == b"OK"
     while saver.load_slice() is not None:
         pass
-    assert server.disk.files["dump.rdb"] == before
+    assert server.disk.files()["dump.rdb"] == before
     assert server("DBSIZE") == 20_003
 
 

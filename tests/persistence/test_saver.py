@@ -18,10 +18,11 @@ from pyredis.persistence.loading import LoadError
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.protocol.client.info import parse_info
 from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.inmemory.files import MemoryFiles
 from pyredis.server.process.children import ForkedChildren
 from pyredis.server.process.disk import Directory
-from tests.support import EngineClient, RealRedis, new_client
-from tests.support.disks import InlineChildren, MemoryDisk
+from tests.support import EngineClient, RealRedis
+from tests.support.disks import safe_bytes
 from tests.support.simserver import SimServer
 
 OK = b"OK"
@@ -29,28 +30,30 @@ STARTED = b"Background saving started"
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
 
 
-class Server:
-    """An engine with a simulated disk, simulated children and a captured log."""
+class RecordingDisk(SimDisk):
+    """A disk with an old RDB file, which lists the changes made to it in ``done``."""
 
-    def __init__(self, disk: MemoryDisk | None = None, **settings: Any) -> None:
-        self.client = new_client(**settings)
-        self.node, self.engine = self.client.node, self.client.engine
-        self.disk = disk or MemoryDisk()
-        self.children = InlineChildren()
-        self.lines: list[str] = []
-        self.engine.log = lambda level, text: self.lines.append(text)
-        self.node.child.connect(self.children)
-        self.node.saver.connect(self.disk)
+    def __init__(self) -> None:
+        super().__init__()
+        self.done: list[str] = []
+        put(self, "dump.rdb", b"old")
+        self.done.clear()
 
-    def __call__(self, *args: Any) -> Any:
-        return self.client(*args)
+    def act(self, action: str) -> None:
+        super().act(action)
+        self.done.append(action)
 
-    def cron(self, duration_ms: int = 0) -> None:
-        """Advance the clock and run the periodic tasks."""
-        self.client.clock.advance(duration_ms)
-        self.engine.begin_batch()
-        self.engine.cron()
-        self.engine.end_batch()
+
+def put(disk: SimDisk, name: str, data: bytes) -> None:
+    MemoryFiles(disk).install(name, data)
+
+
+class Server(SimServer):
+    """A server without an AOF, by default with save points."""
+
+    def __init__(self, save: str = "3600 1", **settings: Any) -> None:
+        super().__init__(SimDisk(), appendonly="no", **settings)
+        self.engine.config.set([("save", save)])
 
     def info(self, name: str) -> str:
         text = self("INFO", "everything")
@@ -58,7 +61,7 @@ class Server:
         return fields[name]
 
     def logged(self, text: str) -> bool:
-        return any(text in line for line in self.lines)
+        return any(text in line for line in self.log)
 
 
 @pytest.fixture
@@ -70,18 +73,20 @@ def server() -> Server:
 
 
 def test_file_is_synced_before_it_is_renamed() -> None:
-    disk = MemoryDisk(dump_rdb=b"old")
+    disk = RecordingDisk()
     store(disk, "dump.rdb", "temp-1.rdb", iter([b"a", b"b"]))
-    assert disk.files == {"dump.rdb": b"ab"}
-    assert disk.done == ["sync temp-1.rdb", "rename temp-1.rdb dump.rdb", "sync folder"]
+    assert disk.files() == {"dump.rdb": b"ab"}
+    assert safe_bytes(disk, "dump.rdb") == b"ab"
+    assert disk.done == ["create", "write", "write", "sync", "close", "rename", "sync_directory"]
 
 
 def test_large_files_are_synced_incrementally() -> None:
     chunks = [bytes(SYNC_INTERVAL_BYTES // 2)] * 5
     for gradual, syncs in ((True, 3), (False, 1)):
-        disk = MemoryDisk()
+        disk = RecordingDisk()
         store(disk, "dump.rdb", "temp-1.rdb", chunks, gradual)
-        assert disk.done.count("sync temp-1.rdb") == syncs
+        assert safe_bytes(disk, "dump.rdb") == b"".join(chunks)
+        assert disk.done.count("sync") == syncs
 
 
 @pytest.mark.parametrize(
@@ -95,17 +100,17 @@ def test_large_files_are_synced_incrementally() -> None:
     ],
 )
 def test_a_failure_leaves_the_old_file(step: str, code: int, text: str) -> None:
-    disk = MemoryDisk(dump_rdb=b"old")
-    disk.failures[step] = code
+    disk = RecordingDisk()
+    disk.faults[step] = code
     with pytest.raises(StoreError) as caught:
         store(disk, "dump.rdb", "temp-1.rdb", [b"new"])
     assert text in str(caught.value)
-    assert disk.files == {"dump.rdb": b"old"}
+    assert disk.files() == {"dump.rdb": b"old"}
 
 
 def test_failed_directory_sync_fails_the_save() -> None:
-    disk = MemoryDisk()
-    disk.failures["sync_directory"] = errno.EIO
+    disk = RecordingDisk()
+    disk.faults["sync_directory"] = errno.EIO
     with pytest.raises(StoreError, match="Failed to fsync directory"):
         store(disk, "dump.rdb", "temp-1.rdb", [b"new"])
 
@@ -138,15 +143,15 @@ def test_save_writes_the_file_and_updates_info(server: Server) -> None:
     server.client.clock.advance(5000)
     assert server("SAVE") == OK
     assert server("LASTSAVE") == before + 5
-    assert server.lines == ["DB saved on disk"]
-    assert list(server.disk.files) == ["dump.rdb"]
+    assert server.log == ["DB saved on disk"]
+    assert list(server.disk.files()) == ["dump.rdb"]
     assert server.info("rdb_changes_since_last_save") == "0"
     assert server.info("rdb_saves") == "1"
 
 
 def test_failed_save_returns_an_error_and_allows_writes(server: Server) -> None:
     server("SET", "a", "1")
-    server.disk.failures["write"] = errno.ENOSPC
+    server.disk.faults["write"] = errno.ENOSPC
     assert server("SAVE") == b"ERR"
     assert server.logged("No space left on device")
     assert server.info("rdb_changes_since_last_save") == "1"
@@ -161,18 +166,18 @@ def test_bgsave_writes_the_file_and_updates_info(server: Server) -> None:
     assert server.info("rdb_bgsave_in_progress") == "1"
     for words in (("BGSAVE",), ("BGSAVE", "SCHEDULE"), ("SAVE",)):
         assert server(*words) == b"ERR Background save already in progress"
-    server.cron(2000)
+    server.tick(2000)
     assert server.info("rdb_current_bgsave_time_sec") == "2"
     assert server.info("current_save_keys_processed") == "2"
     assert server.info("current_save_keys_total") == "2"
     assert server.info("current_fork_perc") == "100.00"
     assert server.info("current_cow_size") == str(5 << 20)
     assert server.info("current_cow_peak") == str(6 << 20)
-    server.cron(3000)
+    server.tick(3000)
     assert server.info("current_cow_size_age") == "3"
     server.children.finish()
-    server.cron(1000)
-    assert server.lines == [
+    server.tick(1000)
+    assert server.log == [
         "DB saved on disk",
         "Background saving started by pid 1001",
         "Background saving terminated with success",
@@ -204,7 +209,7 @@ def test_bgsave_in_a_transaction_is_deferred(server: Server) -> None:
     server("SET", "a", "1")
     assert server("EXEC") == [b"Background saving scheduled", OK]
     assert server.info("rdb_bgsave_in_progress") == "0"
-    server.cron()
+    server.tick(0)
     assert server.info("rdb_bgsave_in_progress") == "1"
     server("MULTI")
     assert server("SAVE") == b"ERR Command not allowed inside a transaction"
@@ -244,41 +249,41 @@ def test_save_points_trigger_a_background_save(server: Server) -> None:
     server("CONFIG", "SET", "save", "100 3 10 5")
     for _ in range(4):
         server("INCR", "n")
-    server.cron(100_000)
-    assert server.children.number == 1000  # 100 seconds have not passed yet
-    server.cron(1000)
+    server.tick(100_000)
+    assert not server.children.jobs  # 100 seconds have not passed yet
+    server.tick(1000)
     assert server.logged("3 changes in 100 seconds. Saving...")
     server.children.finish()
-    server.cron()
+    server.tick(0)
     assert server.info("rdb_last_bgsave_status") == "ok"
     for _ in range(5):
         server("INCR", "n")
-    server.cron(11_000)
+    server.tick(11_000)
     assert server.logged("5 changes in 10 seconds. Saving...")
 
 
 def test_nothing_is_saved_without_save_points() -> None:
     server = Server(save="")
     server("SET", "a", "1")
-    server.cron(10_000_000)
-    assert server.lines == []
+    server.tick(10_000_000)
+    assert server.log == []
 
 
 def test_failed_save_is_retried_after_five_seconds(server: Server) -> None:
     server("CONFIG", "SET", "save", "1 1")
     server("SET", "a", "1")
-    server.disk.failures["write"] = errno.ENOSPC
-    server.cron(2000)
+    server.disk.faults["write"] = errno.ENOSPC
+    server.tick(2000)
     server.children.finish()
-    server.cron(100)
+    server.tick(100)
     assert server.logged("Background saving error")
-    server.cron(4900)
-    assert server.children.number == 1001
-    del server.disk.failures["write"]
-    server.cron(1)
-    assert server.children.number == 1002
+    server.tick(4900)
+    assert len(server.children.jobs) == 1
+    del server.disk.faults["write"]
+    server.tick(1)
+    assert len(server.children.jobs) == 2
     server.children.finish()
-    server.cron()
+    server.tick(0)
     assert server.info("rdb_last_bgsave_status") == "ok"
 
 
@@ -287,11 +292,11 @@ def test_flushall_saves_the_empty_dataset() -> None:
         server = Server(save=points)
         server("SET", "a", "1")
         server("BGSAVE")
-        file = server.disk.files["dump.rdb"]
+        file = server.disk.files()["dump.rdb"]
         assert server("FLUSHALL") == OK
         assert server.children.killed
-        assert (server.disk.files["dump.rdb"] != file) is saved
-        server.cron()
+        assert (server.disk.files()["dump.rdb"] != file) is saved
+        server.tick(0)
         assert server.logged("Background saving terminated by signal 10")
         assert server.info("rdb_last_bgsave_status") == "ok"
 
@@ -302,10 +307,10 @@ def test_flushall_saves_the_empty_dataset() -> None:
 def failed_server() -> Server:
     server = Server()
     server("SET", "a", "1")
-    server.disk.failures["rename"] = errno.EACCES
+    server.disk.faults["rename"] = errno.EACCES
     server("BGSAVE")
     server.children.finish()
-    server.cron()
+    server.tick(0)
     return server
 
 
@@ -319,7 +324,7 @@ def test_writes_are_refused_while_saving_fails() -> None:
     assert server("EVAL", "return redis.call('SET', 'a', 2)", 0).startswith(b"MISCONF ")
     assert server("EVAL", "#!lua flags=no-writes\nreturn 1", 0) == 1
     assert server("GET", "a") == b"1"
-    server.disk.failures.clear()
+    server.disk.faults.clear()
     assert server("SAVE") == OK
     assert server("SET", "a", "2") == OK
     assert other("PING") == b"PONG"
@@ -330,10 +335,10 @@ def test_transaction_with_a_write_is_refused_entirely() -> None:
     server("MULTI")
     server("SET", "a", "2")
     other = EngineClient(server.node, server.client.clock)
-    server.disk.failures["write"] = errno.ENOSPC
+    server.disk.faults["write"] = errno.ENOSPC
     other("BGSAVE")
     server.children.finish()
-    server.cron()
+    server.tick(0)
     assert server("EXEC").startswith(b"EXECABORT Transaction discarded because of: MISCONF")
 
 
@@ -349,18 +354,18 @@ def test_writes_are_refused_only_with_stop_writes_on_bgsave_error(setting: tuple
 def test_failed_fork_counts_as_a_failed_save(server: Server) -> None:
     server.children.fork_error = errno.ENOMEM
     assert server("BGSAVE") == b"ERR"
-    assert server.lines == ["Can't save in background: fork: Cannot allocate memory"]
+    assert server.log == ["Can't save in background: fork: Cannot allocate memory"]
     assert server.info("rdb_last_bgsave_status") == "err"
     assert server("SET", "a", "1").startswith(b"MISCONF ")
 
 
 def test_killed_child_is_logged_and_bgsave_works_again(server: Server) -> None:
     server("BGSAVE")
-    server.disk.files["temp-1001.rdb"] = b"half"
+    put(server.disk, "temp-1001.rdb", b"half")
     server.children.finish(signal=9)
-    server.cron()
+    server.tick(0)
     assert server.logged("Background saving terminated by signal 9")
-    assert "temp-1001.rdb" not in server.disk.files
+    assert "temp-1001.rdb" not in server.disk.files()
     assert server.info("rdb_last_bgsave_status") == "err"
     assert server("BGSAVE") == STARTED
 
@@ -379,11 +384,11 @@ def test_shutdown_saves_if_save_points_are_set() -> None:
         server.client.send("SHUTDOWN", *words)
         assert server.engine.exit_status == 0
         assert server.logged("Saving the final RDB snapshot before exiting.") is saves
-        assert ("dump.rdb" in server.disk.files) is saves
+        assert ("dump.rdb" in server.disk.files()) is saves
 
 
 def test_shutdown_fails_if_the_save_fails_unless_forced(server: Server) -> None:
-    server.disk.failures["create"] = errno.EROFS
+    server.disk.faults["create"] = errno.EROFS
     assert server("SHUTDOWN") == b"ERR Errors trying to SHUTDOWN. Check logs."
     assert server.engine.exit_status is None
     assert server.logged("Error trying to save the DB, can't exit.")
@@ -395,11 +400,11 @@ def test_shutdown_fails_if_the_save_fails_unless_forced(server: Server) -> None:
 
 def test_shutdown_kills_the_child(server: Server) -> None:
     server("BGSAVE")
-    server.disk.files["temp-1001.rdb"] = b"half"
+    put(server.disk, "temp-1001.rdb", b"half")
     server.client.send("SHUTDOWN", "NOSAVE")
     assert server.children.killed
     assert server.logged("There is a child saving an .rdb. Killing it!")
-    assert "temp-1001.rdb" not in server.disk.files
+    assert "temp-1001.rdb" not in server.disk.files()
 
 
 # Loading
@@ -422,7 +427,7 @@ def test_debug_reload_saves_and_loads() -> None:
     assert server("DEBUG", "DIGEST") == digest
     assert server("FCALL", "f", 0) == 1
     assert server("PTTL", "t") == 100_000
-    assert server.lines[-2:] == [
+    assert server.log[-2:] == [
         "Done loading RDB, keys loaded: 3, keys expired: 0.",
         "DB reloaded by DEBUG RELOAD",
     ]
@@ -455,7 +460,7 @@ def test_debug_reload_can_merge_into_existing_data() -> None:
 def test_debug_reload_rejects_invalid_options(server: Server) -> None:
     server.engine.config.enable_debug_command = "yes"
     assert server("DEBUG", "RELOAD", "x").startswith(b"ERR DEBUG RELOAD only supports the MERGE")
-    server.disk.failures["write"] = errno.ENOSPC
+    server.disk.faults["write"] = errno.ENOSPC
     assert server("DEBUG", "RELOAD") == b"ERR"
 
 
@@ -473,7 +478,7 @@ def test_debug_reload_rejects_invalid_options(server: Server) -> None:
 def test_failed_load_changes_nothing(damage: Any, phrase: str) -> None:
     server = filled()
     server("SAVE")
-    server.disk.files["dump.rdb"] = damage(server.disk.files["dump.rdb"])
+    put(server.disk, "dump.rdb", damage(server.disk.files()["dump.rdb"]))
     server("SET", "b", "2")
     digest = server("DEBUG", "DIGEST")
     expected = b"ERR Error trying to load the RDB dump, check server logs."
@@ -487,8 +492,8 @@ def test_failed_load_changes_nothing(damage: Any, phrase: str) -> None:
 def test_invalid_function_library_fails_the_load() -> None:
     server = filled()
     server("SAVE")
-    data = server.disk.files["dump.rdb"]
-    server.disk.files["dump.rdb"] = data[:-8].replace(b"register_f", b"register_x") + bytes(8)
+    data = server.disk.files()["dump.rdb"]
+    put(server.disk, "dump.rdb", data[:-8].replace(b"register_f", b"register_x") + bytes(8))
     server("DEL", "a")
     assert server("DEBUG", "RELOAD", "NOSAVE").startswith(b"ERR Error trying to load")
     assert server.logged("Failed loading functions of the RDB file")
@@ -515,7 +520,8 @@ def loading_server(count: int = 20_000) -> Server:
     first = filled()
     first("DEBUG", "POPULATE", count)
     first("SAVE")
-    server = Server(MemoryDisk(dump_rdb=first.disk.files["dump.rdb"]))
+    server = Server()
+    put(server.disk, "dump.rdb", first.disk.files()["dump.rdb"])
     server.engine.config.loading_process_events_interval_bytes = 100_000
     return server
 
@@ -537,7 +543,7 @@ def test_loading_proceeds_in_slices_and_answers_clients() -> None:
     assert 0 < float(server.info("loading_loaded_perc")) < 100
     assert int(server.info("loading_total_bytes")) > 200_000
     assert server.info("loading_eta_seconds") == "1"
-    server.cron(2000)
+    server.tick(2000)
     assert int(server.info("loading_eta_seconds")) > 1
     while saver.load_slice() is not None:
         pass
@@ -556,17 +562,17 @@ def test_long_load_logs_its_progress() -> None:
     saver.load_slice()
     server.client.clock.advance(6000)
     saver.load_slice()
-    assert any(line.startswith("Loading DB: ") and "MB/s" in line for line in server.lines)
+    assert any(line.startswith("Loading DB: ") and "MB/s" in line for line in server.log)
 
 
 def test_missing_file_is_accepted_and_a_bad_file_is_an_error(server: Server) -> None:
     saver = server.node.saver
     assert not saver.begin_loading()
-    server.disk.failures["open"] = errno.EACCES
+    server.disk.faults["open"] = errno.EACCES
     with pytest.raises(LoadError, match=r"can.t open the RDB file"):
         saver.begin_loading()
-    server.disk.failures.clear()
-    server.disk.files["dump.rdb"] = b"nonsense that is no file of ours"
+    server.disk.faults.clear()
+    put(server.disk, "dump.rdb", b"nonsense that is no file of ours")
     saver.begin_loading()
     with pytest.raises(LoadError, match="Wrong signature"):
         saver.load_slice()
@@ -666,7 +672,8 @@ def test_rdb_file_of_redis_is_loaded(real_redis: RealRedis) -> None:
     real("MSET", "a", 1, "b", "two")
     real("SAVE")
     data = (Path(real_redis.folder) / "dump.rdb").read_bytes()
-    server = Server(MemoryDisk(dump_rdb=data))
+    server = Server()
+    put(server.disk, "dump.rdb", data)
     server.engine.config.enable_debug_command = "yes"
     assert server("DEBUG", "RELOAD", "NOSAVE") == OK
     assert server("DEBUG", "DIGEST") == real("DEBUG", "DIGEST")

@@ -219,7 +219,7 @@ def test_replica_dying_during_a_sync_does_not_affect_others(settings: dict[str, 
     assert downstream_phases(primary) == []
     if not settings:
         assert primary.children.killed, "no replica is left to receive the snapshot"
-        assert primary.children.on_readable is None, "the pipe of the child is no longer polled"
+        assert primary.children._on_readable is None, "the pipe of the child is no longer polled"
     group.refusing.clear()
     finish_sync(group, primary)
     group.wait_for_links()

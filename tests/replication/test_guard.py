@@ -6,13 +6,14 @@ import errno
 
 from pyredis.config.config import Config
 from pyredis.replication.guard import MARKER, REFUSAL, StartupGuard
-from tests.support.disks import MemoryDisk
+from pyredis.server.inmemory.disk import SimDisk
+from tests.support.disks import safe_bytes
 
 
 class Primary:
     """A ``StartupGuard`` under test, with a stub of the primary that it protects."""
 
-    def __init__(self, disk: MemoryDisk, keys: int = 0, **settings: str) -> None:
+    def __init__(self, disk: SimDisk, keys: int = 0, **settings: str) -> None:
         self.config = Config()
         self.config.set([(name.replace("_", "-"), value) for name, value in settings.items()])
         self.keys = keys
@@ -33,7 +34,7 @@ class Primary:
 
 
 def test_replicas_with_data_are_refused_until_something_is_written() -> None:
-    node = Primary(MemoryDisk(), startup_guard="yes")
+    node = Primary(SimDisk(), startup_guard="yes")
     assert node.guard.may_full_sync() == REFUSAL
     assert "Full sync refused" in node.log()
     assert node.guard.may_full_sync() == REFUSAL
@@ -45,7 +46,7 @@ def test_replicas_with_data_are_refused_until_something_is_written() -> None:
 
 
 def test_guard_can_be_lifted_manually() -> None:
-    node = Primary(MemoryDisk(), startup_guard="yes")
+    node = Primary(SimDisk(), startup_guard="yes")
     assert node.guard.may_full_sync() == REFUSAL
     node.log()
     node.config.set([("startup-guard", "no")])
@@ -54,7 +55,7 @@ def test_guard_can_be_lifted_manually() -> None:
 
 
 def test_guard_is_inactive_on_a_node_with_data() -> None:
-    node = Primary(MemoryDisk(), keys=3, startup_guard="yes")
+    node = Primary(SimDisk(), keys=3, startup_guard="yes")
     assert node.guard.may_full_sync() is None
     node.keys = 0
     assert node.guard.may_full_sync() is None
@@ -62,25 +63,25 @@ def test_guard_is_inactive_on_a_node_with_data() -> None:
 
 
 def test_data_received_by_a_sync_lift_the_guard() -> None:
-    node = Primary(MemoryDisk(), startup_guard="yes")
+    node = Primary(SimDisk(), startup_guard="yes")
     node.keys = 5
     assert node.guard.may_full_sync() is None
 
 
 def test_new_replicas_are_accepted_unless_the_node_had_replicas_before() -> None:
-    disk = MemoryDisk()
+    disk = SimDisk()
     first = Primary(disk, startup_guard="yes", save="")
     assert first.guard.may_full_sync(has_history=False) is None
     first.guard.on_replica_attached()
     assert "persistence is off" in first.log()
-    assert MARKER.name in disk.files
+    assert safe_bytes(disk, MARKER.name).startswith(b"Replicas have")
     again = Primary(disk, startup_guard="yes")
     assert "started empty, but it had replicas before. They keep their data" in again.log()
     assert again.guard.may_full_sync(has_history=False) == REFUSAL
 
 
 def test_disabled_guard_only_logs_warnings() -> None:
-    disk = MemoryDisk()
+    disk = SimDisk()
     node = Primary(disk, save="", appendonly="no")
     assert node.guard.may_full_sync() is None
     assert "The replica will lose its data" in node.log()
@@ -88,22 +89,22 @@ def test_disabled_guard_only_logs_warnings() -> None:
     assert "persistence is off" in node.log()
     node.guard.on_replica_attached()
     assert not node.log()
-    assert not disk.files, "no marker file is written"
+    assert not disk.files(), "no marker file is written"
     node.config.set([("startup-guard", "yes")])
-    assert MARKER.name in disk.files
+    assert safe_bytes(disk, MARKER.name).startswith(b"Replicas have")
     unguarded = Primary(disk)
     assert "They lose their data as soon as" in unguarded.log()
 
 
 def test_persistence_warning_appears_only_when_persistence_is_off() -> None:
-    node = Primary(MemoryDisk())
+    node = Primary(SimDisk())
     node.guard.on_replica_attached()
     assert not node.log()
 
 
 def test_unwritable_marker_file_is_logged() -> None:
-    disk = MemoryDisk()
-    disk.failures["create"] = errno.EACCES
+    disk = SimDisk()
+    disk.faults["create"] = errno.EACCES
     node = Primary(disk, startup_guard="yes")
     node.guard.on_replica_attached()
     assert "cannot write replicas-known to /data: Permission denied" in node.log()

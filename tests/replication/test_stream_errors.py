@@ -134,14 +134,11 @@ def test_nothing_is_applied_after_a_command_that_fails(failing: str) -> None:
 
 
 @pytest.mark.parametrize("new_name", ["", "SECRET"])
-def test_effects_are_applied_although_their_commands_are_renamed(
-    new_name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_effects_are_applied_although_their_commands_are_renamed(new_name: str) -> None:
     names = ("DEL", "SREM", "PEXPIREAT", "SELECT")
     renamed = [(name, new_name and new_name + name) for name in names]
-    monkeypatch.setattr("tests.support.group.command_table", lambda: command_table(renamed))
     group = Group()
-    primary, replica = group.pair(appendonly="yes", appendfsync="always")
+    primary, replica = group.pair(renamed_commands=renamed, appendonly="yes", appendfsync="always")
     primary("SADD", "set", "a", "b")
     primary("SPOP", "set")
     primary("SET", "a", 1)

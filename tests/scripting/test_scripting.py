@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
 from pyredis.protocol.client.info import parse_info
 from tests.support import ROOT, EngineClient, Listener, Node, Twin, new_client, new_node
+from tests.support.clocks import TickingClock
 
 KILLED = b"ERR Script killed by user with SCRIPT KILL..."
 BUSY = b"BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
@@ -297,24 +297,10 @@ def test_script_has_the_permissions_of_its_caller(client: EngineClient) -> None:
 # Scripts that do not terminate
 
 
-class PassingClock(ManualClock):
-    """A clock that advances by one millisecond on every read."""
-
-    __slots__ = ("read_ns",)
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.read_ns = 0
-
-    def monotonic_ns(self) -> int:
-        self.read_ns += 1_000_000
-        return self.read_ns
-
-
 def slow_pair() -> tuple[EngineClient, EngineClient, list[tuple[Any, ...]], list[Any]]:
     """Two clients, and a list of commands that the second sends while a script is busy."""
     engine = new_node(busy_reply_threshold=20)[0].engine
-    clock = PassingClock()
+    clock = TickingClock()
     engine = Engine(engine.config, clock, engine.rng, engine.table)
     caller = EngineClient(DataNode(engine), clock)
     other = caller.another()

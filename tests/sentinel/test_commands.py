@@ -17,6 +17,7 @@ from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.commands import command_table
 from pyredis.sentinel.server.service import SentinelNode
 from tests.sentinel.groups import redis_sentinel
+from tests.sentinel.world import Environment
 from tests.support import EngineClient, NullArray, Twin
 
 NAME = "mymaster"
@@ -53,13 +54,6 @@ class Shell:
 
     def exit(self, status: int) -> None:
         raise AssertionError(f"exit with {status}")
-
-
-class Environment:
-    """A stub environment that decides which scripts are executable."""
-
-    def can_run(self, path: str) -> bool:
-        return path.startswith("/bin/")
 
 
 def new_sentinel() -> tuple[EngineClient, Shell]:

@@ -7,6 +7,9 @@
 
 Every call is a batch, followed by ``settle``, which delivers bytes until none are in flight. Time
 advances only in ``group.wait``, on all servers together, one cron period at a time.
+
+Unlike the groups of ``pyredis.testing``, which offer faults between whole nodes, this one gives
+each server its own clock and seed, and stops a connection or a child process at a chosen byte.
 """
 
 from __future__ import annotations
@@ -29,18 +32,17 @@ from pyredis.base.interfaces.machine import (
     Send,
 )
 from pyredis.base.interfaces.system import ManualClock
-from pyredis.commands.table import command_table
 from pyredis.config.config import Config
-from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.engine import Engine
 from pyredis.engine.sessions.session import Session
-from pyredis.node.node import DataNode
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.role import Replication
+from pyredis.server.assembly import DataKind, Ports, build_node, load_and_start
 from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.inmemory.files import MemoryFiles
 from tests.support import parse_reply, to_argv
-from tests.support.disks import InlineChildren
+from tests.support.disks import ManualChildren
 
 CRON_MS = 100
 TURNS_MAX = 20_000
@@ -61,10 +63,6 @@ class Wire:
         self.sent_up = b""
         self.sent_down = b""  # all bytes that the server has sent
         self.room: int | None = None  # if set, how many more bytes reach the connecting side
-
-    @property
-    def name(self) -> tuple[str, str]:
-        return self.opener.name, self.server.name
 
 
 class Client:
@@ -130,7 +128,7 @@ class Member:
         self.log: list[str] = []
         self.up = False
         self.engine: Engine
-        self.children: InlineChildren
+        self.children: ManualChildren
         self.client: Client
 
     def boot(self) -> None:
@@ -143,36 +141,26 @@ class Member:
             "port": self.port,
         }
         wanted = usual | self.settings
-        address: PrimaryAddress | None = wanted.pop("replicaof", None)
+        config.replicaof = wanted.pop("replicaof", None)
+        config.renamed_commands = wanted.pop("renamed_commands", [])
         config.announced_version = wanted.pop("announced_version", config.announced_version)
         config.set([(name.replace("_", "-"), str(value)) for name, value in wanted.items()])
-        config.replicaof = address
         config.enable_debug_command = "yes"
-        self.engine = Engine(
-            config,
+        self.children = ManualChildren(auto=True)
+        ports = Ports(
             self.clock,
             random.Random(f"{self.name} {self.boots}"),
-            command_table(),
-            lambda level, text: self.log.append(text),
+            self.disk,
+            self.children,
+            MemoryFiles(),
+            log=lambda level, text: self.log.append(text),
         )
-        self.children = InlineChildren(auto=True)
-        node = self.node = DataNode(self.engine)
-        node.child.connect(self.children)
-        node.saver.connect(self.disk)
-        node.aof.connect(self.disk)
-        if address is not None:
-            node.replication.start_as_replica(*address)
+        self.node = build_node(DataKind(), config, ports)
+        self.engine = self.node.engine
         self.up = True
-        self.batch(self._load)
+        self.batch(lambda: load_and_start(self.node))
         self.client = self.connect()
         self.group.settle()
-
-    def _load(self) -> None:
-        saver = self.node.saver
-        if saver.begin_loading():
-            while saver.load_slice() is not None:
-                pass
-        self.replication.start()
 
     def kill(self) -> None:
         """Simulate a crash: connections are closed and files remain."""
@@ -284,7 +272,6 @@ class Group:
         self.piece: Callable[[], int] | None = None  # returns the size of the next chunk
         self.room: int | None = None  # the initial ``room`` of new wires
         self.refusing: set[str] = set()  # names of members that refuse connections
-        self.unresponsive: set[str] = set()  # connection attempts to these members hang
         self._next_port = 50_001
         self._settling = False
 
@@ -327,8 +314,6 @@ class Group:
             ),
             None,
         )
-        if server is not None and server.name in self.unresponsive:
-            return
         if server is None or server.name in self.refusing:
             member.deliver(Lost(action.link, "Connection refused"))
             return

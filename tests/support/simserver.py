@@ -15,7 +15,7 @@ from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.registry import Table
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, to_argv
-from tests.support.disks import InlineChildren
+from tests.support.disks import ManualChildren
 
 
 class SimServer:
@@ -36,7 +36,7 @@ class SimServer:
         self.disk = disk
         self.clock = clock or ManualClock()
         self.log: list[str] = []
-        self.children = InlineChildren()
+        self.children = ManualChildren()
         config = Config()
         wanted = {"appendonly": "yes", "save": "", **settings}
         for name, value in wanted.items():

@@ -81,10 +81,10 @@ def test_save_point_is_reached_on_time(jump_ms: int) -> None:
     server = Server(save="60 1")
     server("SET", "a", "1")
     server.client.clock.time_ms += jump_ms
-    server.cron(60_000)
-    assert server.children.number == 1000
-    server.cron(1)
-    assert server.children.number == 1001
+    server.tick(60_000)
+    assert not server.children.jobs
+    server.tick(1)
+    assert len(server.children.jobs) == 1
 
 
 @jumps

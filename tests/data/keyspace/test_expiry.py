@@ -4,23 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.data.keyspace.expiry import ActiveExpire
 from tests.support import EngineClient
+from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
-
-
-class TickingClock(ManualClock):
-    """A clock that advances by a fixed time on every read."""
-
-    def __init__(self, step_us: int) -> None:
-        super().__init__()
-        self.step_us = step_us
-        self.spent_us = 0
-
-    def monotonic_ns(self) -> int:
-        self.spent_us += self.step_us
-        return self.spent_us * 1000
 
 
 def _fill(client: EngineClient, count: int, ttl_ms: int, prefix: str = "k") -> None:

@@ -16,8 +16,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from pyredis.data.datatypes.digest import ZERO
 from pyredis.data.keyspace.digest import value_digest
 from pyredis.data.keyspace.expiry import PAGE_FIELDS
-from tests.data.keyspace.test_expiry import TickingClock
 from tests.support import EngineClient, Listener, new_client
+from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
 
 

@@ -6,7 +6,6 @@ from collections import deque
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.data.keyspace.database import Value
 from pyredis.data.keyspace.lazyfree import LazyFree
 from pyredis.data.structures.blocks import Blocks
@@ -15,14 +14,7 @@ from pyredis.data.structures.lists import List
 from pyredis.data.structures.sets import Set
 from pyredis.data.structures.zset import ZSet
 from tests.support import new_client
-
-
-class SlowClock(ManualClock):
-    """A clock that advances by one millisecond on every read."""
-
-    def monotonic_ns(self) -> int:
-        self.advance(1)
-        return super().monotonic_ns()
+from tests.support.clocks import TickingClock
 
 
 def _large(kind: type) -> tuple[Value, list[object]]:
@@ -47,7 +39,7 @@ def _large(kind: type) -> tuple[Value, list[object]]:
 @pytest.mark.parametrize("kind", [List, Set, Hash, ZSet])
 def test_large_value_is_freed_in_slices(kind: type) -> None:
     value, parts = _large(kind)
-    lazyfree = LazyFree(SlowClock())
+    lazyfree = LazyFree(TickingClock())
     lazyfree.add(value)
     assert (lazyfree.pending, lazyfree.freed) == (1, 0)
     slices = 1
@@ -75,7 +67,7 @@ def test_large_value_is_freed_in_slices(kind: type) -> None:
     ids=lambda requests: requests[0][0],
 )
 def test_a_value_of_a_family_is_freed_in_slices(requests: list[tuple[object, ...]]) -> None:
-    client, lazyfree = new_client(), LazyFree(SlowClock())
+    client, lazyfree = new_client(), LazyFree(TickingClock())
     for request in requests:
         client(*request)
     client("COPY", "k", "copy")
@@ -88,7 +80,7 @@ def test_a_value_of_a_family_is_freed_in_slices(requests: list[tuple[object, ...
 
 
 def test_small_values_are_freed_at_once() -> None:
-    lazyfree = LazyFree(SlowClock())
+    lazyfree = LazyFree(TickingClock())
     for value in (b"x" * 10_000, bytearray(10_000), 7, List.of([b"a"] * 64, -2)):
         lazyfree.add(value)
     assert lazyfree.pending == 0
@@ -100,7 +92,7 @@ def test_pending_count_of_a_database_is_its_number_of_keys() -> None:
     large, parts = _large(Set)
     data[b"large"] = large
     data[b"small"] = List.of([b"a"], -2)
-    lazyfree = LazyFree(SlowClock())
+    lazyfree = LazyFree(TickingClock())
     lazyfree.add_database(data)
     lazyfree.add_database({})
     assert lazyfree.pending == 1002
@@ -112,7 +104,7 @@ def test_pending_count_of_a_database_is_its_number_of_keys() -> None:
 
 
 def test_remainder_of_a_database_of_strings_is_freed_at_once() -> None:
-    lazyfree = LazyFree(SlowClock())
+    lazyfree = LazyFree(TickingClock())
     lazyfree.add_database({b"%d" % n: b"value" for n in range(50_400)})
     assert lazyfree.run()
     assert (lazyfree.queued_databases, lazyfree.freed_databases, lazyfree.freed) == (1, 0, 256)
@@ -128,7 +120,7 @@ def test_only_internal_containers_are_dismantled() -> None:
         def __init__(self) -> None:
             self.held = shared
 
-    lazyfree = LazyFree(SlowClock())
+    lazyfree = LazyFree(TickingClock())
     value = List()
     value.items = deque(Foreign() for _ in range(100))
     lazyfree.add(value)

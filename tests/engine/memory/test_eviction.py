@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.data.structures.index import KeyIndex
 from pyredis.engine.gates import GateOrder
 from pyredis.engine.memory.eviction import SLACK_BYTES, Evictor, time_limit_ns
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, Twin, new_client
+from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
 
 OOM = b"OOM command not allowed when used memory > 'maxmemory'."
@@ -184,18 +184,6 @@ def test_index_samples_uniformly() -> None:
 # Time
 
 
-class TickingClock(ManualClock):
-    """A monotonic clock that advances by 100 us on every read."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.looks = 0
-
-    def monotonic_ns(self) -> int:
-        self.looks += 1
-        return super().monotonic_ns() + self.looks * 100_000
-
-
 def test_tenacity_determines_the_time_limit() -> None:
     assert time_limit_ns(0) == 0
     assert time_limit_ns(10) == 500_000
@@ -204,7 +192,7 @@ def test_tenacity_determines_the_time_limit() -> None:
 
 
 def slow_client(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
-    monkeypatch.setattr("tests.support.ManualClock", TickingClock)
+    monkeypatch.setattr("tests.support.ManualClock", lambda: TickingClock(100))
     client = new_client(maxmemory="1gb", maxmemory_policy="allkeys-lru")
     for number in range(3000):
         client("SET", f"k{number}", "x" * 100)
