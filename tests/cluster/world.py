@@ -1,7 +1,7 @@
 """Many cluster state machines in one process, with virtual time and seeded network delays.
 
 Each member has a stub server (a replication offset and a primary) and a string as its
-``nodes.conf``. All events are in one heap, so a seed reproduces a run.
+``nodes.conf``. A seed reproduces a run.
 
     world = World(seed=1, primaries=3, replicas=1)
     world.form()
@@ -13,8 +13,7 @@ The safety invariants are checked at every step; ``check_settled`` checks the fi
 
 from __future__ import annotations
 
-import heapq
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from random import Random
 from typing import Any
 
@@ -47,6 +46,7 @@ from pyredis.cluster.rules import members, roles
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server.admin import set_config_epoch
 from pyredis.config.config import Config
+from tests.support.stubs import Endpoint, Host, Network
 
 TICK = Tick()
 
@@ -91,30 +91,18 @@ class StubServer:
         return 0, 0
 
 
-class Endpoint:
-    """One end of a connection. Data sent from it arrives in order, or not at all."""
-
-    __slots__ = ("arrives_ms", "is_open", "number", "other", "owner")
-
-    def __init__(self, owner: StubNode, number: int) -> None:
-        self.owner, self.number = owner, number
-        self.other: Endpoint = self
-        self.is_open = True
-        self.arrives_ms = 0
-
-
-class StubNode:
+class StubNode(Host):
     """A cluster node: its state machine, stub server and ``nodes.conf``."""
 
     def __init__(self, world: World, port: int, options: dict[str, Any]) -> None:
-        self.world, self.port, self.host = world, port, "10.0.0.1"
+        super().__init__("10.0.0.1", port)
+        self.world = world
         self.config = Config()
         self.config.port = port
         for name, value in options.items():
             setattr(self.config, name, value)
         self.file = ""
         self.disk_fails = False
-        self.is_up = self.is_frozen = False
         self.wall_ms = 1_700_000_000_000
         self.server = StubServer(self)
         self.log: list[str] = []
@@ -125,9 +113,8 @@ class StubNode:
         """Start or restart the node from its ``nodes.conf``."""
         world = self.world
         self.is_up, self.is_frozen = True, False
-        self.endpoints: dict[int, Endpoint] = {}
+        self.endpoints, self.backlog = {}, []
         self.accepted = 0
-        self.waiting: list[tuple[Any, ...]] = []
         self.tick_ms = -1
         self.server.primary, self.server.is_deferring = None, False
         self.server.last_contact_ms = world.now_ms
@@ -149,12 +136,13 @@ class StubNode:
         """Return the events of these types that this node has emitted, across restarts."""
         return [each for each in self.decisions if isinstance(each, kinds)]
 
+    def receive(self, endpoint: Endpoint, data: bytes) -> None:
+        self.event(Received(endpoint.number, data))
+
     def event(self, event: Any) -> None:
-        if not self.is_up:
-            return
-        if self.is_frozen:
-            self.waiting.append((event,))
-            return
+        self.when_running(self._step, event)
+
+    def _step(self, event: Any) -> None:
         was_replica = self.cluster.myself.is_replica
         actions = self.machine.step(self.world.now_ms, event)
         self.perform(actions)
@@ -201,8 +189,8 @@ class StubNode:
                 world.send(self.endpoints.get(action.link), action.data)
             elif kind is Connect:
                 world.connect(self, action)
-            elif kind is Close:
-                world.close(self.endpoints.pop(action.link, None))
+            elif kind is Close and action.link in self.endpoints:
+                world.close(self.endpoints.pop(action.link))
             elif kind is Log:
                 self.log.append(f"{world.now_ms} {action.text}")
             elif isinstance(action, ClusterDecision):
@@ -236,7 +224,7 @@ class StubNode:
             self.event(TICK)
 
 
-class World:
+class World(Network):
     """The virtual clock, the network, the nodes, and the checks of the safety invariants."""
 
     def __init__(
@@ -247,15 +235,7 @@ class World:
         node_timeout_ms: int = 2000,
         **options: Any,
     ) -> None:
-        self.rng = Random(seed)
-        self.now_ms = 1_000_000
-        self.heap: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
-        self.count = 0
-        self.packets = self.bytes = 0
-        self.cuts: set[tuple[int, int]] = set()
-        self.drop = 0.0  # the fraction of packets that is dropped
-        self.repeat = 0.0  # the fraction that is duplicated, up to two seconds later
-        self.delays_ms = (0, 1, 1, 2)
+        super().__init__(seed)
         self.votes: dict[tuple[str, int], str] = {}
         self.winners: dict[int, str] = {}
         self.shards = primaries
@@ -266,58 +246,24 @@ class World:
 
     # Time and network
 
-    def at(self, at_ms: int, job: Callable[..., None], *arguments: Any) -> None:
-        self.count += 1
-        heapq.heappush(self.heap, (max(at_ms, self.now_ms), self.count, job, arguments))
-
     def run(self, duration_ms: int, until: Callable[[], bool] | None = None) -> bool:
         """Advance time by ``duration_ms``, or until ``until()`` is true; return whether it is."""
         end_ms, heap = self.now_ms + duration_ms, self.heap
         checked_ms, every_ms = -1, 1 + (len(self.members) // 20) ** 2
-        while heap and heap[0][0] <= end_ms:
-            at_ms = heap[0][0]
-            if until is not None and at_ms >= checked_ms + every_ms:
+        while True:
+            if until is not None and heap and checked_ms + every_ms <= heap[0][0] <= end_ms:
                 checked_ms = self.now_ms
                 if until():
                     return True
-            self.now_ms, _, job, arguments = heapq.heappop(heap)
-            job(*arguments)
-        self.now_ms = end_ms
-        return until is not None and until()
-
-    def is_cut(self, one: StubNode, other: StubNode) -> bool:
-        return bool(self.cuts) and (one.port, other.port) in self.cuts
-
-    def send(self, endpoint: Endpoint | None, data: bytes) -> None:
-        if (
-            endpoint is None
-            or not endpoint.is_open
-            or self.is_cut(endpoint.owner, endpoint.other.owner)
-        ):
-            return
-        if self.drop and self.rng.random() < self.drop:
-            return
-        self.packets += 1
-        self.bytes += len(data)
-        endpoint.arrives_ms = max(
-            endpoint.arrives_ms, self.now_ms + self.rng.choice(self.delays_ms)
-        )
-        self.at(endpoint.arrives_ms, self.arrive, endpoint.other, data)
-        if self.repeat and self.rng.random() < self.repeat:
-            self.at(
-                endpoint.arrives_ms + self.rng.randrange(2000), self.arrive, endpoint.other, data
-            )
-
-    def arrive(self, endpoint: Endpoint, data: bytes) -> None:
-        if endpoint.is_open:
-            endpoint.owner.event(Received(endpoint.number, data))
+            if not self.step(end_ms):
+                return until is not None and until()
 
     def connect(self, member: StubNode, action: Connect) -> None:
         endpoint = member.endpoints[action.link] = Endpoint(member, action.link)
         other = self.by_port.get(action.port - 10_000)
         if other is None or self.is_cut(member, other):
             return
-        self.at(self.now_ms + self.rng.choice(self.delays_ms), self.accept, endpoint, other)
+        self.at(self.now_ms + self.delay_ms(), self.accept, endpoint, other)
 
     def accept(self, endpoint: Endpoint, other: StubNode) -> None:
         if not endpoint.is_open:
@@ -329,8 +275,7 @@ class World:
             self.at(self.now_ms + 100, self.accept, endpoint, other)
             return
         other.accepted -= 1
-        end = other.endpoints[other.accepted] = Endpoint(other, other.accepted)
-        end.other, endpoint.other = endpoint, end
+        end = other.endpoints[other.accepted] = Endpoint(other, other.accepted, endpoint)
         one, two = f"10.0.0.1:{endpoint.owner.port + 20_000}", f"10.0.0.1:{other.port + 10_000}"
         other.event(Accepted(end.number, Address(one, two)))
         if endpoint.is_open:
@@ -342,41 +287,18 @@ class World:
             endpoint.owner.endpoints.pop(endpoint.number, None)
             endpoint.owner.event(Lost(endpoint.number))
 
-    def close(self, endpoint: Endpoint | None) -> None:
+    def close(self, endpoint: Endpoint) -> None:
         """Close one end. The other end is notified unless the network is partitioned."""
-        if endpoint is not None and endpoint.is_open:
+        if endpoint.is_open:
             endpoint.is_open = False
             if endpoint.other is not endpoint and not self.is_cut(
                 endpoint.owner, endpoint.other.owner
             ):
                 self.at(self.now_ms + 1, self.lose, endpoint.other)
 
-    # Faults
-
-    def kill(self, member: StubNode) -> None:
-        member.is_up = member.is_frozen = False
-        for endpoint in list(member.endpoints.values()):
-            self.close(endpoint)
-        member.endpoints.clear()
-
-    def freeze(self, member: StubNode) -> None:
-        member.is_frozen = True
-
-    def thaw(self, member: StubNode) -> None:
-        member.is_frozen = False
-        waiting, member.waiting = member.waiting, []
-        for (event,) in waiting:
-            member.event(event)
-
-    def partition(self, some: Iterable[StubNode], others: Iterable[StubNode]) -> None:
-        others = list(others)
-        for one in some:
-            for other in others:
-                self.cuts |= {(one.port, other.port), (other.port, one.port)}
-
     def heal(self) -> None:
-        self.cuts.clear()
-        self.drop = 0.0
+        """End all network faults, and thaw the frozen nodes."""
+        super().heal()
         for member in self.members:
             if member.is_frozen:
                 self.thaw(member)

@@ -180,9 +180,7 @@ def test_a_replica_that_follows_the_primary_by_name_is_left_alone(lookup_ms: int
 
 def test_a_slow_lookup_causes_no_failover_at_the_start_or_at_a_reconnect() -> None:
     world = ready(("db0", "db0", "db0"), lookup_ms=5000)
-    for wire in world.wires:
-        if wire.server is world.data[0]:
-            wire.cut()
+    world.disconnect(world.data[0])
     world.run(15_000)
     assert not events(world, "+sdown", "+tilt")
 

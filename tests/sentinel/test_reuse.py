@@ -138,9 +138,7 @@ def test_a_merged_replica_is_found_again_when_its_monitored_address_fails() -> N
     world.run(25_000)
     assert all("10.0.0.1:7000" in each.group.replicas for each in world.sentinels)
     old.host = "10.0.0.2"  # it loses the interface that the Sentinels were configured with
-    for wire in world.wires:
-        if wire.server is old:
-            wire.cut()
+    world.disconnect(old)
     world.run(15_000)
     assert assert_fails_over(world) is old
 

@@ -249,7 +249,7 @@ def test_a_replica_in_the_primary_role_is_corrected_after_four_hello_periods() -
 def test_a_new_password_takes_effect_at_once() -> None:
     world = ready()
     one = world.sentinels[0]
-    before = set(one.wires)
+    before = set(one.endpoints)
     set_options(one.machine, world.now_ms, NAME, ["auth-pass", "x"])
     one.serve()
     world.run(100)

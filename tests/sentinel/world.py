@@ -1,8 +1,8 @@
 """A small in-memory world: several Sentinels, stub servers, virtual time and seeded delays.
 
 The stub servers implement only the commands that Sentinel sends; their data is a number that grows
-with each write. All events are in one heap, so a seed reproduces its run. The invariants are
-checked at each notification and each write of a configuration file.
+with each write. A seed reproduces its run. The invariants are checked at each notification and each
+write of a configuration file.
 
     world = World(seed=1)
     world.run(3000)
@@ -12,7 +12,6 @@ checked at each notification and each write of a configuration file.
 
 from __future__ import annotations
 
-import heapq
 from collections import defaultdict
 from collections.abc import Callable
 from random import Random
@@ -39,21 +38,22 @@ from pyredis.sentinel.model.actions import Exit, Publish, Resolve, Resolved
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server.status import fields
+from tests.support.stubs import Endpoint, Host, Network
 
 NAME = "mymaster"
 REFUSED = "Connection refused"
+INBOUND = -1  # the number of every accepted endpoint
 
 
-class Server:
-    """A process at an address, which can be killed, frozen and partitioned."""
+class Server(Host):
+    """A host that answers the commands of Sentinels."""
 
     def __init__(self, world: World, host: str, port: int) -> None:
-        self.world, self.host, self.port = world, host, port
-        self.is_up = True
-        self.is_frozen = False
-        self.backlog: list[Callable[[], None]] = []  # the work that waits while it is frozen
+        super().__init__(host, port)
+        self.world = world
         self.other_ips: list[str] = []  # of further network interfaces
-        self.readers: dict[Any, RequestReader] = {}
+        self.accepted: list[Endpoint] = []
+        self.readers: dict[Endpoint, RequestReader] = {}
 
     @property
     def address(self) -> tuple[str, int]:
@@ -65,53 +65,21 @@ class Server:
         ips = self.world.names.get(address[0], (address[0],))
         return any(ip in ips for ip in (self.host, *self.other_ips))
 
-    def when_running(self, job: Callable[[], None]) -> None:
-        if self.is_frozen:
-            self.backlog.append(job)
-        elif self.is_up:
-            job()
+    def receive(self, endpoint: Endpoint, data: bytes) -> None:
+        self.when_running(self.read, endpoint, data)
 
-    def received(self, wire: Connection, data: bytes) -> None:
+    def read(self, wire: Endpoint, data: bytes) -> None:
+        if not wire.other.is_open:
+            return  # the requests of a Sentinel end with its connection
         reader = self.readers.setdefault(wire, RequestReader())
         reader.receive(data)
         while (argv := reader.next()) is not None:
             reply = self.answer(wire, [word.decode() for word in argv])
             if reply is not None:
-                wire.to_client(encode(reply))
+                self.world.send(wire, encode(reply))
 
-    def answer(self, wire: Connection, argv: list[str]) -> Any:
+    def answer(self, wire: Endpoint, argv: list[str]) -> Any:
         raise NotImplementedError
-
-
-class Connection:
-    """A simulated connection from a Sentinel to a server. Data arrives in order."""
-
-    def __init__(self, client: SentinelHost, number: int, server: Server) -> None:
-        self.client, self.number, self.server = client, number, server
-        self.is_open = True
-        self.next_ms = [0, 0]
-
-    def _send(self, way: int, target: Server, job: Callable[[], None]) -> None:
-        world = self.client.world
-        if world.is_cut(self.client, self.server):
-            return
-        self.next_ms[way] = max(self.next_ms[way], world.now_ms + world.delay_ms())
-        world.at(self.next_ms[way], lambda: target.when_running(lambda: self.is_open and job()))
-
-    def to_server(self, data: bytes) -> None:
-        self._send(0, self.server, lambda: self.server.received(self, data))
-
-    def to_client(self, data: bytes) -> None:
-        self._send(1, self.client, lambda: self.client.event(Received(self.number, data)))
-
-    def cut(self, reason: str = "") -> None:
-        """Close the server's end."""
-        if self.is_open:
-            self._send(1, self.client, lambda: self._lost(reason))
-
-    def _lost(self, reason: str) -> None:
-        self.is_open = False
-        self.client.event(Lost(self.number, reason, reason == REFUSED))
 
 
 class StubNode(Server):
@@ -126,8 +94,8 @@ class StubNode(Server):
         self.offset = 0
         self.announced = host  # replica-announce-ip
         self.priority = 100
-        self.subscribers: list[Connection] = []
-        self.queued: dict[Connection, list[list[str]]] = {}
+        self.subscribers: list[Endpoint] = []
+        self.queued: dict[Endpoint, list[list[str]]] = {}
         self.refuses_hand_over = False
         self.is_paused = self.is_handing_over = False
 
@@ -162,7 +130,7 @@ class StubNode(Server):
         lines.append(f"master_failover_state:{state}")
         return "\r\n".join(lines).encode()
 
-    def answer(self, wire: Connection, argv: list[str]) -> Any:
+    def answer(self, wire: Endpoint, argv: list[str]) -> Any:
         name = argv[0].upper()
         if name == "MULTI":
             self.queued[wire] = []
@@ -175,7 +143,7 @@ class StubNode(Server):
             return self.run(wire, argv)
         return Simple(b"OK")
 
-    def run(self, wire: Connection, argv: list[str]) -> Any:
+    def run(self, wire: Endpoint, argv: list[str]) -> Any:
         name = argv[0].upper()
         if name == "PING":
             return Simple(b"PONG")
@@ -187,7 +155,7 @@ class StubNode(Server):
         if name == "PUBLISH":
             for data in [self, *self.replicas()]:
                 for each in data.subscribers:
-                    each.to_client(encode([b"message", argv[1].encode(), argv[2].encode()]))
+                    self.world.send(each, encode([b"message", argv[1].encode(), argv[2].encode()]))
             return 1
         if name == "SLAVEOF":
             is_alone = argv[1:] == ["NO", "ONE"]
@@ -227,7 +195,6 @@ class SentinelHost(Server):
     def __init__(self, world: World, host: str, port: int, lines: list[str]) -> None:
         super().__init__(world, host, port)
         self.file = lines
-        self.wires: dict[int, Connection] = {}
         self.events: list[tuple[int, str, str]] = []
         self.log: list[str] = []
         self.decisions: list[Decision] = []
@@ -238,7 +205,7 @@ class SentinelHost(Server):
 
     def start(self) -> None:
         self.is_up = True
-        self.wires, self.readers = {}, {}
+        self.endpoints, self.readers = {}, {}
         self.timer_ms = 0
         self.machine = Sentinel(
             Settings(port=self.port), self, Random(self.world.rng.random()), Environment()
@@ -264,6 +231,16 @@ class SentinelHost(Server):
         if self.is_up:
             self.perform(self.machine.step(self.world.now_ms, event))
 
+    def read(self, wire: Endpoint, data: bytes) -> None:
+        if wire.number == INBOUND:
+            super().read(wire, data)
+        elif wire.is_open:
+            self.event(Received(wire.number, data))
+
+    def lose(self, wire: Endpoint, reason: str) -> None:
+        wire.is_open = False
+        self.event(Lost(wire.number, reason, reason == REFUSED))
+
     def now_ms(self) -> int:
         """Return the wall clock time; this object is the state machine's ``Clock``."""
         return self.world.now_ms + self.wall_offset_ms
@@ -287,12 +264,9 @@ class SentinelHost(Server):
             if isinstance(action, Connect):
                 self.connect(action)
             elif isinstance(action, Send):
-                wire = self.wires.get(action.link)
-                if wire is not None and wire.is_open:
-                    wire.to_server(action.data)
-            elif isinstance(action, Close):
-                if action.link in self.wires:
-                    self.wires.pop(action.link).is_open = False
+                world.send(self.endpoints.get(action.link), action.data)
+            elif isinstance(action, Close) and action.link in self.endpoints:
+                world.close(self.endpoints.pop(action.link))
             elif isinstance(action, Resolve):
                 self.resolve(action.name)
             elif isinstance(action, Persist):
@@ -319,14 +293,13 @@ class SentinelHost(Server):
             if machine is self.machine:
                 self.event(Resolved(name, () if world.lookups_fail else world.names.get(name, ())))
 
-        world.at(world.now_ms + world.lookup_ms, lambda: self.when_running(answer))
+        world.at(world.now_ms + world.lookup_ms, self.when_running, answer)
 
     def set_timer(self) -> None:
         due_ms = self.machine.deadline()
         if due_ms is not None and due_ms != self.timer_ms:
             self.timer_ms = due_ms
-            machine = self.machine
-            self.world.at(due_ms, lambda: self.when_running(lambda: self.on_timer(machine, due_ms)))
+            self.world.at(due_ms, self.when_running, self.on_timer, self.machine, due_ms)
 
     def on_timer(self, machine: Sentinel, due_ms: int) -> None:
         if machine is self.machine and machine.deadline() == due_ms:
@@ -338,23 +311,24 @@ class SentinelHost(Server):
         server = world.find((action.host, action.port))
         if server is None:
             refused = Lost(action.link, REFUSED, is_refused=True)
-            world.at(world.now_ms + 1, lambda: self.when_running(lambda: self.event(refused)))
+            world.at(world.now_ms + 1, self.when_running, self.event, refused)
             return
-        wire = self.wires[action.link] = Connection(self, action.link, server)
+        wire = self.endpoints[action.link] = Endpoint(self, action.link)
+        accepted = Endpoint(server, INBOUND, wire)
         if world.is_cut(self, server):
             return
 
         def arrive() -> None:
             if not server.is_up:
-                self.when_running(lambda: wire._lost(REFUSED))
+                self.when_running(self.lose, wire, REFUSED)
                 return
-            world.wires.append(wire)
+            server.accepted.append(accepted)
             address = Address(f"{server.host}:{server.port}", f"{self.host}:5000")
             self.when_running(lambda: wire.is_open and self.event(Connected(action.link, address)))
 
         world.at(world.now_ms + world.delay_ms(), arrive)
 
-    def answer(self, wire: Connection, argv: list[str]) -> Any:
+    def answer(self, wire: Endpoint, argv: list[str]) -> Any:
         """Return the reply to another Sentinel's command."""
         now_ms, name = self.world.now_ms, argv[0].upper()
         if name == "PING":
@@ -389,7 +363,7 @@ class Environment:
         return path.startswith("/bin/")
 
 
-class World:
+class World(Network):
     """Virtual time, the network, and the checks of the invariants."""
 
     def __init__(
@@ -401,15 +375,11 @@ class World:
         down_after_ms: int = 1000,
         options: tuple[str, ...] = (),
     ) -> None:
+        super().__init__(seed)
+        self.delays_ms = (0, 0, 1, 1, 2)
         self.names: dict[str, tuple[str, ...]] = {}  # the DNS
         self.lookup_ms = 0
         self.lookups_fail = False
-        self.rng = Random(seed)
-        self.now_ms = 1_000_000
-        self.heap: list[tuple[int, int, Callable[[], None]]] = []
-        self.count = 0
-        self.wires: list[Connection] = []
-        self.cuts: set[frozenset[int]] = set()
         self.commands: list[str] = []
         self.votes: dict[tuple[str, int], str] = {}  # (voter, epoch): candidate
         self.leaders: dict[int, str] = {}  # by epoch: the leader
@@ -430,48 +400,36 @@ class World:
 
     # Time and network
 
-    def at(self, at_ms: int, job: Callable[[], None]) -> None:
-        self.count += 1
-        heapq.heappush(self.heap, (max(at_ms, self.now_ms), self.count, job))
-
     def run(self, duration_ms: int, until: Callable[[], bool] | None = None) -> bool:
         """Advance time. Stop early and return True if ``until`` becomes true."""
         end_ms = self.now_ms + duration_ms
-        while self.heap and self.heap[0][0] <= end_ms:
-            self.now_ms, _, job = heapq.heappop(self.heap)
-            job()
+        while self.step(end_ms):
             if until is not None and until():
                 return True
-        self.now_ms = end_ms
         return False
-
-    def delay_ms(self) -> int:
-        return self.rng.choice((0, 0, 1, 1, 2))
 
     def find(self, address: tuple[str, int] | None) -> Server | None:
         servers: list[Server] = [*self.data, *self.sentinels]
         return next((server for server in servers if server.is_at(address)), None)
 
-    def is_cut(self, one: Server, other: Server) -> bool:
-        return frozenset((one.port, other.port)) in self.cuts
+    def disconnect(self, server: Server, reason: str = "") -> None:
+        """Close the connections that a server has accepted."""
 
-    def partition(self, some: list[Server], others: list[Server]) -> None:
-        self.cuts |= {frozenset((one.port, other.port)) for one in some for other in others}
+        def lose(wire: Endpoint) -> None:
+            if wire.is_open:
+                wire.owner.lose(wire, reason)
 
-    def heal(self) -> None:
-        self.cuts.clear()
+        for end in server.accepted:
+            wire = end.other
+            if wire.is_open and not self.is_cut(server, wire.owner):
+                self.carry(end, wire.owner.when_running, lose, wire)
 
-    def kill(self, server: Server) -> None:
-        server.is_up = server.is_frozen = False
-        server.backlog.clear()
-        for wire in [wire for wire in self.wires if server in (wire.server, wire.client)]:
-            if wire.server is server:
-                wire.cut("Connection closed by peer")
-            else:
-                wire.is_open = False
-            self.wires.remove(wire)
-        if isinstance(server, StubNode):
-            server.subscribers.clear()
+    def kill(self, host: Any) -> None:
+        super().kill(host)
+        self.disconnect(host, "Connection closed by peer")
+        host.accepted.clear()
+        if isinstance(host, StubNode):
+            host.subscribers.clear()
 
     def start(self, server: Server) -> None:
         """Restart a killed server, in the role that its file gives it."""
@@ -480,15 +438,6 @@ class World:
             server.start()
         elif isinstance(server, StubNode):
             server.run_id = f"{self.rng.getrandbits(160):040x}"
-
-    def freeze(self, server: Server) -> None:
-        server.is_frozen = True
-
-    def thaw(self, server: Server) -> None:
-        server.is_frozen = False
-        backlog, server.backlog = server.backlog, []
-        for job in backlog:
-            server.when_running(job)
 
     # Inspection
 
