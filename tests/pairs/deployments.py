@@ -1,7 +1,8 @@
 """A Sentinel group and a cluster of real processes, under any combination of settings.
 
 Both offer the same operations. Failure detection is slow except during ``failover``, so a busy
-machine cannot cause a failover that the test did not ask for.
+machine cannot cause a failover that the test did not ask for. They do not use the layouts of
+``pyredis.local``, which list all members in advance: discovery must work under each setting, too.
 """
 
 from __future__ import annotations
@@ -16,11 +17,21 @@ from typing import Any, Final
 import redis
 import trustme
 
-from pyredis.local import HOST, Node, Program, free_cluster_port, free_port
+from pyredis import local
+from pyredis.local import (
+    HOST,
+    PYREDIS,
+    PYREDIS_SENTINEL,
+    Node,
+    Program,
+    free_cluster_port,
+    free_port,
+)
 from pyredis.local.cluster import is_served
 from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.nodes import divide_slots
 from tests.cluster.groups import settle
-from tests.sentinel.groups import DATA, NAME, OURS, SENTINELS, Process, until
+from tests.sentinel.groups import NAME, Process, until
 from tests.support import ROOT, ReplyError
 
 SECRET: Final = "s3cret"
@@ -83,6 +94,10 @@ class Settings:
         files = (self.ca, self.cert, self.cert) if "TLS" in self else ("", "", "")
         return Target(HOST, port, "", "", self.password, "TLS" in self, *files)
 
+    def node(self, program: Program, port: int, lines: Iterable[str]) -> Node:
+        """Describe a process with these directives, to be reached as the operator."""
+        return Node(program, port, HOST, tuple(lines), self.operator(port))
+
     def client_options(self, *, application: bool = True) -> dict[str, Any]:
         """Keyword arguments for redis-py."""
         options: dict[str, Any] = {"password": self.password or None, "socket_timeout": LIMIT_S}
@@ -107,33 +122,23 @@ class Server(Process):
         return self.can_answer and self("ROLE")[0] == b"master"
 
 
-class Deployment:
+class Deployment(local.Group):
     """Operations on one primary and its replica; subclasses add what supervises them."""
 
-    def __init__(self, settings: Settings, folder: Path) -> None:
-        self.settings, self.folder = settings, folder
-        self.servers: list[Server] = []
-        self.pair: list[Server] = []
+    member_type = Server
 
-    def _new(self, program: Program, name: str, port: int, lines: Iterable[str]) -> Server:
-        node = Node(program, port, HOST, tuple(lines), self.settings.operator(port), name)
-        return Server(node, self.folder / name)
+    def __init__(self, settings: Settings, nodes: Iterable[Node], folder: Path) -> None:
+        """Prepare the processes. The first and the last data node are the pair."""
+        super().__init__(nodes, folder)
+        self.settings, self.pair = settings, (self.servers[0], self.servers[-1])
 
-    def _add(self, program: Program, port: int, lines: Iterable[str]) -> Server:
-        self.servers.append(self._new(program, f"server-{len(self.servers)}", port, lines))
-        return self.servers[-1]
-
-    @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        """Start all processes and kill them afterwards; a failure shows their logs."""
-        with contextlib.ExitStack() as stack:
-            for each in self.servers:
-                stack.push(each).launch()
-            for each in self.servers:
-                each.wait_until_ready()
-            self.form()
-            self.wait_until_stable()
-            yield
+    def start(self) -> None:
+        for each in self.members:
+            each.launch()
+        for each in self.members:
+            each.wait_until_ready()
+        self.form()
+        self.wait_until_stable()
 
     def form(self) -> None:
         """Introduce the servers to each other, unless their configuration files do."""
@@ -205,8 +210,7 @@ class Deployment:
             login += ["--tls", "--cacert", settings.ca, "--cert", settings.cert]
         backups, port = self.folder / "backups", free_port()
         _backup_tool("create", backups, "--host", settings.host, "--port", primary.port, *login)
-        lines = settings.data_node(port)
-        restored = self._new(DATA[OURS], "restored", port, lines)
+        restored = Server(settings.node(PYREDIS, port, settings.data_node(port)))
         with contextlib.closing(restored):
             (backup,) = backups.glob("2*")
             _backup_tool("restore", backup, "--to", restored.folder, "--port", port)
@@ -225,19 +229,21 @@ class SentinelGroup(Deployment):
     """A primary, a replica, and two Sentinels that both have to vote."""
 
     def __init__(self, settings: Settings, folder: Path) -> None:
-        super().__init__(settings, folder)
         first, second = free_port(), free_port()
         named = [f"replica-announce-ip {settings.host}"] if "host names" in settings else []
-        for port, lines in ((first, []), (second, [f"replicaof {settings.host} {first}"])):
-            lines = [*settings.data_node(port), *named, *lines]
-            self.pair.append(self._add(DATA[OURS], port, lines))
-        self.sentinels = [
-            self._add(SENTINELS[OURS], port, self._sentinel(port, first, second))
-            for port in (free_port(), free_port())
+        nodes = [
+            settings.node(PYREDIS, port, [*settings.data_node(port), *named, *lines])
+            for port, lines in ((first, []), (second, [f"replicaof {settings.host} {first}"]))
         ]
+        for port in (free_port(), free_port()):
+            lines = self._sentinel(settings, port, first, second)
+            nodes.append(settings.node(PYREDIS_SENTINEL, port, lines)._replace(is_sentinel=True))
+        super().__init__(settings, nodes, folder)
 
-    def _sentinel(self, port: int, primary_port: int, replica_port: int) -> Iterator[str]:
-        settings = self.settings
+    @staticmethod
+    def _sentinel(
+        settings: Settings, port: int, primary_port: int, replica_port: int
+    ) -> Iterator[str]:
         yield from settings.listener(port)
         if "host names" in settings:
             yield from ("sentinel resolve-hostnames yes", "sentinel announce-hostnames yes")
@@ -294,23 +300,22 @@ class SentinelGroup(Deployment):
 class Cluster(Deployment):
     """A cluster of three primaries. The first has a replica, and takes part in every migration."""
 
-    RANGES: Final = ((0, 5460), (5461, 10922), (10923, 16383))
-
     def __init__(self, settings: Settings, folder: Path) -> None:
-        super().__init__(settings, folder)
         lines = ["cluster-enabled yes", f"cluster-node-timeout {PATIENT_MS}"]
         if "TLS" in settings:
             lines.append("tls-cluster yes")
         if "host names" in settings:
             lines.append(f"cluster-announce-hostname {settings.host}")
             lines.append("cluster-preferred-endpoint-type hostname")
-        for _ in range(4):
-            port = free_cluster_port()
-            self._add(DATA[OURS], port, [*settings.data_node(port), *lines])
-        self.pair, self.other = [self.servers[0], self.servers[3]], self.servers[1]
+        ports = [free_cluster_port() for _ in range(4)]
+        nodes = [
+            settings.node(PYREDIS, port, [*settings.data_node(port), *lines]) for port in ports
+        ]
+        super().__init__(settings, nodes, folder)
+        self.other = self.servers[1]
 
     def form(self) -> None:
-        for epoch, (node, slots) in enumerate(zip(self.servers, self.RANGES, strict=False), 1):
+        for epoch, (node, slots) in enumerate(zip(self.servers, divide_slots(3), strict=False), 1):
             node.ok("CLUSTER", "ADDSLOTSRANGE", *slots)
             node.ok("CLUSTER", "SET-CONFIG-EPOCH", epoch)
         for at, node in enumerate(self.servers):

@@ -72,7 +72,7 @@ def test_no_operation_loses_data(
 ) -> None:
     deployment = kind(Settings(profile, tmp_path), tmp_path)
     application = Application(deployment)
-    with deployment.running():
+    with deployment:
         for round_, operation in enumerate(OPERATIONS[kind]):
             print(operation)  # the report of a failure ends with the operation that failed
             application.write(round_)
