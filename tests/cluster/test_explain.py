@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from pyredis.cluster.server import explain
-from tests.cluster.world import StubNode, World
+from tests.cluster.world import StubNode, formed
 
 
 def why(member: StubNode) -> dict[str, str]:
@@ -14,12 +14,6 @@ def why(member: StubNode) -> dict[str, str]:
         topic.decode(): (b"\n".join(answer) if isinstance(answer, list) else answer).decode()
         for topic, answer in explain.why(member.machine.at(member.world.now_ms)).items()
     }
-
-
-def formed(**options: int) -> World:
-    world = World(**options)
-    world.form()
-    return world
 
 
 def test_why_on_a_healthy_cluster() -> None:

@@ -29,13 +29,7 @@ from pyredis.cluster.rules import (
     votes,
 )
 from pyredis.cluster.server import admin, status
-from tests.cluster.world import TICK, StubNode, World
-
-
-def formed(**options: int) -> World:
-    world = World(**options)
-    world.form()
-    return world
+from tests.cluster.world import TICK, StubNode, World, formed
 
 
 def shard(world: World, primary: StubNode) -> list[StubNode]:

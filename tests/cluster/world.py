@@ -416,3 +416,10 @@ class World(Network):
                 node.config_epoch for node in cluster.nodes.values()
             )
             assert all(node.slots & ~slots.ALL == 0 for node in cluster.nodes.values())
+
+
+def formed(**options: Any) -> World:
+    """Return a world whose nodes have formed a cluster."""
+    world = World(**options)
+    world.form()
+    return world
