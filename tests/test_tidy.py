@@ -73,8 +73,16 @@ def is_shell(path: Path) -> bool:
     return name in SHELL or name.startswith(SHELL_FOLDERS)
 
 
+def statements(node: ast.AST) -> Iterator[ast.AST]:
+    """Yield ``node`` and the statements in it. This is much faster than ``ast.walk``."""
+    yield node
+    for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for child in getattr(node, block, ()):
+            yield from statements(child)
+
+
 def imports(tree: ast.AST) -> Iterator[str]:
-    for node in ast.walk(tree):
+    for node in statements(tree):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
@@ -124,7 +132,7 @@ def test_module_follows_the_architecture_rules(path: Path) -> None:
         used |= {"pyredis.protocol.client.blocking", "pyredis.local"} & imported
         assert not used, f"the core imports {used}"
         assert not FORBIDDEN_CALLS.search(text), "the core reads a clock or draws random numbers"
-        for node in ast.walk(tree):
+        for node in ast.walk(tree) if re.search(r"\b(async|await)\b", text) else ():
             assert not isinstance(node, (ast.AsyncFunctionDef, ast.Await)), "async in the core"
 
 
