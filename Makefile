@@ -7,7 +7,9 @@ VENV := .venv
 BIN := $(VENV)/bin
 DATA := data/$(PORT)
 SOURCES := $(wildcard pyredis sentinel cluster tests bench compat docs examples deploy)
-PYTEST := -m pytest -n 2
+# If pytest finds its plugins itself, it recompiles their whole packages, and so all of pyredis.
+PLUGINS := xdist.plugin pytest_timeout hypothesispytest pyredis.testing.plugin
+PYTEST := -m pytest --disable-plugin-autoload $(addprefix -p ,$(PLUGINS)) -n 2
 COMPILED := build/compiled
 TESTS_OF_COMPILED := $(addprefix tests/,protocol data engine commands server/net)
 IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
@@ -72,13 +74,16 @@ docs: $(VENV)/.run  ## build the manual, in build/manual
 	$(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
 	@echo "Open in a browser: build/manual/index.html"
 
-# Tests start hundreds of servers. If Python may not write bytecode, each would recompile.
+# Tests start hundreds of servers, and the two workers share the compilation of the test modules.
+# Both need Python to write bytecode.
+unexport PYTHONDONTWRITEBYTECODE
+
 test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
-	@$(BIN)/python -m compileall -q pyredis sentinel cluster
+	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) -m "not slow" $(ARGS)
 
 test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves out: ARGS="-m slow"
-	@$(BIN)/python -m compileall -q pyredis sentinel cluster
+	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) $(ARGS)
 
 style: $(VENV)/.dev  ## check style, types and import contracts
@@ -140,7 +145,7 @@ command-matrix: $(VENV)/.dev  ## print the state of every command of Redis
 
 coverage: $(VENV)/.dev  ## measure which lines the quick tests run, in build/coverage
 	@rm -rf build/coverage
-	@$(BIN)/python -m compileall -q pyredis sentinel cluster
+	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
 	$(BIN)/coverage run $(PYTEST) -m "not slow" $(ARGS)
 	@$(BIN)/coverage combine --quiet
 	@$(BIN)/coverage html --quiet

@@ -11,18 +11,21 @@ finish within four minutes on two cores. A test is slow if
 
 from __future__ import annotations
 
+import contextlib
 import gc
+import importlib
 import shutil
 import signal
 from collections import defaultdict
 from collections.abc import Generator, Iterator
+from pathlib import Path
 
 import pytest
 from hypothesis import settings
 
 from pyredis.base.compiling import is_compiled
 from pyredis.lab.simulator import reduced_gc
-from tests.support import EngineClient, Node, RealRedis, Twin, new_client
+from tests.support import ROOT, EngineClient, Node, RealRedis, Twin, new_client
 
 # Test machines vary in speed and load, so no Hypothesis example fails for being slow.
 settings.register_profile("patient", deadline=None)
@@ -33,13 +36,27 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection() -> Generator[None, object, object]:
+def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
     """Pause the garbage collector, which would take a quarter of the time of collecting tests."""
     gc.disable()
     try:
+        if getattr(session.config, "workerinput", {}).get("workerid") == "gw1":
+            _import_backwards(session.config.args)
         return (yield)
     finally:
         gc.enable()
+
+
+def _import_backwards(folders: list[str]) -> None:
+    """Import the test modules in these folders, from the last to the first.
+
+    Every worker collects all tests, and most of that time goes into rewriting their assertions. The
+    result is cached, so two workers that start at opposite ends each do only half of it.
+    """
+    paths = [path for folder in folders for path in Path(folder).resolve().rglob("test_*.py")]
+    for path in sorted(paths, reverse=True):
+        with contextlib.suppress(Exception, pytest.skip.Exception):  # collection reports them
+            importlib.import_module(".".join(path.relative_to(ROOT).with_suffix("").parts))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -48,6 +65,14 @@ def pytest_runtestloop() -> Generator[None, object, object]:
     gc.collect()
     with reduced_gc():
         return (yield)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _freeze_survivors() -> Iterator[None]:
+    """Exempt what outlives a test module, such as imports and reports, from later collections."""
+    yield
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m deselects by marker

@@ -92,8 +92,12 @@ def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> 
 def reduced_gc() -> Iterator[None]:
     """Keep the garbage collector from visiting long-lived objects: saves a tenth of the time."""
     thresholds = gc.get_threshold()
+    reduced = (50_000, 2, 2)  # each run leaves megabytes of cycles, so not fewer
+    if thresholds == reduced:  # nested: unfreezing at the end would undo the outer call, too
+        yield
+        return
     gc.freeze()
-    gc.set_threshold(50_000, 2, 2)  # each run leaves megabytes of cycles, so not fewer
+    gc.set_threshold(*reduced)
     try:
         yield
     finally:

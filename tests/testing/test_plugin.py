@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from importlib.metadata import entry_points
 from typing import Any
 
 import pytest
@@ -66,6 +67,10 @@ def test_each_test_gets_fresh_state_with_the_options_of_its_markers(
 
 
 @pytest.mark.slow
+def test_installing_the_package_registers_the_plugin() -> None:
+    assert entry_points(group="pytest11")["pyredis"].load().__name__ == "pyredis.testing.plugin"
+
+
 def test_fixtures_cause_no_warning(run_pytest: RunPytest) -> None:
     assert " 9 passed in " in run_pytest(ISOLATED).stdout
 
