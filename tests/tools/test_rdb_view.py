@@ -13,11 +13,12 @@ from typing import Any
 import pytest
 
 from pyredis.persistence.aof.syntax import AofReader
+from pyredis.persistence.rdb.format import Key
 from pyredis.persistence.rdb.writer import write
 from pyredis.tools.cli import main
 from pyredis.tools.files.rdb_commands import Salvage
 from tests.support import EngineClient, ReplyError, new_client
-from tests.tools.test_check_rdb import SMALL
+from tests.tools.test_check_rdb import SMALL, sealed
 
 LATE_MS = 9_000_000_000_000
 
@@ -203,6 +204,15 @@ def test_most_keys_of_a_damaged_file_are_recovered(tmp_path: Path, size: int, le
         assert len(names & set(client("KEYS", "*"))) >= least
         assert len(names) <= 602
         assert salvage.gaps
+
+
+def test_one_damaged_byte_in_a_large_file_costs_only_its_key(tmp_path: Path) -> None:
+    keys = [b"\0\4%04d\x3c%b" % (number, b"x" * 60) for number in range(2500)]
+    path = tmp_path / "dump.rdb"
+    path.write_bytes(sealed(*keys[:10], b"\x63" + keys[10][1:], *keys[11:], b"\xfe\1", keys[11]))
+    salvage = Salvage(str(path))
+    assert sum(isinstance(event, Key) for event in salvage.events()) == 2500
+    assert salvage.report() == ["Bytes 679 to 746 are lost: unknown value type 99"]
 
 
 def test_damage_that_looks_like_a_select_moves_no_keys(tmp_path: Path) -> None:

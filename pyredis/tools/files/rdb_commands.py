@@ -11,6 +11,7 @@ previously selected one.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Iterator
 from itertools import chain, pairwise
@@ -148,8 +149,9 @@ class Salvage:
         names: set[bytes] = set()
         size = 0
         before: Event | None = None
-        try:
-            for event in (*reader.feed(data), *reader.finish()):
+        # ``data`` may end inside a key or at more damage. The keys before that are evidence enough.
+        with contextlib.suppress(RdbError):
+            for event in reader.feed(data):
                 if isinstance(before, SelectDb) and not isinstance(event, ResizeDb):
                     return 0  # each database begins with its size
                 before = event
@@ -158,11 +160,11 @@ class Salvage:
                         return 0
                     names.add(event.name)
                     size = size or event.size_bytes
+                    if len(names) == _KEYS_NEEDED:
+                        return size
                 elif isinstance(event, End):
                     return (size or 1) if self._is_end(at, reader) else 0
-        except RdbError:
-            pass
-        return size if len(names) >= _KEYS_NEEDED else 0
+        return 0
 
     def commands(self, wanted: KeyFilter) -> Iterator[bytes]:
         """Yield RESP commands that recreate the ``wanted`` keys and all function libraries."""
