@@ -137,6 +137,7 @@ def fetch(remote: str, path: str, name: str, emit: Emit) -> Backup:
     point = _parse(name, _rclone("cat", f"{remote}/points/{name}"))
     wanted = "\n".join({digest for pieces in point.values() for digest in pieces})
     try:
+        Path(path).parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=Path(path).parent, prefix=".fetching-") as folder:
             _rclone("copy", "--files-from-raw", "-", f"{remote}/pieces", folder, text=wanted)
             joined = Path(folder, "joined")

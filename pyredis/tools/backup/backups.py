@@ -474,7 +474,8 @@ def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, emit: Emit
     for a node with ``appendonly yes``. An existing configuration or ACL file is kept.
     """
     verify(backup, emit)
-    names = [backup.name_at_node(RDB), str(backup.listing["names"][AOF_FOLDER])]
+    aof_folder = str(backup.listing["names"][AOF_FOLDER])
+    names = [backup.name_at_node(RDB), aof_folder]
     try:
         os.makedirs(folder, exist_ok=True)
         existing = [name for name in names if os.path.lexists(os.path.join(folder, name))]
@@ -488,7 +489,9 @@ def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, emit: Emit
             os.mkdir(temporary)
             for file in backup.files:
                 _copy_verified(backup, file, temporary)
-            if from_rdb and not backup.has_aof:
+            if backup.has_aof:
+                sync_directory(os.path.join(temporary, aof_folder))
+            elif from_rdb:
                 _make_aof(backup, temporary)
             sync_directory(temporary)
             new = sorted(os.listdir(temporary))
