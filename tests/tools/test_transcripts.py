@@ -1,0 +1,149 @@
+"""The whole output and the exit status of each tool; see ``shell.py`` and ``transcripts/``."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyredis.base.system import processes
+from pyredis.testing import Server
+from pyredis.tools import service
+from pyredis.tools.backup import aof_shipping, backups, folder_users
+from pyredis.tools.files import aof_salvage, aof_survey, rdb_view
+from pyredis.tools.redis_cli import session
+from pyredis.tools.up import control
+from tests.tools.peers import encode, info
+from tests.tools.shell import START_S, Shell
+from tests.tools.test_check_aof import GOOD, RDB, TIMED, aof
+from tests.tools.test_check_rdb import SMALL, sealed
+
+FILES = {"GOOD": GOOD, "RDB": RDB, "TIMED": TIMED, "SMALL": SMALL, "aof": aof, "sealed": sealed}
+
+
+def string(name: str, value: str = "v", expiry_ms: int | None = None) -> bytes:
+    """Return the record of a short string in an RDB file. ``expiry_ms`` is relative to now."""
+    expiry = b""
+    if expiry_ms is not None:
+        expiry = b"\xfc" + (START_S * 1000 + expiry_ms).to_bytes(8, "little")
+    return b"%b\0%c%b%c%b" % (expiry, len(name), name.encode(), len(value), value.encode())
+
+
+def test_pyredis(shell: Shell) -> None:
+    shell.play("pyredis")
+
+
+def test_check_rdb(shell: Shell) -> None:
+    shell.play("check_rdb", **FILES, string=string)
+
+
+def test_check_aof(shell: Shell) -> None:
+    shell.play("check_aof", **FILES, aof_salvage=aof_salvage, aof_survey=aof_survey, os=os)
+
+
+def test_rdb(shell: Shell) -> None:
+    # The true sizes depend on the version of Python.
+    shell.patch(rdb_view, "memory_bytes", lambda key: 100 * key.size_bytes)
+    shell.play("rdb", **FILES, string=string, rdb_view=rdb_view)
+
+
+def test_cli(shell: Shell) -> None:
+    with Server() as server:
+        shell.aliases[str(server.port)] = "PORT"
+        shell.peers.real_ports.add(server.port)
+        shell.play("cli", encode=encode, session=session)
+
+
+def test_service(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    def restart(arguments: list[str]) -> None:
+        print("python", *arguments)
+        raise SystemExit(0)
+
+    def export(**variables: str) -> None:
+        for name, value in variables.items():
+            monkeypatch.setenv(name, value)
+
+    def group(epoch: int, primary: str, replicas: int = 1) -> dict[str, str]:
+        return {"config-epoch": str(epoch), "ip": primary, "num-slaves": str(replicas)}
+
+    def main(*arguments: Any, run: Any = service.main) -> int:
+        service._logged.clear()  # as in a new process
+        return run(*arguments)
+
+    shell.patch(processes, "restart", restart)
+    shell.patch(service, "main", main)
+    shell.play("service", export=export, group=group, info=info, os=os)
+
+
+def test_why(shell: Shell) -> None:
+    def up(**groups: dict[str, Any]) -> None:
+        """Let ``pyredis up`` run these groups."""
+        shell.patch(control, "running", lambda: list(groups))
+        shell.patch(control, "request", lambda home, _: groups[home])
+
+    shell.patch(control.tempfile, "gettempdir", os.getcwd)
+    shell.play("why", info=info, up=up, encode=encode)
+
+
+@pytest.fixture
+def backup_names(shell: Shell) -> dict[str, Any]:
+    """The names that the transcripts of ``pyredis backup`` use."""
+
+    def edit(backup: str, **changes: Any) -> None:
+        listing = json.loads(shell.read(f"{backup}/backup.json"))
+        shell.write(f"{backup}/backup.json", json.dumps(listing | changes))
+
+    shell.patch(backups.socket, "gethostname", lambda: "here")
+    shell.patch(folder_users, "processes_in", lambda folder: [])
+    return FILES | {"info": info, "edit": edit, "os": os, "folder_users": folder_users}
+
+
+def test_backup(shell: Shell, backup_names: dict[str, Any]) -> None:
+    shell.play("backup", **backup_names)
+
+
+def rclone(command: str, paths: list[Path], text: str) -> str:
+    """Do what rclone does with local folders. Raises OSError."""
+    source, target = paths[0], paths[-1]
+    if command == "cat":
+        return source.read_text()
+    if command == "lsf":
+        return "\n".join(os.listdir(source))
+    if command == "rcat":
+        target.parent.mkdir(exist_ok=True)
+        target.write_text(text)
+    elif command == "delete":
+        for name in text.splitlines():
+            (target / name).unlink()
+    else:
+        target.mkdir(parents=True, exist_ok=True)
+        for name in set(os.listdir(source)) & set(text.splitlines() or os.listdir(source)):
+            shutil.copy(source / name, target)
+    return ""
+
+
+def test_aof_shipping(shell: Shell, backup_names: dict[str, Any]) -> None:
+    def run(words: list[str], input: str, **options: bool) -> subprocess.CompletedProcess[str]:
+        assert options == {"capture_output": True, "text": True, "check": False}
+        shell.event("rclone", " ".join("TEMP" if os.path.isabs(e) else e for e in words[1:]))
+        paths = [Path(each) for each in words[2:] if not each.startswith("-")]
+        try:
+            return subprocess.CompletedProcess(words, 0, rclone(words[1], paths, input))
+        except OSError as error:
+            status = 3 if isinstance(error, FileNotFoundError) else 1
+            return subprocess.CompletedProcess(words, status, "", f"retrying\n{error.strerror}\n")
+
+    class Stopped(datetime):
+        @classmethod
+        def now(cls, tz: Any = None) -> datetime:
+            return datetime.fromtimestamp(shell.clock.time(), UTC)
+
+    shell.patch(aof_shipping, "datetime", Stopped)
+    shell.patch(aof_shipping, "PIECE_BYTES", 64)
+    shell.play("aof_shipping", **backup_names, run=run, subprocess=subprocess, Path=Path)
