@@ -180,7 +180,8 @@ class Shell:
             stream = _Stream(lambda data, mark=mark: self._add(mark, data), is_terminal)
             stream.writelines = lambda lines, write=stream.write: write(b"".join(lines))
             patch.setattr(sys, name, io.TextIOWrapper(stream, "utf-8", write_through=True))
-        patch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin), "utf-8"))
+        stream = _Stream(None, is_terminal, stdin)
+        patch.setattr(sys, "stdin", io.TextIOWrapper(stream, "utf-8"))
 
     def _add(self, mark: str, data: bytes) -> int:
         if not self._result or self._result[-1][0] != mark:

@@ -8,16 +8,19 @@ import shutil
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from prompt_toolkit.completion import CompleteEvent
+from prompt_toolkit.document import Document
 
 from pyredis.base.system import processes
 from pyredis.testing import Server
 from pyredis.tools import service
 from pyredis.tools.backup import aof_shipping, backups, folder_users
 from pyredis.tools.files import aof_salvage, aof_survey, rdb_view
-from pyredis.tools.redis_cli import session
+from pyredis.tools.redis_cli import prompt, session
 from pyredis.tools.up import control
 from tests.tools.peers import encode, info
 from tests.tools.shell import START_S, Shell
@@ -58,6 +61,31 @@ def test_cli(shell: Shell) -> None:
         shell.aliases[str(server.port)] = "PORT"
         shell.peers.real_ports.add(server.port)
         shell.play("cli", encode=encode, session=session)
+
+
+def test_prompt(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Editor:
+        """Types the lines that ``typed`` has left, and then Ctrl-D."""
+
+        def __init__(self, history: Any, **options: Any) -> None:
+            self.history = history
+            self.app = SimpleNamespace(renderer=SimpleNamespace(clear=lambda: print("cleared")))
+
+        def prompt(self, text: str) -> str:
+            print(text, *typed[:1], sep="")
+            if not typed:
+                raise EOFError
+            self.history.store_string(typed[0])
+            return typed.pop(0)
+
+    def complete(text: str) -> list[tuple[str, int]]:
+        found = prompt._Completer().get_completions(Document(text), CompleteEvent())
+        return [(each.text, each.start_position) for each in found]
+
+    typed: list[str] = []
+    monkeypatch.setattr(Path, "home", Path.cwd)
+    shell.patch(prompt, "PromptSession", Editor)
+    shell.play("prompt", typed=typed, prompt=prompt, complete=complete)
 
 
 def test_service(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
