@@ -173,8 +173,7 @@ class LossAnalysis:
         inherited = next((each for each in term.lineage() if self._is_in(each.held)), None)
         if inherited is not None:
             return inherited
-        owner = next((t for t in reversed(self._trail) if t.start_us < term.start_us), None)
-        owner = owner or self._trail[0]
+        owner = self._trail[-1]
         while successors := [
             each
             for each in owner.children

@@ -121,8 +121,10 @@ class Checkers:
             self.checks_made["full-sync"] += 1
             state = replica.parts.replication
             offset = state.history.offset
-            if not state.has_history or backlog is None or not backlog.holds(offset + 1):
+            if not state.has_history or backlog is None:
                 continue
+            if not backlog.first - 1 <= offset <= history.offset:
+                continue  # it needs bytes that have left the backlog, or is ahead of the primary
             if state.history.replid == history.replid or (
                 state.history.replid == history.replid2 and offset < history.second_offset
             ):
@@ -335,8 +337,7 @@ class Checkers:
         self._streamed[node.name] = history.replid, history.offset + 1
         data = backlog.since(first)
         shared = max(0, min(len(data), history.second_offset - first))
-        if shared:
-            self._compare_stream(node, history.replid2, first, data[:shared])
+        self._compare_stream(node, history.replid2, first, data[:shared])
         self._compare_stream(node, history.replid, first + shared, data[shared:])
 
     def _compare_stream(self, node: SimDataNode, replid: str, first: int, data: bytes) -> None:

@@ -376,7 +376,7 @@ class Copies:
             return
         elif _is_in_full_sync(copy, position):
             copy.flushed[client.name] = copy.flushed.get(client.name, 0) | dropped
-            if not any(copy.held.values()) and not copy.node.parts.replication.link_up:
+            if not any(copy.held.values()):
                 copy.was_synced = False
         elif copy.term is not None:
             self._check_replica_deletion(copy, copy.term, client, dropped)
@@ -397,7 +397,7 @@ class Copies:
             term.dropped[name] = term.dropped.get(name, 0) | dropped
             term.deleted.update(((name, number), deletion) for number in numbers(dropped))
         term.shard = self._failover_model.shard(copy.node)  # a new node joins its shard later
-        term.held[name] = term.held.get(name, 0) | gained
+        term.held[name] |= gained
         is_new = False
         for number in numbers(gained):
             trail = self.trails.setdefault((name, number), [])

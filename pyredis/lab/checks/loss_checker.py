@@ -55,9 +55,7 @@ class LossChecker:
         self._fail = fail
         self._seen: dict[tuple[Term, str], int] = {}  # missing writes already classified, by client
         self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
-        self._keys: dict[
-            str, dict[int, frozenset[bytes]]
-        ] = {}  # permanent keys, by client and write
+        self._keys: dict[str, dict[int, frozenset[bytes]]] = {}  # permanent; by client and write
 
     def _on_write(self, copy: DataCopy, client: SimClient) -> None:
         """Run the checks that are due whenever a primary has executed a client's write."""
@@ -76,7 +74,7 @@ class LossChecker:
             replica = other.node
             if other.is_primary or not other.is_ready or other.term is not copy.term:
                 continue
-            behind = copy.held[name] & ~other.held.get(name, 0)
+            behind = copy.held[name] & ~other.held[name]
             if not behind or not replica.parts.replication.link_up:
                 continue
             number = next(numbers(behind))
@@ -160,7 +158,7 @@ class LossChecker:
         ]
         everywhere = client.acknowledged_set if serving else 0
         for copy in serving:
-            everywhere &= copy.held.get(client.name, 0)
+            everywhere &= copy.held[client.name]
         verdicts: dict[int, Verdict | None] = {}
         unavailable: dict[str, int] = {}
         split = 0

@@ -14,9 +14,9 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
                    + 1.5 s            the election, the promotion, and their disk writes
 
     liveness       INFO period (10 s)                   a primary is seen to report the wrong role
-                   + down-after + 2 INFO periods (20 s) it is SDOWN for that reason
-                   (``detection.py``) + election timeout (at most 10 s)    an election in progress
-                   ends without result + 1.5 s                              as above
+                   + down-after + 2 INFO periods (20 s) it is SDOWN for that (``detection.py``)
+                   + election timeout (at most 10 s)    an election in progress ends without result
+                   + 1.5 s                              as above
 
     agreement      liveness + failover-timeout          a replica that follows the wrong server is
                                                         corrected after that (``reconfigure.py``)
@@ -75,7 +75,6 @@ class _Record:
     seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
     primary: SimDataNode | None = None  # the primary when the group was last healthy
     healthy_us: int = 0  # when the group was last healthy
-    timed_us: int = 0  # the last ``healthy_us`` after which a failure was timed
     counted_us: dict[str, int] = field(default_factory=dict)  # by check: the last fault checked
 
 
@@ -171,10 +170,8 @@ class GroupLiveness:
         record = view.record
         old = record.primary
         if old is not None and old.state is not ProcessState.UP:
-            if record.timed_us < record.healthy_us:
-                record.timed_us = record.healthy_us
-                at_us = old.fault_free_us + _failover_limit_us(view)
-                self._world.at(at_us, self._time_failover, record, record.healthy_us, False)
+            at_us = old.fault_free_us + _failover_limit_us(view)
+            self._world.at(at_us, self._time_failover, record, record.healthy_us, False)
         elif self._is_healthy(view):
             record.primary = self._run.nodes[self._name_of(view.any_group)]
             record.healthy_us = self._world.now_us

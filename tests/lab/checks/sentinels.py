@@ -1,0 +1,66 @@
+"""A group with Sentinels, for the tests of their checkers. See ``stubs.py``."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyredis.lab.sentinel.checks import GroupChecks
+from pyredis.sentinel.model.events import Member, MonitoringStarted, Role
+from tests.lab.checks.stubs import NOW, Run, Stub, event
+
+
+def member(name: str, role: Role = Role.REPLICA) -> Member:
+    return Member(role, name, name, 6379)
+
+
+PRIMARY = member("a", Role.PRIMARY)
+
+
+class Group(Stub):
+    """What a Sentinel knows about the group g."""
+
+    def __init__(self, primary_host: str) -> None:
+        self.name, self.vote, self.config_epoch = "g", ("", 0), 0
+        self.primary = Stub(host=primary_host, port=6379)
+        self.replicas, self.peers = ["b", "c"], ["one", "another"]
+        self.settings = Stub(quorum=2, down_after_ms=2000, failover_timeout_ms=20_000)
+        self.shared = Stub(periods=Stub(info_ms=10_000, election_ms=10_000))
+        self.failover = Stub(is_active=False)
+
+    def nodes(self) -> list[Any]:
+        return [self.primary, *map(member, self.replicas)]
+
+
+class Deployment(Run):
+    """The primary a and its replicas b and c, monitored by s, t and u since time 0.
+
+    The ID of a Sentinel repeats its name, and ``s.group`` is the view of s.
+    """
+
+    def __init__(self) -> None:
+        super().__init__("a b c", "s t u")
+        self.b.follow(self.a)
+        self.c.follow(self.a)
+        self.sentinels = [self.s, self.t, self.u]
+        for node in self.sentinels:
+            node.group = Group(self.a.host.address)
+            node.sentinel = Stub(
+                settings=Stub(my_id=node.name * 9),
+                groups={"g": node.group},
+                shared=Stub(in_tilt=False),
+            )
+        self.checks = GroupChecks(self)
+        self.world.now_us = 0
+        for node in self.sentinels:
+            self.decide(node, MonitoringStarted)
+        self.world.now_us = NOW
+
+    def decide(self, node: Any, kind: type, **fields: Any) -> None:
+        """Make a Sentinel report an event of the group g, unless ``fields`` name another."""
+        node.decisions.append((self.world.now_us, event(kind, **{"group": "g"} | fields)))
+        node.on_change(node)
+
+
+def everywhere(path: str, value: Any) -> dict[str, Any]:
+    """Return the changes that set one attribute on all Sentinels."""
+    return {f"{name}.{path}": value for name in "stu"}

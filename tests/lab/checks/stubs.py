@@ -1,0 +1,296 @@
+"""A simulated run whose servers are plain records, so that a test can put them in any state.
+
+The checkers only read the state of servers. A test builds one case, and a ``table`` lists how each
+row differs from it and what the checker must then say. So a limit can be tested to the microsecond,
+and an excuse with each of its conditions missing. The clock and the network are the real ones.
+
+That the checkers are connected to real servers is tested by whole simulations, as in
+``tests/lab/test_checkers.py``.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import pytest
+
+from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
+from pyredis.lab.checks.losses import Verdict
+from pyredis.lab.clients.client import ReplyPosition
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.world.network import NetworkSettings, SimNetwork
+from pyredis.lab.world.trace import Trace
+from pyredis.lab.world.world import World
+
+MS, S = 1000, 1_000_000
+NOW = 100 * S
+UP, DOWN, PAUSED = ProcessState.UP, ProcessState.DOWN, ProcessState.PAUSED
+PASSED, SKIPPED = "checks made: 1", "checks made: 0"
+LOSSY = {"network.settings.loss_ppm": 1}
+
+Changes = dict[str, Any]
+
+
+def table(*rows: tuple[Changes, object]) -> pytest.MarkDecorator:
+    """Parametrize a test with ``changes``, for ``Run.apply``, and the ``expected`` result."""
+    ids = [str(number) for number in range(1, len(rows) + 1)]
+    return pytest.mark.parametrize(("changes", "expected"), rows, ids=ids)
+
+
+def command(node: str, time_us: int, line: str) -> OperatorCommand:
+    return OperatorCommand(node, time_us, tuple(line.split()))
+
+
+def event(kind: type, **fields: Any) -> Any:
+    """Return a typed event with only those fields that the checkers read."""
+    made: Any = object.__new__(kind)
+    for name, value in fields.items():
+        object.__setattr__(made, name, value)
+    return made
+
+
+def names(nodes: Iterable[Any]) -> str:
+    return " ".join(each.name for each in nodes)
+
+
+class Stub:
+    """An object with the given attributes. It is equal only to itself."""
+
+    def __init__(self, **attributes: Any) -> None:
+        vars(self).update(attributes)
+
+
+class Server(Stub):
+    """The host of a data server or a Sentinel, running without faults since time 0."""
+
+    def __init__(self, run: Run, name: str) -> None:
+        self.name, self.world, self.host = name, run.world, run.network.host(name)
+        self.state, self.incarnation, self.end = UP, 1, "killed"
+        self.booted_us = self.ended_us = self.paused_us = self.resumed_us = self.fault_free_us = 0
+        self.last_command_us, self.sync_us = -1, 100
+        self.exited_unexpectedly = self.lost_power = self.saved_all = False
+        self.decisions: list[tuple[int, Any]] = []
+        self.has_snapshot = False
+        self.erase()
+
+    def erase(self) -> None:
+        self.disk = Stub(room_bytes=None, exists=lambda name: self.has_snapshot)
+        self.files = Stub(disk=self.disk)
+
+
+class Node(Server):
+    """A data server. It begins as an empty primary whose replication ID repeats its name."""
+
+    def __init__(self, run: Run, name: str) -> None:
+        super().__init__(run, name)
+        self.data: dict[bytes, Any] = {}
+        self.replies: dict[str, Any] = {}  # by command name, in place of the usual reply
+        self.link_down_s = 0
+        self.config = Stub(
+            appendonly=False,
+            appendfsync="everysec",
+            dbfilename="dump.rdb",
+            maxmemory=0,
+            replica_priority=100,
+            replica_read_only=True,
+        )
+        self.engine = Stub(
+            role="master",
+            config=self.config,
+            ks=Stub(dbs=[Stub(index=0, data=self.data, expires={}), Stub(data={})]),
+            pause=Stub(pauses_writes=False, reasons=()),
+        )
+        self.history = Stub(replid=name * 40, offset=0, replid2="0" * 40, second_offset=-1)
+        self.primary = Stub(history=self.history, backlog=None, full_syncs=0, replicas={})
+        self.replication = Stub(
+            history=self.history,
+            primary=self.primary,
+            has_history=True,
+            address=None,
+            link_up=False,
+            incoming_snapshot=None,
+            failover=Stub(active=False),
+        )
+        self.aof = Stub(state=None, rewriting=False, feed=Stub(buffered_bytes=0, error=""))
+        self.parts = Stub(
+            engine=self.engine, replication=self.replication, aof=self.aof, saver=Stub(loading=None)
+        )
+        self.server = Stub(engine=self.engine, parts=self.parts)
+
+    def hold(self, *numbers: int, client: str = "w") -> None:
+        """Make the server have exactly these writes of a client, out of the numbers 0 to 15."""
+        key = f"ledger:{client}".encode()
+        self.data.pop(key, None)
+        if numbers:
+            self.data[key] = sum(0x8000 >> number for number in numbers).to_bytes(2)
+
+    def follow(self, primary: Node, is_synced: bool = True) -> None:
+        self.engine.role = "slave"
+        self.replication.address, self.replication.link_up = (primary.name, 6379), is_synced
+        if is_synced:
+            self.history.replid = primary.history.replid
+
+    def promote(self) -> None:
+        self.engine.role = "master"
+        self.replication.address, self.replication.link_up = None, False
+        self.history.replid = f"{self.name}{self.world.now_us}"
+
+    def ask_now(self, name: str, *args: Any) -> Any:
+        role, replication = self.engine.role, self.replication
+        if name in self.replies:
+            return self.replies[name]
+        if name == "GET":
+            return self.data.get(args[0])
+        if name == "PING":
+            return "PONG"
+        if name == "INFO":
+            down = f"master_link_down_since_seconds:{self.link_down_s}" * bool(self.link_down_s)
+            return f"role:{role}\r\n{down}\r\n".encode()
+        assert name == "ROLE"
+        if role == "master":
+            return [b"master", 0]
+        host, port = replication.address
+        return [b"slave", host.encode(), port, b"connected" if replication.link_up else b"sync", 0]
+
+
+class Client(Stub):
+    """A client that has sent the writes 0 to 15."""
+
+    def __init__(self, name: str) -> None:
+        self.name, self.ledger, self.attempted = name, f"ledger:{name}".encode(), 16
+        self.load = Stub(mix=(), wait=None, group="")
+        self.acknowledged: dict[int, ReplyPosition] = {}
+        self.complaint = ""
+
+    @property
+    def acknowledged_set(self) -> int:
+        return sum(1 << number for number in self.acknowledged)
+
+    def acknowledge(self, number: int, node: str, time_us: int) -> None:
+        self.acknowledged[number] = ReplyPosition(node, time_us, "", 0)
+
+    def hash_tag(self) -> str:
+        return ""
+
+    def problem(self) -> str:
+        return self.complaint
+
+
+class Run:
+    """A run at the time ``NOW``, with the client w. Servers and clients are attributes, too."""
+
+    def __init__(self, nodes: str = "a b c", sentinels: str = "", clients: str = "w") -> None:
+        self.world = World(1)
+        self.world.now_us = NOW
+        self.network = SimNetwork(self.world, Trace(), NetworkSettings())
+        self.nodes: dict[str, Any] = {name: Node(self, name) for name in nodes.split()}
+        self.servers = self.nodes | {name: Server(self, name) for name in sentinels.split()}
+        self.clients: dict[str, Any] = {name: Client(name) for name in clients.split()}
+        vars(self).update(self.servers | self.clients)
+        self.scenario = Stub(
+            steps=[],
+            sentinels=sentinels.split(),
+            lines={},
+            directives=lambda name: self.scenario.lines.get(name, []),
+        )
+        self.violations: list[str] = []
+        self.checkers: Any = Stub(fail=self.fail, checks_made=Counter())
+        self._step_callbacks: list[Callable[[Any], None]] = []
+
+    def apply(self, changes: Changes, **options: Any) -> Any:
+        """Set attributes by their paths, such as ``a.engine.role`` or the route ``a>b.blocked``.
+
+        A name without a dot overrides one of the test's own ``options``, which are returned.
+        """
+        for path, value in changes.items():
+            if "." not in path:
+                assert path in options, f"the test has no option {path}"
+                options[path] = value
+                continue
+            first, *middle, last = path.split(".")
+            if ">" in first:
+                owner = self.network.route(*map(self.network.host, first.split(">")))
+            else:
+                owner = getattr(self, first)
+            for name in middle:
+                owner = getattr(owner, name)
+            assert hasattr(owner, last), f"there is no attribute {path}"
+            setattr(owner, last, value)
+        return Stub(**options)
+
+    def result(self, kind: str) -> str:
+        """Return the violations or, if there is none, how often the check ``kind`` was made."""
+        return "\n".join(self.violations) or f"checks made: {self.checkers.checks_made[kind]}"
+
+    def fail(self, kind: str, text: str) -> None:
+        self.violations.append(f"{kind}: {text}")
+
+    def add_step(self, time_us: int, line: str) -> None:
+        step = Stub(time_us=time_us, words=tuple(line.split()))
+        self.scenario.steps.append(step)
+        for callback in self._step_callbacks:
+            callback(step)
+
+    # What the checkers ask of a simulation
+
+    def for_each_step(self, callback: Callable[[Any], None]) -> None:
+        self._step_callbacks.append(callback)
+
+    def node_at(self, host: str, port: str) -> str:
+        found = self.network.find(host)
+        return f"{host}:{port}" if found is None or port != "6379" else found.name
+
+    def monitors(self) -> list[str]:
+        return self.scenario.sentinels
+
+    def position(self, node: str) -> int:
+        return self.nodes[node].history.offset
+
+    def resolve(self, text: str) -> str:
+        return text
+
+
+class ScriptedModel(FailoverModel):
+    """A failover model that gives the answers that a test has set, and lists the hooks called."""
+
+    def __init__(self, run: Any) -> None:
+        super().__init__(run)
+        run.model = self
+        self.chosen = ElectionRecord({})
+        self.chosen_again: ElectionRecord | None = None
+        self.excuse: Verdict | None = None
+        self.shards: dict[str, str] = {}
+        self.not_serving = ""  # names of servers
+        self.is_moving = False
+        self.calls: list[tuple[Any, ...]] = []
+
+    def serves(self, node: Any, client: Any) -> bool:
+        return node.name not in self.not_serving
+
+    def shard(self, node: Any) -> str:
+        return self.shards.get(node.name, "")
+
+    def election(self, node: Any, old: Any, since_us: int) -> ElectionRecord:
+        self.calls.append(("election", node, old, since_us))
+        return self.chosen
+
+    def reelection(self, node: Any, since_us: int) -> ElectionRecord | None:
+        return self.chosen_again
+
+    def has_keys_on_one_node(self, client: Any) -> bool:
+        return not self.is_moving
+
+    def migration_verdict(self, client: Any, deleter: Any, is_sent: bool = False) -> Verdict | None:
+        self.calls.append(("migration", deleter, is_sent))
+        return self.excuse
+
+    def on_term(self, node: Any, old: Any) -> None:
+        self.calls.append(("term", node, old))
+
+    def on_end(self, node: Any) -> None:
+        self.calls.append(("end", node))
+
+    def on_command(self, command: OperatorCommand) -> None:
+        self.calls.append(("command", *command.words))
