@@ -78,7 +78,7 @@ class FailoverModel:
         ``old`` is the primary whose data it has. It has been a replica since ``since_us``.
         """
         now_us = self.run.world.now_us
-        others = {each.name: now_us for each in self.replicas() if each is not node}
+        others = {each.name: now_us for each in self.replicas()}
         order = self.last_command(node.name, now_us, "REPLICAOF", "NO", "ONE")
         if order is None and old is not None:
             failover = self.last_command(old.name, since_us, "FAILOVER")

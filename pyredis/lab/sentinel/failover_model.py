@@ -81,10 +81,8 @@ class SentinelFailoverModel(FailoverModel):
             None,
         )
         is_handover = order is not None and "COORDINATED" in order.words
-        if (
-            is_handover and selection.is_odown
-        ):  # an automatic failover now: the order excuses nothing
-            order, is_handover = None, False
+        if is_handover and selection.is_odown:
+            order, is_handover = None, False  # an automatic failover now: the order excuses nothing
         old = self.run.nodes.get(selection.old)
         fault_free_us = selection.begun_us - _RECONNECT_US
         if old is not None and old.state is ProcessState.DOWN:

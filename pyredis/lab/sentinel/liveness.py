@@ -95,7 +95,7 @@ class _View(NamedTuple):
 
     @property
     def has_majority(self) -> bool:
-        return len(self.groups) >= max(map(votes_needed, self.groups.values()), default=1)
+        return len(self.groups) >= max(map(votes_needed, self.groups.values()))
 
 
 class GroupLiveness:

@@ -51,6 +51,7 @@ def group() -> Run:
 )
 def test_promotion_of_b(changes: Changes, expected: ElectionRecord) -> None:
     run = group()
+    run.b.promote()
     case = run.apply(changes, commands=[], old=run.a, since_us=0)
     model = FailoverModel(run)
     model.commands += case.commands
@@ -60,6 +61,7 @@ def test_promotion_of_b(changes: Changes, expected: ElectionRecord) -> None:
 @table(({"ended_us": NOW - S}, REQUESTED), ({"ended_us": NOW - S - 1}, UNREQUESTED))
 def test_a_failover_counts_for_a_second_after_its_end(changes: Changes, expected: object) -> None:
     run = group()
+    run.b.promote()
     case = run.apply(changes, ended_us=0)
     model = FailoverModel(run)
     model.commands.append(FAILOVER)

@@ -41,6 +41,7 @@ def adds(name: str, time_us: int = S, group: str = "g") -> tuple[int, Any]:
 def failover(changes: Changes) -> tuple[Deployment, SentinelFailoverModel]:
     """Let s see SDOWN at 88 s, begin a failover at 90 s, and select b at 91 s."""
     run = Deployment()
+    run.b.promote()
     sdown = [at(88 * S, MarkedSdown, member=PRIMARY)]
     case = run.apply(changes, commands=[], known=[adds("c")], sdown=sdown, last=[selects("b")])
     events = [adds("a"), adds("b"), *case.known, *case.sdown, at(BEGUN, ElectionStarted)]
