@@ -68,7 +68,7 @@ class ClusterChecks:
         self._epochs: dict[str, tuple[int, int]] = {}  # incarnation and current epoch, by node
         self._announced: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
         self._primary_of: dict[str, str] = {}  # the last known primary, by replica
-        self._manual: dict[str, bool] = {}  # replica in a manual failover -> whether it caught up
+        self._manual: set[str] = set()  # replicas in a manual failover that may request votes
         self._in_minority_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
         self._claims: dict[str, tuple[int, int]] = {}  # that successor's config epoch and slots
@@ -152,14 +152,15 @@ class ClusterChecks:
                 self._on_attempt(node)
             case events.ElectionWon(epoch=epoch):
                 self._on_win(node, epoch)
-            case events.ManualFailoverStarted(mode=events.FailoverMode.FORCE):
-                self._manual[node.name] = False
+            case (
+                events.ManualFailoverStarted(mode=events.FailoverMode.FORCE)
+                | events.ManualFailoverCaughtUp()
+            ):
+                self._manual.add(node.name)
             case events.ManualFailoverStarted(mode=events.FailoverMode.TAKEOVER):
                 self._on_takeover(node)
-            case events.ManualFailoverCaughtUp():
-                self._manual[node.name] = True
             case events.ManualFailoverTimedOut():
-                self._manual.pop(node.name, None)
+                self._manual.discard(node.name)
 
     def _on_takeover(self, node: SimClusterNode) -> None:
         """Record a CLUSTER FAILOVER TAKEOVER, which can create a second majority in a partition."""
@@ -237,7 +238,7 @@ class ClusterChecks:
         """Fail if a primary would accept a write long after it was replaced."""
         since_us, cluster = self._replaced_us.get(node.name), node.cluster
         node.is_watched = since_us is not None and cluster.myself.is_voter
-        if since_us is None or not node.is_watched:
+        if since_us is None or not cluster.myself.is_voter:
             return
         epoch, slots = self._claims[node.name]
         if cluster.myself.config_epoch >= epoch or not cluster.myself.slots & slots:
@@ -257,7 +258,8 @@ class ClusterChecks:
         first = self._winners.setdefault(epoch, own_id)
         if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
             self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
-        is_complete = self._manual.pop(node.name, None)
+        is_manual = node.name in self._manual
+        self._manual.discard(node.name)
         old = self._nodes.get(self._primary_of.get(node.name, ""))
         self._replaced_us.pop(node.name, None)
         self._in_minority_us.pop(node.name, None)
@@ -266,7 +268,7 @@ class ClusterChecks:
         if not self._has_second_majority(node, epoch):
             self._replaced_us[old.name], old.is_watched = self._world.now_us, True
             self._claims[old.name] = epoch, node.cluster.myself.slots
-        if is_complete is None:
+        if not is_manual:
             self._checks_made["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
                 self._fail("choice", f"{node.name} was elected despite cluster-replica-no-failover")

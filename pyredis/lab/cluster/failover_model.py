@@ -77,7 +77,7 @@ class ClusterFailoverModel(FailoverModel):
                 order = self._order_at(node, time_us)
                 if order is not None and not {"FORCE", "TAKEOVER"}.intersection(order.words):
                     return ElectionRecord({}, order, is_handover=True)
-                replicas = {each.name: now_us for each in self.replicas() if each is not node}
+                replicas = {each.name: now_us for each in self.replicas()}
                 return ElectionRecord(replicas, order, is_named=order is not None)
         if old is None:
             return ElectionRecord({})
@@ -95,8 +95,7 @@ class ClusterFailoverModel(FailoverModel):
 
     def _shutdown_order(self, old: SimDataNode | None) -> OperatorCommand | None:
         """Return the SHUTDOWN command of ``old``, if it was set to fail over on shutdown."""
-        shutdown = None if old is None else self.last_command(old.name, old.booted_us, "SHUTDOWN")
-        if old is None or shutdown is None:
+        if old is None or not (shutdown := self.last_command(old.name, old.booted_us, "SHUTDOWN")):
             return None
         settings = [each.upper().split() for each in self.run.scenario.directives(old.name)]
         settings += [list(each.words[2:]) for each in self.commands if each.node == old.name]

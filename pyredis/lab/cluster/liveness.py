@@ -43,7 +43,6 @@ from pyredis.cluster.model.slots import ALL, describe
 from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
@@ -85,8 +84,8 @@ class ClusterLiveness:
         self._world = run.world
         self._faults = faults
         self._nodes = cast("dict[str, SimClusterNode]", run.nodes)
-        self.healthy_since_us = -1  # since when all properties hold; -1 if they do not
-        self.last_healthy_since_us = -1  # like healthy_since_us, but not reset by the next fault
+        self.last_healthy_since_us = -1  # since when all properties held at the last check, or -1
+        self._is_healthy = False  # they did, and nothing has disturbed the cluster since then
         self._disturbed_us = 0  # the last fault or command
         self._checked_us = -1
         self._held_us: dict[str, int] = {}  # when each property was last true
@@ -106,7 +105,7 @@ class ClusterLiveness:
         """Return whether all liveness checks have passed since the last fault or operator
         command.
         """
-        return self.healthy_since_us >= 0 and self._faults.is_fault_free
+        return self._is_healthy and self._faults.is_fault_free
 
     def on_repaired(self, error: str) -> None:
         """Record the end of the operator's ``repair``; a nonempty ``error`` fails the run."""
@@ -115,7 +114,7 @@ class ClusterLiveness:
             self._run.checkers.fail("repair", error)
 
     def _disturb(self) -> None:
-        self._disturbed_us, self.healthy_since_us = self._world.now_us, -1
+        self._disturbed_us, self._is_healthy = self._world.now_us, False
 
     def _on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
         """Record the slots and nodes that an operator's command exempts from the liveness
@@ -154,7 +153,7 @@ class ClusterLiveness:
             node.booted_us > self._checked_us for node in nodes
         ):
             self._disturb()
-        elif self.healthy_since_us >= 0 and now_us < self._checked_us + _HEALTHY_PERIOD_US:
+        elif self._is_healthy and now_us < self._checked_us + _HEALTHY_PERIOD_US:
             return
         self._checked_us = now_us
         if self._disturbed_us == now_us or not (members := self._members()):
@@ -168,16 +167,16 @@ class ClusterLiveness:
         for kind, problem in problems.items():
             self._check_bound(kind, problem, survey)
         if any(problems.values()):
-            self.healthy_since_us = self.last_healthy_since_us = -1
-        elif self.healthy_since_us < 0:
-            self.healthy_since_us = self.last_healthy_since_us = now_us
+            self._is_healthy, self.last_healthy_since_us = False, -1
+        elif not self._is_healthy:
+            self._is_healthy, self.last_healthy_since_us = True, now_us
             self._unassigned &= survey.unclaimed
 
     def _check_bound(self, kind: str, problem: str, survey: _Survey) -> None:
         now_us, held_us = self._world.now_us, self._held_us.get(kind, -1)
         if not problem:
             self._run.checkers.checks_made[kind] += held_us < self._disturbed_us
-            self._held_us[kind] = now_us + (_HEALTHY_PERIOD_US if self.healthy_since_us >= 0 else 0)
+            self._held_us[kind] = now_us + (_HEALTHY_PERIOD_US if self._is_healthy else 0)
             return
         spent_us = now_us - max(held_us, self._disturbed_us)
         bound_us = (survey.bound_ms(kind) + _SLACK_MS) * US_PER_MS
@@ -186,7 +185,7 @@ class ClusterLiveness:
             self._run.checkers.fail(kind, f"{duration}: {problem}")
 
     def _members(self) -> dict[str, SimClusterNode]:
-        """Return the running nodes that belong to the cluster, by ID."""
+        """Return the nodes that belong to the cluster, by ID."""
         nodes = {node.cluster.myself.id: node for node in self._nodes.values() if node.knows_others}
 
         def has_joined(node_id: str) -> bool:
@@ -199,14 +198,13 @@ class ClusterLiveness:
         return {
             node_id: node
             for node_id, node in nodes.items()
-            if node.state is ProcessState.UP
-            and node_id not in self._forgotten
-            and has_joined(node_id)
+            if node_id not in self._forgotten and has_joined(node_id)
         }
 
     def _exempt_slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
         exempt, electable = self._unassigned, 0
+        alive = {node.cluster.myself.id for node in self._nodes.values()}
         for node in self._nodes.values():
             if node.cluster.myself.id in self._forgotten:
                 exempt |= node.cluster.myself.slots
@@ -215,11 +213,10 @@ class ClusterLiveness:
             lost = [voter for voter in voters if voter.id not in members]
             for voter in lost:
                 exempt |= voter.slots
-            has_majority = len(voters) - len(lost) >= majority(len(voters))
+            can_win = len(voters) - len(lost) >= majority(len(voters)) and _is_electable(node)
             primary = node.cluster.myself.primary
-            if primary is not None and primary in lost and has_majority and _is_electable(node):
-                is_alive = any(n.cluster.myself.id == primary.id for n in self._nodes.values())
-                electable |= 0 if is_alive else primary.slots
+            if primary is not None and primary.id not in alive and can_win:
+                electable |= primary.slots
         return exempt & ~electable
 
     def _has_mark(self, node: SimClusterNode, slot: int) -> bool:

@@ -1,0 +1,79 @@
+"""A cluster, for the tests of its checkers. See ``stubs.py``."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.slots import ALL, slot_of
+from pyredis.lab.cluster.checks import ClusterChecks
+from tests.lab.checks.stubs import Changes, Run, Stub, event
+
+SLOT = slot_of(b"ledger:w")
+SLOTS = {"a": 1 << SLOT, "b": 0b1111, "c": ALL & ~(1 << SLOT | 0b1111), "d": 0, "e": 0}
+
+
+class View(Stub):
+    """What the node ``name`` knows about the cluster."""
+
+    def __init__(self, name: str) -> None:
+        self.nodes = {each.upper(): KnownNode(each.upper(), each, 6379) for each in SLOTS}
+        for epoch, known in enumerate(self.nodes.values(), 1):
+            known.slots, known.config_epoch, known.shard_id = SLOTS[known.host], epoch, known.id
+            if not known.slots:
+                known.is_replica, known.primary, known.shard_id = True, self.nodes["A"], "A"
+        self.myself = self.nodes[name.upper()]
+        self.current_epoch, self.last_vote_epoch, self.is_ok = 5, 0, True
+        self.migrating: dict[int, Any] = {}
+        self.importing: dict[int, Any] = {}
+        self.election, self.data_age_ms = None, 0
+        self.server = Stub(silence_ms=lambda: self.data_age_ms)
+        self.settings = Stub(cluster_manual_failover_timeout=2500)
+
+    def voters(self) -> list[KnownNode]:
+        return [each for each in self.nodes.values() if each.is_voter]
+
+
+class Cluster(Run):
+    """The primaries a, b and c, and the replicas d and e of a. The node timeout is 2 s.
+
+    The ID of a node is its name in upper case. ``a.me`` is the record that a has of itself, and
+    ``b.sees.a`` the one that b has of a. The key of the client w is in the only slot of a.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(" ".join(SLOTS))
+        self.scenario.shards = [("a", "d", "e"), ("b",), ("c",)]
+        for node in self.nodes.values():
+            node.cluster = View(node.name)
+            node.me = node.cluster.myself
+            node.sees = Stub(**{each.host: each for each in node.cluster.nodes.values()})
+            node.vote, node.is_watched, node.knows_others = (0, None), False, True
+            node.clock, node.engine.monotonic_ms = Stub(monotonic_us=lambda: 7000), 7
+            vars(node.config).update(
+                cluster_node_timeout=2000,
+                cluster_replica_no_failover=False,
+                cluster_replica_validity_factor=10,
+                cluster_require_full_coverage=True,
+                repl_diskless_sync_delay=1,
+                repl_ping_replica_period=10,
+                repl_timeout=3,
+            )
+        self.d.follow(self.a)
+        self.e.follow(self.a)
+        self.copies = Stub(trails={}, of={})
+        self.checkers.loss_checker = Stub(copies=self.copies)
+        self.checks = ClusterChecks(self)
+        self.liveness = self.checks.liveness
+        for node in (self.d, self.e):
+            node.on_change(node)
+        self.checkers.checks_made["epoch"] = 0
+
+    def decide(self, node: Any, kind: type, **fields: Any) -> None:
+        node.decisions.append((self.world.now_us, event(kind, **fields)))
+        node.on_change(node)
+
+
+def agreed(name: str, attribute: str, value: Any) -> Changes:
+    """Return the changes that set an attribute of one node in the views of all."""
+    return {f"{viewer}.sees.{name}.{attribute}": value for viewer in SLOTS}
