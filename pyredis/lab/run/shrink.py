@@ -176,8 +176,11 @@ class Shrinker:
                     lambda mix, at=at: self._with_load(at, mix=tuple(mix)),  # type: ignore[misc]
                 )
             self._change_load(at, wait=None)
-            while self._change_load(at, interval_us=2 * self.scenario.loads[at].interval_us):
-                pass
+            interval_us = 2 * self.scenario.loads[at].interval_us
+            while interval_us < self.scenario.end_us:  # a failure may need no operation at all
+                if not self._change_load(at, interval_us=interval_us):
+                    break
+                interval_us *= 2
             load = self.scenario.loads[at]
             end_us = min(load.end_us, self.scenario.end_us)
             for share in (2, 3, 4):
