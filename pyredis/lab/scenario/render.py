@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import replace
+from typing import Final
 
 from pyredis.lab.clients.client import NEVER_US, TIMEOUT_US, Load
 from pyredis.lab.scenario.model import OPERATORS, Expectation, Scenario, Step
 from pyredis.lab.scenario.tokenizer import UNITS_US
 from pyredis.lab.world.world import US_PER_S
+
+_UNPRINTABLE: Final = re.compile("[\x00-\x1f\udc80-\udcff]")  # the latter: bytes that are no UTF-8
 
 
 def render(scenario: Scenario) -> str:
@@ -101,9 +104,11 @@ def show_condition(words: tuple[str, ...]) -> str:
 
 
 def _quoted(word: str) -> str:
-    if word and not re.search(r'[\s"#\\]|^->$', word) and word not in OPERATORS:
+    is_plain = not re.search(r'[\s"#\\]|^->$', word) and not _UNPRINTABLE.search(word)
+    if word and is_plain and word not in OPERATORS:
         return word
     escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    escaped = _UNPRINTABLE.sub(lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", escaped)
     return f'"{escaped}"'
 
 
