@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from pyredis.lab.world.network import (
@@ -255,3 +257,119 @@ def test_a_slow_route_delays_one_direction_until_it_is_healed() -> None:
     net.endpoint.send(b"!")
     net.run_ms(5)
     assert net.server.data == b"late!"
+
+
+# Exact times
+
+
+def exact() -> Net:
+    """Return a network whose delay is always 1 ms, and whose connections time out after 1000 s."""
+    net = Net()
+    net.network.settings.set(["delay", "1000", "1000"])
+    net.network.settings.set(["timeout", str(1000 * US_PER_S)])
+    return net
+
+
+def wait_ms(net: Net, has_happened: Callable[[], object]) -> float:
+    """Run until something has happened, and return how long that took."""
+    start_us = net.world.now_us
+    while not has_happened():
+        next_us = net.world.next_us()
+        assert next_us is not None, "it never happens"
+        net.world.run(next_us)
+    return (net.world.now_us - start_us) / US_PER_MS
+
+
+@pytest.mark.parametrize(
+    ("blocked_ms", "retry_ms"), [(0, 200), (200, 200), (201, 600), (601, 1400), (204_601, 324_600)]
+)
+def test_retransmissions_back_off_up_to_two_minutes(blocked_ms: int, retry_ms: int) -> None:
+    net = exact()
+    net.network.block("c", "s")
+    net.endpoint.send(b"x")
+    net.run_ms(blocked_ms)
+    net.network.block("c", "s")  # the fault does not begin again
+    net.network.heal()
+    assert net.endpoint.route.fault_free_us == (100 + 2 * blocked_ms) * US_PER_MS
+    assert blocked_ms + wait_ms(net, lambda: net.server.data) == retry_ms + 1
+
+
+def test_a_release_sends_at_once_and_a_new_block_has_its_own_timeout() -> None:
+    net = exact()
+    net.network.block("c", "s")
+    net.endpoint.send(b"x")
+    net.run_ms(5000)
+    net.network.release("c", "s")
+    assert wait_ms(net, lambda: net.server.data) == 1
+    net.network.block("c", "s")
+    net.endpoint.send(b"y")
+    assert wait_ms(net, lambda: not net.endpoint.open) == 1_000_000
+
+
+def test_data_waits_again_if_its_route_is_blocked_before_the_retransmission() -> None:
+    net = exact()
+    net.network.block("c", "s")
+    net.endpoint.send(b"x")
+    net.network.heal()
+    net.endpoint.close()
+    net.network.block("c", "s")
+    net.run_ms(300)
+    assert not net.server.data
+    net.network.heal()
+    assert wait_ms(net, lambda: net.server.events) == 301
+    assert (net.server.data, net.server.events) == (b"x", [CLOSED])
+
+
+def test_missing_acknowledgements_time_out_from_the_first_one() -> None:
+    net = exact()
+    for waited_ms in (5000, 7000):
+        net.network.heal()
+        net.network.block("s", "c")
+        for _ in range(2):
+            net.endpoint.send(b"x")
+            net.run_ms(waited_ms)
+    assert wait_ms(net, lambda: not net.endpoint.open) == 1_000_001 - 14_000
+
+
+@pytest.mark.parametrize("route", ["cs", "sc"])
+def test_seven_syns_are_sent(route: str) -> None:
+    net = exact()
+    net.network.block(*route)
+    endpoint = net.connect()
+    assert wait_ms(net, lambda: not endpoint.open) == 63_000
+
+
+@pytest.mark.parametrize(
+    ("off_ms", "route", "spent_ms", "reason"),
+    [
+        (200, "", 201, RESET),
+        (202, "", 601, RESET),
+        (2, "sc", 1_638_201, TIMED_OUT),
+        (2, "cs", 1_638_201, TIMED_OUT),
+    ],
+)
+def test_data_for_a_vanished_peer(off_ms: int, route: str, spent_ms: int, reason: str) -> None:
+    net = exact()
+    host = net.network.host("s")
+    host.powered = False
+    net.other.vanish()
+    net.endpoint.send(b"x")
+    net.network.block(route[:1], route[1:])
+    net.run_ms(off_ms)
+    host.powered = True
+    assert off_ms + wait_ms(net, lambda: not net.endpoint.open) == spent_ms
+    assert net.client.events[-1] == reason
+
+
+@pytest.mark.parametrize(("delay_us", "is_late"), [(50_000, False), (50_001, True)])
+def test_a_delay_of_more_than_50_ms_is_recorded(net: Net, delay_us: int, is_late: bool) -> None:
+    net.network.settings.set(["delay", str(delay_us), str(delay_us)])
+    net.endpoint.send(b"x")
+    assert net.endpoint.route.late_us == (net.world.now_us + delay_us) * is_late
+
+
+def test_a_new_address_resets_connections_and_keeps_the_name(net: Net) -> None:
+    host = net.network.host("s")
+    net.network.readdress("s")
+    assert [net.network.find(each) for each in ("10.0.0.1", "10.1.0.1", "s")] == [None, host, host]
+    assert net.client.events[-1] == RESET

@@ -1,0 +1,166 @@
+"""The summary of a story: what shares a line, what is left out, and how it is worded."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pyredis.lab.story.summary import explain, short_command, summarize
+from tests.lab.checks.stubs import MS, S
+
+
+def step(time_us: int, action: str, line: int = 0) -> dict[str, Any]:
+    return {"time": time_us, "type": "fault", "text": action, "action": action, "line": line}
+
+
+def decision(time_us: int, node: str, rule: str = "Elected", **numbers: Any) -> dict[str, Any]:
+    event = {"time": time_us, "type": "decision", "node": node, "text": f"{node} {rule}"}
+    return event | {"rule": rule, "numbers": numbers}
+
+
+def other(time_us: int, kind: str, text: str, node: str = "a") -> dict[str, Any]:
+    return {"time": time_us, "type": kind, "node": node, "text": text, "command": text}
+
+
+def story(*events: dict[str, Any], **parts: Any) -> Any:
+    usual = {"node": "", "major": True, "cause": None}
+    numbered = [usual | each | {"id": number} for number, each in enumerate(events)]
+    empty = {name: [] for name in ("outages", "losses", "unavailable", "states", "conditions")}
+    return {"events": numbered, "nodes": [{"name": "w", "type": "client"}]} | empty | parts
+
+
+def lines(story: Any, longest_us: int = 0) -> list[str]:
+    return [" ".join(line.split()) for line in summarize(story, 9, longest_us, 5 * S)[1:]]
+
+
+def happened(*events: dict[str, Any]) -> list[str]:
+    return [line.removeprefix("1.000 s ") for line in lines(story(*events))[:-2]]
+
+
+@pytest.mark.parametrize(
+    ("events", "expected"),
+    [
+        ([], ["no fault, and no change of role"]),
+        ([decision(0, "s"), step(S, "kill a")], ["kill a"]),
+        ([step(S, "kill a"), step(S, "kill b")], ["kill a", "kill b"]),
+        (
+            [step(S, "kill a", 7), step(2 * S, "kill b", 7)],
+            ["kill a, kill b (2 times in all, the last at 2.000 s)"],
+        ),
+        ([decision(S, "s"), decision(1100 * MS - 1, "t")], ["s Elected; so did t"]),
+        (
+            [decision(S, "s", epoch=1), decision(1100 * MS, "t", epoch=2)],
+            ["s Elected; so did t in epoch 2 (the last at 1.100 s)"],
+        ),
+        ([decision(S, "s", group="g"), decision(S, "t", group="h")], ["s Elected", "t Elected"]),
+        (
+            [step(0, "heal", 1), decision(S, "s"), step(S, "kill a"), decision(S, "t")],
+            ["0.000 s heal", "s Elected", "kill a", "t Elected"],
+        ),
+        (
+            [step(0, "heal", 1), decision(S, "s"), step(S, "heal", 1), decision(S, "t")],
+            ["0.000 s heal (2 times in all, the last at 1.000 s)", "s Elected; so did t"],
+        ),
+        (
+            [
+                step(0, "heal"),
+                decision(S, "s", "Tilt"),
+                step(S, "kill a"),
+                decision(S, "t", "Tilt"),
+            ],
+            ["0.000 s heal", "s and t Tilt", "kill a"],
+        ),
+        (
+            [other(S, "command", "SETSLOT 1 NODE"), other(S, "command", "SETSLOT 2 NODE", "b")],
+            ["operator to a and b: SETSLOT 1 NODE"],
+        ),
+        (
+            [other(S, "message", "waited 5 ms"), other(S, "message", "waited 1.5 s", "b")],
+            ["waited 5 ms; so did b"],
+        ),
+    ],
+)
+def test_similar_events_share_a_line(events: Any, expected: list[str]) -> None:
+    assert happened(*events) == expected
+
+
+RANKED = [
+    other(S, "message", "message"),
+    other(S, "process", "process"),
+    decision(S, "s", "ElectionWon"),
+    other(S, "violation", "violation"),
+]
+
+
+@pytest.mark.parametrize(("steps", "kept"), [(6, 4), (7, 3), (8, 2), (9, 1), (10, 1)])
+def test_ten_lines_have_the_most_important_events(steps: int, kept: int) -> None:
+    found = happened(*[step(S, "heal")] * steps, *RANKED)
+    more = [f"... and {steps - 6} more, which 'pyredis lab explain' lists"] * (steps > 6)
+    assert found == ["heal"] * (10 - kept) + [each["text"] for each in RANKED[-kept:]] + more
+
+
+def test_a_decision_outranks_an_earlier_message() -> None:
+    for late in (decision(S, "s"), other(S, "process", "s Elected")):
+        assert happened(*[step(S, "heal")] * 9, RANKED[0], late)[9] == "s Elected"
+
+
+def test_migrations_are_counted_in_keys() -> None:
+    assert short_command(["MIGRATE b 1 KEYS k"]) == "MIGRATE to b, with 1 key"
+    both = ["MIGRATE b 1 KEYS k", "MIGRATE b 1 KEYS m n"]
+    assert short_command(both) == "MIGRATE to b, for a total of 3 keys"
+
+
+def test_a_run_without_outages_names_a_step_that_came_too_late() -> None:
+    assert lines(story(step(5 * S - 1, "heal")))[-2] == "Outage: none"
+    assert lines(story(step(5 * S, "heal")), 7 * MS)[-2] == (
+        "Outage: none; the longest delay of a write was 7 ms; "
+        "the load ended at 5.000 s, before 'heal'"
+    )
+
+
+def outage(client: str, *lengths_ms: int) -> dict[str, Any]:
+    phases, end_us = [], 0
+    for name, length_ms in zip("pqrs", lengths_ms, strict=False):
+        start_us, end_us = end_us, end_us + length_ms * MS
+        phases.append({"name": name, "text": "text", "from": start_us, "until": end_us})
+    return {"client": client, "text": client, "from": 0, "until": end_us, "phases": phases}
+
+
+def test_the_longest_outages_of_three_clients_are_shown() -> None:
+    outages = [outage("w", 5), outage("w", 49, 0, 50, 901), outage("w", 6)]
+    outages += [outage("x", 1), outage("y", 3), outage("z", 2)]
+    assert lines(story(outages=outages))[1:-1] == [
+        "Outage: w; also 2 shorter outages, 11 ms in all",
+        "50 ms r: text",
+        "901 ms s: text",
+        "the rest p 49 ms",
+        *("Outage: y", "3 ms p: text", "Outage: z", "2 ms p: text"),
+        "Outage: shorter ones also for x",
+    ]
+
+
+def test_losses_and_unavailable_writes() -> None:
+    writes = [{"count": 2, "why": "first"}, {"count": 1, "why": "second"}]
+    losses = [{"count": 3, "cause": "cause", "writes": writes}]
+    unavailable = [{"count": 1, "where": "a"}, {"count": 4, "where": "b"}]
+    assert lines(story(losses=losses, unavailable=unavailable))[2:] == [
+        "Lost: 3 of 9 acknowledged writes; "
+        "no primary serves 5 of them, which are on a or elsewhere",
+        "3 cause (for 2 of them): first",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("time_us", "expected"),
+    [
+        (0, "no service for 0 ms; p: text"),
+        (2 * MS, "no service for 2 ms; q: text"),
+        (5 * MS, "not served yet"),
+        (6 * MS, "last served by a"),
+    ],
+)
+def test_a_moment_belongs_to_the_phase_that_begins_with_it(time_us: int, expected: str) -> None:
+    states = [{"time": 6 * MS, "node": "w", "set": {"server": "a"}}]
+    run = story(outages=[outage("v", 9), outage("w", 2, 3)], states=states)
+    assert list(explain(run, time_us))[1:] == [f"  w: client; {expected}"]
