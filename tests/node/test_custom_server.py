@@ -9,6 +9,9 @@ from __future__ import annotations
 import asyncio
 import random
 import sys
+from functools import partial
+
+import pytest
 
 from pyredis.base.interfaces.machine import Action, Connect, Connected, Event, Received, Send
 from pyredis.base.interfaces.system import SystemClock
@@ -112,3 +115,11 @@ def test_custom_server_runs_in_the_simulator() -> None:
     made.boot()
     world.run(US_PER_S)
     assert made.ask_now("REPLIES") == ANSWERS
+
+
+def test_an_override_changes_one_table_and_must_name_a_command() -> None:
+    changed = Table.of(connection, overrides={"ECHO": lambda usual: partial(usual, None)})
+    assert changed.entries["ECHO"].handler(b"text") == b"text"
+    assert Table.of(connection).entries["ECHO"].handler(None, b"text") == b"text"
+    with pytest.raises(KeyError):
+        Table.of(connection, overrides={"ECHO TWICE": lambda usual: usual})

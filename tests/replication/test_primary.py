@@ -165,6 +165,23 @@ def test_pings_advance_the_offset_and_newlines_do_not() -> None:
     group.wait_for_links()
 
 
+@pytest.mark.parametrize(
+    ("field", "text", "errors"),
+    [
+        ("?", "Full resync requested by replica", "0"),
+        ("other", "Replication ID mismatch (Replica asked for 'other'", "1"),
+        ("master_replid2", "Requested offset for second ID was 9, but I can reply up to -1", "1"),
+        ("master_replid", "for lack of backlog (Replica request was: 9).", "1"),
+        ("master_replid", "an offset that is greater than the master replication offset", "1"),
+    ],
+)
+def test_the_reason_for_a_full_sync_is_logged(field: str, text: str, errors: str) -> None:
+    primary = Group().add("primary")
+    primary.connect().send("PSYNC", primary.info().get(field, field), 9)
+    assert primary.logged(text)
+    assert primary.info("stats")["sync_partial_err"] == errors
+
+
 def test_invalid_request_from_a_replica_is_logged() -> None:
     primary = Group().add("primary")
     primary("SET", "a", "1")
