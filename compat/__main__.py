@@ -1,12 +1,9 @@
-"""``python -m compat``: compare pyredis with redis-server. The exit status is 1 on a bug.
+"""``python -m compat``: compare pyredis with Redis 8.8. The exit status is 1 on a bug.
 
 python -m compat --seconds 60 --seed 7     the corpus, then generated sequences for a minute
 python -m compat --commands 2000000        until that many commands have been compared
 python -m compat --wire                    also run every sequence on a pyredis process
-python -m compat --reference PATH          compare with another redis-server binary
-python -m compat --reference 7.4.7         compare with that version, installed by micromamba
 python -m compat --only ZADD --only ZRANGE generate only these commands
-python -m compat.commands                  compare COMMAND, DOCS and CONFIG entry by entry
 """
 
 from __future__ import annotations
@@ -21,7 +18,6 @@ from compat.differential.generate import Generator
 from compat.differential.judge import Difference, Judge
 from compat.differential.sequences import Step, corpus, text
 from compat.differential.shrink import shrink
-from compat.environments import redis_server
 from compat.replies import show
 from compat.servers import Follower, NoReplyError
 from pyredis.commands.table import command_table
@@ -50,7 +46,6 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--no-wire", action="store_true", help="use only the in-process engine")
     parser.add_argument("--only", action="append", default=[], help="a command; may be repeated")
     parser.add_argument("--skip", action="append", default=[], help="a group of commands")
-    parser.add_argument("--reference", default="redis-server", help="a program, or a version")
     parser.add_argument(
         "--failures", type=int, default=5, help="stop after this many bugs (default: 5)"
     )
@@ -69,14 +64,10 @@ class Run:
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         self.node: Follower | None = None
-        program = options.reference
-        if program.replace(".", "").isdigit():
-            program = redis_server(program)
-        self.reference = Follower.reference(program)
+        self.reference = Follower.reference()
         try:
             self.node = None if options.no_wire else Follower.node()
             self.judge = Judge(options.seed, [self.reference])
-            self.judge.leader.reference_version = self.reference.version
         except BaseException:
             self.close()
             raise
@@ -100,9 +91,8 @@ class Run:
                 for small in (False, True):
                     self.one(steps, small, f"corpus/{source}", wire=not options.no_wire)
             print(f"corpus: {self.sequences} runs, {self.judge.commands} commands")
-        version = self.reference.version
         entries = command_table().all(with_families=True)
-        generator = Generator(entries, options.only, options.skip, version)
+        generator = Generator(entries, options.only, options.skip)
         number = 0
         while not self.done():
             number += 1

@@ -78,7 +78,7 @@ def matrix() -> list[Command]:
     table = command_table()
     tables = table, cluster_table()
     here = {entry.spec.name for each in tables for entry in each.all(with_families=True)}
-    generator = Generator(table.all(with_families=True), version=(8, 8))
+    generator = Generator(table.all(with_families=True))
     compared = {name for group in generator.templates.values() for name, _ in group}
     compared |= {template.name for template in generator.blocking} | set(TRANSACTION)
     return [
@@ -114,8 +114,7 @@ def page() -> str:
         "",
         "The state of every command and subcommand of Redis, computed from the command table and",
         "the differential test. `make command-matrix` prints this page.",
-        "*Differs* is from 7.0.15, the reference, where the reason is a later version of Redis.",
-        "Commands of Sentinel and of Redis' bundled modules are not on the list.",
+        "*Differs* is from Redis 8.8. Commands of Sentinel and of bundled modules are not listed.",
         "",
         "| new in | done | differs | not yet |",
         "|---|---:|---:|---:|",

@@ -25,6 +25,8 @@ from pyredis import local
 ROOT: Final = Path(__file__).resolve().parent.parent
 INSTALL_S: Final = 900.0
 RUN_S: Final = 3600
+REFERENCE: Final = "8.8.0"
+"""The release of Redis that pyredis announces, and with which its replies are compared."""
 
 Outcomes = dict[str, tuple[str, str]]
 """Maps a test ID to its outcome (``passed``, ``failed`` or ``skipped``) and the reason."""
@@ -134,7 +136,7 @@ def pytest_outcomes(
     return {name: (outcome, reason) for name, outcome, reason in map(json.loads, lines)}
 
 
-def redis_server(version: str) -> str:
+def redis_server(version: str = REFERENCE) -> str:
     """Install conda-forge's redis-server of a version such as "7.4.7", and return its path.
 
     Raises subprocess.CalledProcessError, or FileNotFoundError without micromamba.
@@ -148,12 +150,16 @@ def conda_environment(name: str, packages: Sequence[str]) -> Path:
 
     Raises subprocess.CalledProcessError, or FileNotFoundError without micromamba.
     """
+    import fcntl  # Windows has none, and only imports this module
+
     folder = cache() / name
-    if not is_installed(folder, packages):
-        shutil.rmtree(folder, ignore_errors=True)
-        channel = "--override-channels", "--channel", "conda-forge"
-        run(["micromamba", "create", "--quiet", "--yes", "-p", str(folder), *channel, *packages])
-        mark_installed(folder, packages)
+    with (cache() / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # parallel tests may ask at the same time
+        if not is_installed(folder, packages):
+            shutil.rmtree(folder, ignore_errors=True)
+            create = "micromamba create --quiet --yes --override-channels --channel conda-forge"
+            run([*create.split(), "-p", str(folder), *packages])
+            mark_installed(folder, packages)
     return folder
 
 

@@ -15,9 +15,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from compat.environments import conda_environment, redis_server
-from compat.servers import Follower
+from compat.servers import Follower, Wire
 from compat.specs import plain
-from compat.wire import WireClient
 from pyredis.cluster.server.commands import command_table
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.table import BY_NAME
@@ -63,21 +62,61 @@ REASONS: Final = {
 
 LISTED: Final = frozenset(name for names in REASONS.values() for name in names.split(", "))
 
+MISSING_FIELDS: Final = frozenset(
+    """
+    omem-shared omem-unshared io-thread tot-net-in tot-net-out tot-cmds read-events
+    avg-pipeline-len-sum avg-pipeline-len-cnt
+
+    replica.fullsync.buffer clients.normal.shared clients.normal.unshared
+
+    active_clients used_memory_peak_time mem_replica_full_sync_buffer mem_clients_normal_shared
+    mem_clients_normal_unshared mem_cluster_slot_migration_output_buffer
+    mem_cluster_slot_migration_input_buffer mem_cluster_slot_migration_input_buffer_peak
+    rdb_saves_consecutive_failures expired_subkeys_active expired_keys_active
+    io_threaded_total_prefetch_batches io_threaded_total_prefetch_entries
+    eventloop_cycles_with_clients_processing total_client_processing_events avg_pipeline_length_sum
+    avg_pipeline_length_cnt avg_pipeline_length slowlog_commands_count slowlog_commands_time_ms_max
+    slowlog_commands_time_ms_sum Threads io_thread_0 Hotkeys Keysizes db0_distrib_strings_sizes
+    """.split()
+)
+"""The statistics that Redis 8 added to CLIENT LIST, MEMORY STATS and INFO, and pyredis lacks."""
+
+NOT_IN_REDIS: Final = {
+    "Redis 8.10": "cluster-bus-port-protected-mode",
+    "Redis, but hidden or retired": "aof-disable-auto-gc io-threads-do-reads",
+    "Valkey": """
+        availability-zone cluster-blacklist-ttl cluster-config-save-behavior
+        cluster-manual-failover-timeout commandlog-execution-slower-than
+        commandlog-large-reply-max-len commandlog-large-request-max-len commandlog-reply-larger-than
+        commandlog-request-larger-than commandlog-slow-execution-max-len import-mode log-format
+        log-timestamp-format primaryauth primaryuser tls-auto-reload-interval unixsocketgroup
+    """,
+    "pyredis": """
+        announced-version auto-failover-on-shutdown metrics-bind metrics-port rdb-version
+        startup-guard
+    """,
+}
+"""The directives that CONFIG GET * does not show in Redis 8.8, by where they come from."""
+
 
 def references() -> list[str]:
     """Return the paths of both servers, installing them if necessary."""
     valkey = conda_environment("valkey-server-9.1.0", ["valkey-server=9.1.0"])
-    return [redis_server("8.8.0"), str(valkey / "bin" / "valkey-server")]
+    return [redis_server(), str(valkey / "bin" / "valkey-server")]
 
 
-def missing(client: WireClient) -> set[str]:
+def missing(wire: Wire) -> set[str]:
     """Return the commands, options and directives that a server has and pyredis lacks."""
-    client("HELLO", 3)
+
+    def client(*words: str) -> Any:
+        return plain(wire.ask(*map(str.encode, words)))
+
+    client("HELLO", "3")
     entries = command_table().all(with_families=True)
     ours = {entry.name.lower(): set(_own_tokens(arguments(entry.spec))) for entry in entries}
     found = {name.decode().lower() for name in client("COMMAND", "LIST")} - ours.keys()
-    found |= {name.decode() for name, _ in client("CONFIG", "GET", "*")[1]} - BY_NAME.keys()
-    for command, docs in plain(client("COMMAND", "DOCS")).items():
+    found |= client("CONFIG", "GET", "*").keys() - BY_NAME.keys()
+    for command, docs in client("COMMAND", "DOCS").items():
         for name, each in {command.lower(): docs, **docs.get("subcommands", {})}.items():
             if name in ours and each.get("group") != b"module":
                 for token in set(_tokens(each.get("arguments", ()))) - ours[name] - {""}:
@@ -87,7 +126,7 @@ def missing(client: WireClient) -> set[str]:
         try:
             Config().set([("notify-keyspace-events", letter)])
         except ConfigError:
-            if client("CONFIG", "GET", "notify-keyspace-events")[1][0][1] == letter.encode():
+            if letter.encode() in client("CONFIG", "GET", "notify-keyspace-events").values():
                 found.add(f"event class {letter}")
     return found
 
@@ -110,9 +149,7 @@ def main() -> int:
     for program in references():
         server = Follower.reference(program)
         try:
-            client = WireClient(server.port)
-            found |= missing(client)
-            client.close()
+            found |= missing(server.control)
         finally:
             server.close()
     print(f"missing, with a reason: {len(found & LISTED)}")

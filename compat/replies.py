@@ -22,11 +22,10 @@ class Incomplete(Exception):
     """Raised when the buffer ends in the middle of a reply."""
 
 
-def parse(data: bytes, at: int = 0, aside: list[Any] | None = None) -> tuple[Any, int]:
+def parse(data: bytes, at: int = 0) -> tuple[Any, int]:
     """Parse the reply at offset ``at``; return it and the offset of the next one.
 
-    If ``aside`` is given, Pub/Sub messages inside an array are appended to it and do not count as
-    elements. Raises Incomplete.
+    Raises Incomplete.
     """
     end = data.find(b"\r\n", at)
     if end < 0:
@@ -56,10 +55,7 @@ def parse(data: bytes, at: int = 0, aside: list[Any] | None = None) -> tuple[Any
             return NULL_ARRAY, after
         items = []
         for _ in range(count * 2 if kind == "%" else count):
-            item, after = parse(data, after, aside)
-            while aside is not None and is_message(item):
-                aside.append(item)
-                item, after = parse(data, after, aside)
+            item, after = parse(data, after)
             items.append(item)
         return (items if kind == "*" else (kind, items)), after
     if sign == 0x5F:  # _

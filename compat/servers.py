@@ -13,18 +13,17 @@ from __future__ import annotations
 
 import random
 import re
-import shutil
 import time
 from pathlib import Path
 from typing import Any
 
-from compat.differential.differences import OLDEST, sent, serves
+from compat.differential.differences import sent, serves
 from compat.differential.evidence import claim
 from compat.differential.propagation import FeedTap, ReplicaTap
 from compat.differential.recipes import inside
 from compat.differential.sequences import CLIENTS_MAX
 from compat.differential.undefined import is_defined
-from compat.environments import new_server
+from compat.environments import new_server, redis_server
 from compat.replies import Incomplete, parse
 from pyredis import local
 from pyredis.base.interfaces.machine import Address
@@ -83,7 +82,6 @@ class Leader:
         self.engine.host = _VirtualSleepHost(self.clock)
         self.tap = FeedTap()
         self.is_dirty = False  # the last sequence may have left scripts, users or settings
-        self.reference_version = OLDEST
         self.contradictions: list[tuple[list[bytes], Any]] = []  # replies that contradict the data
         self.connect()
 
@@ -117,7 +115,7 @@ class Leader:
         """Run commands as one batch and return the encoded reply of each.
 
         If the client blocks, the remaining commands are not run. Commands whose effect is undefined
-        or differs in the reference's version are replaced by PING in ``commands``.
+        or known to differ are replaced by PING in ``commands``.
         """
         engine = self.engine
         engine.begin_batch()
@@ -126,7 +124,7 @@ class Leader:
         for at, argv in enumerate(commands):
             db, queued = session.db, session.multi is not None
             gone = bool(db.expires) and min(db.expires.values()) <= self.clock.time_ms
-            fit = _is_comparable(argv, db.data, gone, queued, self.reference_version)
+            fit = _is_comparable(argv, db.data, gone, queued)
             if not fit or (db.waiting and serves(argv, db.waiting)):
                 commands[at] = argv = [b"PING"]
             check = None if queued else claim(argv, db, engine.config, not self.is_dirty)
@@ -171,18 +169,13 @@ class Leader:
         return [ks.dirty, ks.hits, ks.misses, ks.expired]
 
 
-def _is_comparable(
-    argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool, version: tuple[int, int]
-) -> bool:
+def _is_comparable(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool) -> bool:
     """Return whether a request, with any commands its script calls, is defined on both servers."""
     called, _several = inside(argv)
     return (
         is_defined(argv, data, gone, queued)
-        and sent(argv, data, queued, version)
-        and all(
-            is_defined(each, data, gone, True) and sent(each, data, True, version)
-            for each in called
-        )
+        and sent(argv, data, queued)
+        and all(is_defined(each, data, gone, True) and sent(each, data, True) for each in called)
     )
 
 
@@ -191,7 +184,6 @@ class Wire(Connection):
 
     def __init__(self, port: int) -> None:
         super().__init__(Target(port=port), REPLY_TIMEOUT_S)
-        self.aside: list[Any] = []
         self.id = self.ask(b"CLIENT", b"ID")
 
     def send_argv(self, argv: list[bytes]) -> None:
@@ -230,18 +222,14 @@ class Wire(Connection):
         return False
 
     def value(self) -> Any:
-        """Read the next reply. A push that Redis 7.0 nests inside a reply is returned after it."""
-        if self.aside:
-            return self.aside.pop(0)
+        """Read the next reply."""
         while True:
             try:
-                aside: list[Any] = []
-                reply, at = parse(self.buffer, 0, aside)
+                reply, at = parse(self.buffer)
             except Incomplete:
                 self.fill()
             else:
                 self.buffer = self.buffer[at:]
-                self.aside += aside
                 return reply
 
     def ask(self, *argv: bytes) -> Any:
@@ -267,7 +255,6 @@ class Follower:
     def __init__(self, name: str, program: local.Program, ours: bool) -> None:
         self.name = name
         self.ours = ours
-        self.version: tuple[int, int]
         options = "--enable-debug-command yes --repl-diskless-sync-delay 0 --repl-timeout 1000000"
         self.server = new_server(program, *options.split())
         self.port = self.server.port
@@ -278,25 +265,16 @@ class Follower:
         try:
             self.server.start()
             self.connect()
-            self.version = self._read_version()
             self.control.ask(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
             self.stream = ReplicaTap(self.port)
         except BaseException:  # a signal, too
             self.close()
             raise
 
-    def _read_version(self) -> tuple[int, int]:
-        """Return (major, minor) of ``redis_version``; a fork reports the one it is based on."""
-        version = parse_info(self.control.ask(b"INFO", b"SERVER"))["redis_version"]
-        major, minor, *_ = version.split(".")
-        return int(major), int(minor)
-
     @classmethod
-    def reference(cls, program: str = "redis-server") -> Follower:
-        """Start a real redis-server. Raises FileNotFoundError if it is not installed."""
-        path = shutil.which(program)
-        if path is None:
-            raise FileNotFoundError(f"{program} is not installed")
+    def reference(cls, program: str = "") -> Follower:
+        """Start a real server: by default the reference, which is installed if necessary."""
+        path = program or redis_server()
         return cls(Path(path).name, (path,), ours=False)
 
     @classmethod

@@ -4,8 +4,8 @@
 finish within four minutes on two cores. A test is slow if
 
 - it is marked ``slow``, because it takes more than about a second;
-- it needs another program, declared by ``needs("redis-cli")`` or by using the ``redis_server``
-  fixture, directly or through another fixture;
+- it needs another program, declared by ``needs("redis-cli")`` or by using the ``redis_server`` or
+  ``reference_server`` fixture, directly or through another fixture;
 - it is a case of a parametrized test marked ``sample(n)`` and not one of the n sampled cases.
 """
 
@@ -23,9 +23,12 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
+from compat import environments
 from pyredis.base.compiling import is_compiled
 from pyredis.lab.simulator import reduced_gc
 from tests.support import ROOT, EngineClient, Node, RealRedis, Twin, new_client
+
+_SERVERS = {"redis_server", "reference_server"}
 
 # Test machines vary in speed and load, so no Hypothesis example fails for being slow.
 settings.register_profile("patient", deadline=None)
@@ -79,7 +82,7 @@ def _freeze_survivors() -> Iterator[None]:
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     sampled: defaultdict[tuple[str, int], list[pytest.Function]] = defaultdict(list)
     for item in items:
-        if item.get_closest_marker("needs") or "redis_server" in item.fixturenames:
+        if item.get_closest_marker("needs") or not _SERVERS.isdisjoint(item.fixturenames):
             item.add_marker("slow")
         elif sample := item.get_closest_marker("sample"):
             sampled[item.nodeid.partition("[")[0], sample.args[0]].append(item)
@@ -111,14 +114,34 @@ def client() -> EngineClient:
 
 @pytest.fixture(scope="session")
 def redis_server() -> str:
-    """The path of redis-server. Every fixture that starts it must depend on this one."""
+    """The path of the system's redis-server, for files and replication.
+
+    Every fixture that starts it must depend on this one.
+    """
     return _require("redis-server")
 
 
 @pytest.fixture(scope="session")
-def real_redis(redis_server: str) -> Iterator[RealRedis]:
-    """A redis-server shared by the whole run."""
+def system_redis(redis_server: str) -> Iterator[RealRedis]:
+    """A process of the system's redis-server, shared by the whole run."""
     server = RealRedis()
+    yield server
+    server.close()
+
+
+@pytest.fixture(scope="session")
+def reference_server() -> str:
+    """The path of the release of redis-server with which replies are compared."""
+    try:
+        return environments.redis_server()
+    except (FileNotFoundError, ImportError):
+        pytest.skip(f"installing Redis {environments.REFERENCE} needs micromamba, on Unix")
+
+
+@pytest.fixture(scope="session")
+def real_redis(reference_server: str) -> Iterator[RealRedis]:
+    """A process of the reference, shared by the whole run."""
+    server = RealRedis(program=reference_server)
     yield server
     server.close()
 
@@ -132,7 +155,7 @@ def twin(real_redis: RealRedis) -> Iterator[Twin]:
         real("CLIENT", "KILL", "TYPE", kind)
     real("FLUSHALL")
     real("CONFIG", "RESETSTAT")
-    yield Twin(real, new_client(announced_version="7.2"))
+    yield Twin(real, new_client())
     real.close()
 
 

@@ -1,6 +1,6 @@
 """The CPU time and network traffic of each hash slot, for CLUSTER SLOT-STATS.
 
-They are measured only with ``cluster-slot-stats-enabled yes``, since the measuring slows down every
+They are measured only with ``cluster-slot-stats-enabled``, since the measuring slows down every
 command (see ``pyredis/engine/calls.py``).
 """
 
@@ -31,18 +31,20 @@ class SlotUsage:
 
     def metrics(self) -> dict[bytes, Callable[[int], int]]:
         """Return the metrics that are measured: for each name, a function of the slot."""
-        if not self._engine.config.cluster_slot_stats_enabled:
-            return {}
-        return {
-            b"cpu-usec": lambda slot: self._spent_ns[slot] // 1000,
-            b"network-bytes-in": self._bytes_in.__getitem__,
-            b"network-bytes-out": self._bytes_out.__getitem__,
-        }
+        enabled = self._engine.config.cluster_slot_stats_enabled
+        metrics: dict[bytes, Callable[[int], int]] = {}
+        if "cpu" in enabled:
+            metrics[b"cpu-usec"] = lambda slot: self._spent_ns[slot] // 1000
+        if "net" in enabled:
+            metrics[b"network-bytes-in"] = self._bytes_in.__getitem__
+            metrics[b"network-bytes-out"] = self._bytes_out.__getitem__
+        return metrics
 
     def _apply_setting(self) -> None:
         for totals in (self._spent_ns, self._bytes_in, self._bytes_out):
             totals.clear()
-        self._engine.observe_calls(self._record, self._engine.config.cluster_slot_stats_enabled)
+        enabled = self._engine.config.cluster_slot_stats_enabled
+        self._engine.observe_calls(self._record, bool(enabled))
 
     def _record(self, call: Call) -> None:
         if keys := call.entry.keys(call.argv):

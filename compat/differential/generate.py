@@ -23,8 +23,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from random import Random
 from typing import Final
 
-from compat.differential import vectorsets
-from compat.differential.differences import OLDEST, Version
 from compat.differential.recipes import SETUP_COMMANDS, Recipe, all_recipes
 from compat.differential.sequences import CLIENTS_MAX, Argv, Step
 from compat.differential.undefined import RANDOM_WRITES
@@ -56,13 +54,11 @@ from compat.differential.values import (
 )
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.protocol.specs.registry import Entry
-from pyredis.protocol.specs.releases import VALKEY_ONLY
+from pyredis.protocol.specs.releases import NEWEST, VALKEY_ONLY
 from pyredis.protocol.specs.synopsis import Argument, arguments
 
 Maker = Callable[[Random, Argv], None]
 
-_ARGUMENT_VERSIONS: Final = {("HSCAN", "NOVALUES"): "7.4.0"}
-"""The versions of arguments that the history of their command does not mention."""
 _POOLS: Final[dict[str, Mapping[str, Sequence[bytes]]]] = {
     "stream": OF_STREAMS,
     "geo": OF_GEO,
@@ -95,19 +91,13 @@ _TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 class Generator:
     """Generates random sequences of the commands in a command table.
 
-    Commands and arguments newer than ``version``, that of the reference server, are omitted.
+    Commands and arguments that the reference does not have are omitted.
     """
 
     def __init__(
-        self,
-        entries: Iterable[Entry],
-        only: Sequence[str] = (),
-        skip: Sequence[str] = (),
-        version: Version = OLDEST,
+        self, entries: Iterable[Entry], only: Sequence[str] = (), skip: Sequence[str] = ()
     ) -> None:
-        self.version = version
         banned = _BANNED.split()
-        skip = skip if version >= vectorsets.SINCE else [*skip, "vectorset"]
         self.weights = dict.fromkeys(_CREATORS.split(), 6.0) | _LOW_WEIGHTS
         self.near: list[bytes] = []  # keys of the focus groups, also used by generic commands
         self.has_users = False
@@ -122,17 +112,13 @@ class Generator:
                 continue
             if parent == "CLIENT" and spec.name not in _CLIENT_ALLOWED:
                 continue
-            if _newer(spec.since, version) or spec.group in (
-                *skip,
-                "vectorset",
-                *_WITHOUT_REFERENCE,
-            ):  # see vectorsets.py
+            if spec.group in (*skip, "vectorset", *_WITHOUT_REFERENCE):  # see vectorsets.py
                 continue
-            if spec.name in VALKEY_ONLY:
+            if spec.name in VALKEY_ONLY or not NEWEST.has(spec.since):
                 continue
             if spec.name.split(" ")[-1] in _RARE:
                 self.weights[spec.name] = 0.1
-            template = Template(entry, self.near, version)
+            template = Template(entry, self.near)
             if "blocking" in spec.flags:
                 self.blocking.append(template)
             if "blocking" not in spec.flags or "readonly" in spec.flags or "GROUP" in spec.name:
@@ -203,7 +189,7 @@ class Generator:
         if "stream" in focus and rng.random() < 0.7:
             steps.append(Step(0, [MAKE_GROUP]))
             steps.append(Step(0, [MAKE_CONSUMER]))
-            if self.version >= (8, 8) and rng.random() < 0.5:  # entries for XNACK to release
+            if rng.random() < 0.5:  # entries for XNACK to release
                 steps += [Step(0, [[*argv]]) for argv in MAKE_PENDING]
         steps += [
             Step(0, [[*SETUP_COMMANDS[group]]])
@@ -258,42 +244,20 @@ class Generator:
                 ]
             ]
         if draw > 0.97 and self.blocking and (in_multi[client] or clients > 1 or draw > 0.997):
-            argv = rng.choice(self.blocking).draw(rng)
-            return [argv if in_multi[client] else _with_one_key(argv)]
+            return [rng.choice(self.blocking).draw(rng)]
         template = rng.choices(templates, cum_weights=sums)[0]
         argv = template.draw(rng)
-        if template.blocks and not in_multi[client]:
-            argv = _with_one_key(argv)
-            if clients == 1 and b"BLOCK" in argv and rng.random() < 0.9:
-                at = argv.index(b"BLOCK")
-                del argv[at : at + 2]
-        if clients > 1 and template.name == "XADD" and len(argv) > 1:
-            # 7.0 wakes readers even if the entry itself is trimmed away.
-            return [[*argv[:2], rng.choice(RISING), b"a", rng.choice(WORDS)]]
+        is_alone = clients == 1 and not in_multi[client]
+        if template.blocks and is_alone and b"BLOCK" in argv and rng.random() < 0.9:
+            at = argv.index(b"BLOCK")
+            del argv[at : at + 2]
         if template.has_random_writes and argv:
             return [argv, [b"DEL", *argv[1:2]]]
         return [argv]
 
 
-def _newer(since: str, version: Version) -> bool:
-    """Return whether a feature introduced in ``since`` is newer than ``version``."""
-    return bool(since) and tuple(map(int, since.split(".")[:2])) > version
-
-
-def _with_one_key(argv: Argv) -> Argv:
-    """Reduce a blocking command to one key, because versions differ on which key is served.
-
-    7.2 serves the first of the keys, 7.0 the newest.
-    """
-    word = argv[0].upper()
-    if word in (b"BLPOP", b"BRPOP", b"BZPOPMIN", b"BZPOPMAX"):
-        return [argv[0], *argv[1:2], *argv[-1:]] if len(argv) > 2 else argv
-    if word in (b"BLMPOP", b"BZMPOP") and len(argv) > 3 and argv[2].isdigit():
-        return [*argv[:2], b"1", argv[3], *argv[3 + min(int(argv[2]), 9) :]]
-    if b"STREAMS" in argv and len(argv) - argv.index(b"STREAMS") == 5:
-        at = argv.index(b"STREAMS")
-        return [*argv[: at + 2], argv[at + 3]]
-    return argv
+def _is_newer(argument: Argument) -> bool:
+    return bool(argument.since) and not NEWEST.has(argument.since)
 
 
 def _types_of_group(group: str) -> Sequence[str]:
@@ -316,9 +280,8 @@ def _expire_soon(rng: Random, key: bytes) -> Argv:
 class Template:
     """A generator of random requests for one command, derived from its synopsis."""
 
-    def __init__(self, entry: Entry, focus_keys: list[bytes], version: Version) -> None:
+    def __init__(self, entry: Entry, focus_keys: list[bytes]) -> None:
         spec = entry.spec
-        self.version = version
         self.focus_keys = focus_keys
         self.words = spec.name.encode().split(b" ")
         self.small = [word.lower() for word in self.words]
@@ -329,7 +292,7 @@ class Template:
         self.makers: list[tuple[Maker, bool]] = [
             (self._maker(argument), argument.optional)
             for argument in arguments(spec)
-            if not self._is_newer(argument)
+            if not _is_newer(argument)
         ]
         self.is_range = self.name in ("ZRANGE", "ZRANGESTORE")
 
@@ -396,10 +359,6 @@ class Template:
             return _sometimes(once, 0.35 if argument.type != "pure-token" else 0.3)
         return once
 
-    def _is_newer(self, argument: Argument) -> bool:
-        since = argument.since or _ARGUMENT_VERSIONS.get((self.name, argument.token or ""), "")
-        return _newer(since, self.version)
-
     def _counted(self, key: Maker) -> Maker:
         def make(rng: Random, argv: Argv) -> None:
             count = rng.choice((1, 1, 2, 2, 3))
@@ -413,7 +372,7 @@ class Template:
     def _once(self, argument: Argument) -> Maker:
         if argument.type == "oneof":
             return _choice(
-                [self._maker(child) for child in argument.children if not self._is_newer(child)]
+                [self._maker(child) for child in argument.children if not _is_newer(child)]
             )
         if argument.type == "block" and argument.token == "STREAMS":
             return _streams(self._key(), (*IDS, b"$", b">", b">", b">", b"0", b"0"))
@@ -423,7 +382,7 @@ class Template:
             return self._counted(self._once(argument.children[1]))
         if argument.type == "block":
             return _block(
-                [self._maker(child) for child in argument.children if not self._is_newer(child)]
+                [self._maker(child) for child in argument.children if not _is_newer(child)]
             )
         if argument.type == "pure-token":
             return _token(argument.token.encode() if argument.token else b"")
@@ -453,7 +412,7 @@ class Template:
         if name in special:
             if self.name == "XADD" and name == "id":
                 return _one_of_two(RISING, IDS)
-            if name in ("id", "stream-id") and self.version >= (8, 0):
+            if name in ("id", "stream-id"):
                 return _one_of_two(EXISTING_IDS, IDS)
             return _one_of(special[name])
         if argument.type == "pattern" or name == "pattern":

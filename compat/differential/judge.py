@@ -24,7 +24,7 @@ from typing import Any, Final
 from compat.differential import differences, propagation, undefined, vectorsets
 from compat.differential.recipes import CLEANUP, CLEANUP_WIRE, DEFAULTS, inside, survives_flush
 from compat.differential.sequences import CLIENTS_MAX, Argv, Step
-from compat.replies import is_error, is_message, parse_all
+from compat.replies import is_error, parse_all
 from compat.servers import (
     END_CHANNEL,
     INFO,
@@ -103,7 +103,6 @@ class Judge:
         self.leader = Leader(seed)
         self.followers = followers
         self.waiting: list[Argv] = [[] for _ in range(CLIENTS_MAX)]  # the blocking command
-        self.waited = False  # a client blocked during this sequence
         self.queues: list[list[Argv]] = [[] for _ in range(CLIENTS_MAX)]
         self.explained: Counter[str] = Counter()
         self.commands = 0
@@ -173,12 +172,9 @@ class Judge:
         """Set the limits and empty the databases. Return each server's initial statistics."""
         for queue in self.queues:
             queue.clear()
-        self.waited = False
         self.waiting = [[b"?"] for _ in self.waiting]
         self.leader.follow_time()
-        is_recent = all(each.ours or each.version >= (8, 8) for each in self.followers)
-        events = "KEAmnocSTIV" if is_recent else "KEAmn"
-        settings = [*limits.items(), ("notify-keyspace-events", events)]
+        settings = [*limits.items(), ("notify-keyspace-events", "KEAmnocSTIV")]
         if limits is not self.limits:
             self.limits = limits
             self.leader.engine.config.set(settings)
@@ -203,6 +199,9 @@ class Judge:
         session = leader.clients[client]
         part: list[Argv] = []
         for step in steps:
+            if part and differences.is_login(step.commands[0]):
+                self._run_client(client, part)
+                part = []
             if session.blocked is not None or session.closing:
                 return
             part += step.commands
@@ -225,7 +224,6 @@ class Judge:
         self.commands += len(commands)
         blocked = session.blocked is not None
         if blocked:
-            self.waited = True
             self.waiting[client] = commands[-1]
         others = [
             (number, other, chunk)
@@ -281,8 +279,6 @@ class Judge:
                 except NoReplyError as silence:
                     raise Difference(follower.name, client, argv, f"(no {silence})", got) from None
             if seen != replies and len(seen) > 1:
-                if not follower.ours and is_message(seen[0]) and not is_message(replies[0]):
-                    self.explained[differences.MESSAGES_LAST.title] += 1
                 seen = undefined.in_order(argv, seen)
                 replies = undefined.in_order(argv, replies)
             for expected, got in zip(seen, replies, strict=True):
@@ -331,8 +327,8 @@ class Judge:
             one, other = (_without_script(called[0], each) for each in (expected, got))
             if undefined.same(called[0], one, other):
                 return
-            row = differences.explain(called[0], one, other, follower.version)
-        row = row or differences.explain(argv, expected, got, follower.version)
+            row = differences.explain(called[0], one, other)
+        row = row or differences.explain(argv, expected, got)
         if follower.ours:
             row = None
         if row is None:
@@ -430,15 +426,7 @@ class Judge:
         steps: list[Step],
     ) -> None:
         """Compare the commands that the servers have propagated to their replicas."""
-        allowed = _allowed(steps)
-        found = propagation.difference(expected, got, allowed.at(follower.version))
-        if found is None and len(expected) != len(got) and not follower.ours:
-            row = (
-                differences.GROUP_POSITION_PROPAGATED
-                if allowed.groups
-                else differences.POPS_PROPAGATED
-            )
-            self.explained[row.title] += 1
+        found = propagation.difference(expected, got, b"SPOP" in _words(steps))
         if found is not None:
             one, other = found
             argv = (other or one or got[0]).argv
@@ -452,8 +440,6 @@ class Judge:
         got = [_event(message) for message in events]
         if not follower.ours:
             got = [event for event in got if _kind(event) not in vectorsets.EVENTS]
-        if self.waited and follower.version < differences.SERVED_CHANGES.before:
-            expected, got = ([e for e in each if b"keymiss" not in e] for each in (expected, got))
         if undefined.same_events(expected, got):
             return
         for one, other in zip(expected, got, strict=False):
@@ -469,20 +455,11 @@ class Judge:
         got_to: list[int],
         steps: list[Step],
     ) -> None:
-        words = _words(steps)
         hits = all(undefined.hits_counted(argv) for step in steps for argv in step.commands)
         counts = zip(STATISTICS, expected_from, expected_to, got_from, got_to, strict=True)
         for name, start, end, our_start, our_end in counts:
             expected, got = end - start, our_end - our_start
-            old = follower.version < differences.SERVED_CHANGES.before
-            if old and name.startswith("rdb_changes") and b"XREADGROUP" in words:
-                continue  # 7.0 counts reading a consumer's pending entries as a change
-            restores = not words.isdisjoint((b"RESTORE", b"RESTORE-ASKING"))
-            if name == "expired_keys" and restores and expected < got and follower.version < (8, 8):
-                continue  # 8.8 also counts a key that is restored with a time in the past
-            if expected < got and self.waited and old and name != "expired_keys":
-                self.explained[differences.SERVED_CHANGES.title] += 1
-            elif expected != got and (hits or "hits" not in name):
+            if expected != got and (hits or "hits" not in name):
                 raise Difference(follower.name, 0, [name.encode()], expected, got, "statistics")
 
     def _dump(self) -> list[Argv]:
@@ -524,13 +501,6 @@ def _words(steps: list[Step]) -> set[bytes]:
     sent = [argv for step in steps for argv in step.commands]
     called = [each for argv in sent for each in inside(argv)[0]]
     return {argv[0].upper() for argv in sent + called if argv}
-
-
-def _allowed(steps: list[Step]) -> propagation.Allowed:
-    words = _words(steps)
-    pops = b"SPOP" in words
-    lazily = pops or not words.isdisjoint((b"RESTORE", b"RESTORE-ASKING", b"GETDEL"))
-    return propagation.Allowed(pops, lazily, b"XREADGROUP" in words)
 
 
 def _without_script(argv: Argv, reply: Any) -> Any:

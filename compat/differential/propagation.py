@@ -6,7 +6,7 @@ and reads the replication stream. The leader's commands come from a feed (see
 and each command is stored with its database. MULTI and EXEC have no database. PING is ignored.
 
 The arguments must be equal, with three exceptions: timestamps may differ slightly, random members
-may differ, and ``Allowed`` lists the differences between Redis versions.
+may differ, and pyredis sends the form of a command that the oldest replica understands.
 """
 
 from __future__ import annotations
@@ -92,117 +92,40 @@ class ReplicaTap(Connection):
                 found.append(propagated(self._db, argv))
 
 
-class Allowed(NamedTuple):
-    """The differences tolerated between two replication streams of one sequence."""
-
-    chance: bool = False
-    """Members were chosen at random: SREMs of the same key are compared by number only."""
-    lazily: bool = False
-    """Something may have been deleted: 7.0 and 8.0 have DEL in cases where 7.2 has UNLINK."""
-    groups: bool = False
-    """A group was read: 7.4 also propagates its last id and the number of entries read."""
-
-    bare: bool = False
-    """7.0 propagates a SET without its GET and its condition, and its time only once."""
-    keeps_ttl: bool = False
-    """8.0 propagates each HINCRBYFLOAT as HSETEX. We send the HSET that older replicas know, unless
-    the field has a TTL."""
-
-    outcomes: bool = False
-    """8.x propagates conditions and the client's order of options. We send the outcome, in the form
-    that the oldest replica with the command understands."""
-    consumers: bool = False
-    """8.8 propagates a consumer that XREADGROUP creates without a delivery; earlier versions do so
-    only with NOACK."""
-
-    def at(self, version: tuple[int, int]) -> Allowed:
-        """Return the differences tolerated for a reference server of the given version."""
-        lazily = self.lazily if version < (7, 2) else version >= (8, 0)
-        groups = self.groups and version < (7, 4)
-        return self._replace(
-            lazily=lazily,
-            groups=groups,
-            bare=version < (7, 2),
-            keeps_ttl=version >= (8, 0),
-            outcomes=version >= (8, 0),
-            consumers=self.groups and version < (8, 8),
-        )
-
-
 def difference(
-    expected: list[Propagated], got: list[Propagated], allowed: Allowed
+    expected: list[Propagated], got: list[Propagated], has_pops: bool = False
 ) -> tuple[Propagated | None, Propagated | None] | None:
     """Return the first pair of commands that differ, or None if the streams are equivalent.
 
-    An element of the pair is None if its stream has ended.
+    An element of the pair is None if its stream has ended. With ``has_pops``, members were chosen
+    at random, so those of SREM are compared by their number only.
     """
     if expected == got:
         return None
-    if allowed.chance:
-        expected, got = _merged(expected), _merged(got)
-    if allowed.lazily:
-        expected, got = _with_del(expected), _with_del(got)
-    if allowed.bare:
-        expected, got = _bare(expected), _bare(got)
-    if allowed.outcomes:
-        expected, got = ([*map(_outcome, stream)] for stream in (expected, got))
-    if allowed.consumers:
-        expected, got = _without_new_consumers(expected), _without_new_consumers(got)
-    if allowed.groups:
-        expected, got = _without_group_position(expected), _without_group_position(got)
-    for one, other in zip_longest(expected, got):
-        if allowed.keeps_ttl and one is not None and _as_hset(one) == other:
-            continue
-        if one != other and (one is None or other is None or not _equivalent(one, other)):
+    if has_pops:
+        expected, got = ([*map(_counted, stream)] for stream in (expected, got))
+    for one, other in zip_longest(map(_outcome, expected), map(_outcome, got)):
+        if one is None or other is None:
+            return one, other
+        if _as_hset(one) != other and not _equivalent(one, other):
             return one, other
     return None
 
 
-def _unframed(stream: list[Propagated]) -> list[Propagated]:
-    return [each for each in stream if each.db != NO_DATABASE]
-
-
-def _merged(stream: list[Propagated]) -> list[Propagated]:
-    """Drop MULTI and EXEC, and reduce consecutive SREMs of a key to one with a member count.
-
-    Redis 7.0 propagates SPOP as one SREM per member, later versions as one per 1024 members.
-    """
-    found: list[Propagated] = []
-    for each in _unframed(stream):
-        if each.argv[0].upper() == b"SREM":
-            count = len(each.argv) - 2
-            before = found[-1] if found else None
-            if before is not None and before.db == each.db and before.argv[:2] == each.argv[:2]:
-                count += int(found.pop().argv[2])
-            each = Propagated(each.db, [b"SREM", each.argv[1], b"%d" % count])
-        found.append(each)
-    return found
-
-
-def _with_del(stream: list[Propagated]) -> list[Propagated]:
-    return [
-        Propagated(each.db, [b"DEL", *each.argv[1:]]) if each.argv[0] == b"UNLINK" else each
-        for each in stream
-    ]
-
-
-def _bare(stream: list[Propagated]) -> list[Propagated]:
-    """Remove the GET, NX and XX options from each SET, keeping its value and expiration."""
-    asked = (b"GET", b"NX", b"XX")
-    return [
-        Propagated(
-            each.db,
-            each.argv[:3] + [arg for arg in each.argv[3:] if arg.upper() not in asked][-2:],
-        )
-        if each.argv[0].upper() == b"SET"
-        else each
-        for each in stream
-    ]
+def _counted(each: Propagated) -> Propagated:
+    if each.argv[0].upper() != b"SREM":
+        return each
+    return Propagated(each.db, [b"SREM", each.argv[1], b"%d" % (len(each.argv) - 2)])
 
 
 def _outcome(each: Propagated) -> Propagated:
-    """Remove the conditions from a command, and put its other options into a fixed order."""
+    """Remove the conditions from a command, and put its other options into a fixed order.
+
+    Redis propagates the conditions and the client's order of options; pyredis sends the outcome.
+    """
     word, argv = each.argv[0].upper(), each.argv
+    if argv[0] == b"UNLINK":  # Redis has DEL for some values that are freed lazily
+        return Propagated(each.db, [b"DEL", *argv[1:]])
     if word == b"DELEX":
         return Propagated(each.db, [b"DEL", argv[1]])
     if word not in _FIRST_OPTION:
@@ -223,23 +146,12 @@ def _outcome(each: Propagated) -> Propagated:
     return Propagated(each.db, head + ttl + fields)
 
 
-def _without_new_consumers(stream: list[Propagated]) -> list[Propagated]:
-    return [each for each in _unframed(stream) if each.argv[:2] != [b"XGROUP", b"CREATECONSUMER"]]
-
-
 def _as_hset(each: Propagated) -> Propagated:
+    """Redis propagates each HINCRBYFLOAT as HSETEX; pyredis only if the field has a TTL."""
     argv = each.argv
     if argv[:1] + argv[2:5] == [b"HSETEX", b"KEEPTTL", b"FIELDS", b"1"]:
         return Propagated(each.db, [b"HSET", argv[1], *argv[5:]])
     return each
-
-
-def _without_group_position(stream: list[Propagated]) -> list[Propagated]:
-    return [
-        each
-        for each in _unframed(stream)
-        if not (each.argv[:2] == [b"XGROUP", b"SETID"] and len(each.argv) == 7)
-    ]
 
 
 def _equivalent(one: Propagated, other: Propagated) -> bool:
@@ -255,7 +167,7 @@ def _equivalent(one: Propagated, other: Propagated) -> bool:
         same = theirs == mine or _near(theirs, mine)
         spelled = word == b"LMOVE" and theirs.upper() == mine
         trimmed = word in (b"XADD", b"XTRIM") and before == b"=" and b"-" in theirs
-        # 8.8 sends the position before a delivery; the XGROUP SETID after it is compared.
+        # Redis sends the position before a delivery; the XGROUP SETID after it is compared.
         position = word == b"XCLAIM" and before == b"LASTID" and _id(theirs) < _id(mine)
         # An ID, which Redis sends, does not cover the entries that ACKED removes after a gap.
         by_length = (theirs.upper(), mine) == (b"MINID", b"MAXLEN") and b"ACKED" in map(

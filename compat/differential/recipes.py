@@ -289,10 +289,8 @@ def _one(words: bytes, pool: Iterable[bytes]) -> Draw:
 
 @cache
 def _payloads() -> tuple[list[bytes], bytes]:
-    """Return DUMP payloads of a few values and a FUNCTION DUMP payload, readable by Redis 7.0."""
-    config = Config()
-    config.set([("rdb-version", "10")])
-    engine = DataNode(Engine(config, ManualClock(), random.Random(1), command_table())).engine
+    """Return DUMP payloads of a few values and a FUNCTION DUMP payload."""
+    engine = DataNode(Engine(Config(), ManualClock(), random.Random(1), command_table())).engine
     session = engine.connect(Address("?:0", "?:0"))
 
     def ask(*argv: bytes) -> bytes:
@@ -446,7 +444,6 @@ DEFAULTS: Final = {
 
 
 _EVENTS: Final = (b"KEA", b"KEAmn", b"Kg", b"E$x", b"")
-"""Never combined with a setting that may fail: 7.0 would roll back to different event flags."""
 
 
 def _set_config(rng: Random) -> Argv:

@@ -376,10 +376,8 @@ def _dump(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 _SETS: Final = {2, 20}
-"""The RDB types of a set: hash table, and listpack (since 7.2)."""
-
 _STREAMS: Final = {19, 21, 26, 27}
-"""The RDB types of a stream in 7.0, 7.2, 8.6 and 8.8."""
+"""The RDB types of sets and streams. pyredis writes the oldest one that can hold the value."""
 
 
 def _restored(payload: bytes) -> Any:

@@ -16,7 +16,6 @@ from compat.differential.sequences import Argv
 from compat.differential.values import ALL_KEYS, JUNK, KEYS, LEX_BOUNDS, SMALL
 from compat.replies import is_error, items
 
-SINCE: Final = (8, 8)
 EVENTS: Final = (b"vadd", b"vrem", b"vsetattr")
 """The keyspace events that only pyredis emits."""
 

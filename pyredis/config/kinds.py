@@ -277,6 +277,24 @@ class ShutdownFlags(Kind[frozenset[str]]):
         return " ".join(name for name in self.names if name in value) or "default"
 
 
+class SlotMetrics(Kind[frozenset[str]]):
+    """What is measured for each hash slot: `cpu`, `net`, both (`yes`) or nothing (`no`)."""
+
+    several_words = True
+    names = ("no", "yes", "cpu", "net", "mem")
+
+    def parse(self, words: Sequence[str], current: frozenset[str]) -> frozenset[str]:
+        flags = {word.lower() for word in words}
+        if not flags or not flags <= set(self.names):
+            raise _one_of(self.names)
+        if "mem" in flags:
+            raise ConfigError("the memory of a slot is not measured")
+        return frozenset(("cpu", "net") if "yes" in flags else flags - {"no"})
+
+    def show(self, value: frozenset[str]) -> str:
+        return "yes" if len(value) == 2 else "".join(value) or "no"
+
+
 class KeyEvents(Kind[frozenset[str]]):
     """The flags of notify-keyspace-events, as a set of letters. `A` is stored expanded."""
 

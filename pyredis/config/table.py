@@ -44,6 +44,7 @@ from pyredis.config.kinds import (
     SavePoint,
     SavePoints,
     ShutdownFlags,
+    SlotMetrics,
     Text,
     YesNo,
 )
@@ -329,7 +330,7 @@ class Settings:
     )
     slowlog_max_len: int = number(128, 0, LONG_MAX, aliases=("commandlog-slow-execution-max-len",))
     slowlog_entry_max_argc: int = number(32, 2)
-    slowlog_entry_max_string_len: int = size(128, 1)
+    slowlog_entry_max_string_len: int = number(128, 1, LONG_MAX)
     commandlog_request_larger_than: int = number(-1, -1, LONG_MAX, note=_MEASURES)
     commandlog_reply_larger_than: int = number(-1, -1, LONG_MAX, note=_MEASURES)
     commandlog_large_request_max_len: int = number(128, 0, LONG_MAX)
@@ -376,7 +377,7 @@ class Settings:
     auto_aof_rewrite_min_size: int = size(64 * _MB)
     aof_rewrite_incremental_fsync: bool = yes_no(True)
     aof_load_truncated: bool = yes_no(True)
-    aof_load_corrupt_tail_max_size: int = size(0)
+    aof_load_corrupt_tail_max_size: int = number(0, 0, LONG_MAX)
     aof_use_rdb_preamble: bool = yes_no(True)
     aof_timestamp_enabled: bool = yes_no(False)
     aof_disable_auto_gc: bool = yes_no(False)
@@ -410,7 +411,7 @@ class Settings:
         ),
     )
     repl_diskless_load: str = choice(
-        "disabled", "disabled on-empty-db swapdb", debug=True, not_loading=True
+        "disabled", "disabled on-empty-db swapdb flushdb", debug=True, not_loading=True
     )
     repl_ping_replica_period: int = number(10, 1, aliases=("repl-ping-slave-period",))
     repl_timeout: int = number(60, 1)
@@ -449,9 +450,10 @@ class Settings:
     cluster_require_full_coverage: bool = yes_no(True)
     cluster_allow_reads_when_down: bool = yes_no(False)
     cluster_allow_pubsubshard_when_down: bool = yes_no(True)
-    cluster_slot_stats_enabled: bool = yes_no(
-        False,
-        note="Measures CPU time and network bytes, which slows down every command; not memory.",
+    cluster_slot_stats_enabled: frozenset[str] = special(
+        SlotMetrics(),
+        frozenset(),
+        note="Measures `cpu`, `net` or both, which slows down every command; not memory.",
     )
     cluster_link_sendbuf_limit: int = size(0, 0, ULONG_MAX)
     cluster_announce_ip: str = special(Text(unset_by_empty=True, check=check.announced_ip), "")

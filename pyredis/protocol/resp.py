@@ -628,13 +628,10 @@ class RequestReader:
     def _line_end(self, mark: bytes, what: str) -> int:
         """Return the index of the line's end, or -1 if incomplete. Raises ProtocolError if too
         long.
-
-        Redis searches with C string functions, so a NUL byte hides the line's end. Such a client
-        waits until it exceeds the length limit.
         """
         end = self._buffer.find(mark, self._pos)
-        if end >= 0 and self._buffer.find(0, self._pos, end) >= 0:
-            end = -1
+        if mark == b"\n" and end >= 0 and self._buffer.find(0, self._pos, end) >= 0:
+            end = -1  # as in Redis, a NUL byte hides the end of an inline request
         if (end if end >= 0 else len(self._buffer)) - self._pos > INLINE_MAX_BYTES:
             raise ProtocolError(f"too big {what}")
         return end

@@ -4,8 +4,8 @@
 
     to disk    The snapshot is written to a temporary file, fsynced and loaded as at startup
                (clients get LOADING meanwhile). If it is valid, it replaces the RDB file.
-    directly   ``on-empty-db``, if there are no keys: it is parsed as it arrives. Clients get
-               LOADING.
+    directly   ``flushdb``, or ``on-empty-db`` if there are no keys: it is parsed as it arrives.
+               Clients get LOADING.
     aside      ``swapdb``: it is parsed as it arrives. If the replication ID is unchanged, the old
                dataset is served until the new one is complete; otherwise clients get LOADING.
 
@@ -46,7 +46,7 @@ def loads_directly(saver: Saver) -> bool:
     """Return whether a snapshot starting now would be parsed from the socket, without a file."""
     mode = saver.engine.config.repl_diskless_load
     empty = not any(db.data for db in saver.engine.ks.dbs)
-    return mode == "swapdb" or (mode == "on-empty-db" and empty) or saver.disk is None
+    return mode in ("swapdb", "flushdb") or (mode == "on-empty-db" and empty) or saver.disk is None
 
 
 class IncomingSnapshot:

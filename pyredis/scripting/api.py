@@ -66,6 +66,8 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
         entry = engine.table.find_shown(argv)
         if entry is None or (entry.children and len(argv) > 1):
             return None, _UNKNOWN
+        if not entry.arity_min <= len(argv) <= entry.arity_max:
+            return None, b"ERR Wrong number of args for redis.acl_check_cmd()"
         run = scripting.run
         return run is None or scripting.guard.would_allow(run.caller, entry, argv)
 

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from compat.differential.differences import OLDEST
 from compat.differential.generate import Template
 from pyredis.cluster.server.commands import command_table
 from pyredis.local import HOST
@@ -36,7 +35,7 @@ def test_a_node_without_slots_redirects_as_redis_does(tmp_path: Path) -> None:
         for name, entry in ENTRIES.items():
             if not entry.spec.keys or entry.spec.since > "7.0.0":
                 continue
-            template = Template(entry, [b"a", b"{a}b"], OLDEST)
+            template = Template(entry, [b"a", b"{a}b"])
             for argv in (template.draw(rng) for _ in range(20)):
                 reply = real(*argv)
                 expected, found = redirection(reply), redirection(ours(*argv))

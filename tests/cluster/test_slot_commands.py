@@ -14,7 +14,7 @@ from pyredis.testing import Cluster
 
 @pytest.fixture(scope="module")
 def nodes() -> Iterator[dict[int, redis.Redis]]:
-    with Cluster(replicas=0, cluster_slot_stats_enabled=True) as cluster:
+    with Cluster(replicas=0, cluster_slot_stats_enabled="yes") as cluster:
         yield {node.port: node.client(protocol=2) for node in cluster.nodes}
 
 

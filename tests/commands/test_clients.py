@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from compat.omissions import MISSING_FIELDS
 from pyredis.base.interfaces.machine import Address
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, NullArray, ReplyError, Twin
@@ -99,9 +100,8 @@ def test_list_has_the_fields_of_redis_in_their_order(twin: Twin) -> None:
     for reply in (twin.ours("CLIENT", "LIST"), twin.ours("CLIENT", "INFO")):
         assert " ".join(field.split("=")[0] for field in reply.decode().split()) == FIELDS
         assert reply.endswith(b"\n")
-    real = twin.real("CLIENT", "INFO").decode().split()
-    older = FIELDS.replace(" watch", "")
-    assert older.startswith(" ".join(field.split("=")[0] for field in real))
+    real = [field.split("=")[0] for field in twin.real("CLIENT", "INFO").decode().split()]
+    assert [name for name in real if name not in MISSING_FIELDS] == FIELDS.split()
 
 
 def test_client_list_describes_a_plain_client(client: EngineClient) -> None:

@@ -189,7 +189,7 @@ def test_password_handling_matches_redis(real_redis: RealRedis) -> None:
             late(*line.split(" "))
         late("MULTI")
         late("AUTH", "wrong")
-        late("EXEC")
+        assert late.ours("EXEC")[0].startswith(b"WRONGPASS")  # Redis 8.8.0 omits this element
     finally:
         real("CONFIG", "SET", "requirepass", "")
 

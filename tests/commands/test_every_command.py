@@ -41,13 +41,12 @@ OWN = frozenset(
     .split("|")
 )
 """Commands whose replies describe the server itself."""
-NEWER_ARITY = ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS")  # 7.0 requires one more argument
 
 
 @pytest.fixture(scope="module")
-def reference(redis_server: str) -> Iterator[RealRedis]:
+def reference(reference_server: str) -> Iterator[RealRedis]:
     """A separate redis-server, because some commands have lasting effects."""
-    server = RealRedis()
+    server = RealRedis(program=reference_server)
     yield server
     server.close()
 
@@ -81,6 +80,7 @@ def test_reply_matches_redis(entry: Entry, reference: RealRedis) -> None:
     client.engine.config.enable_debug_command = "yes"
     real = reference.client()
     real("FLUSHALL")
+    real("SLOWLOG", "RESET")  # on a busy machine, any command can be slow
     real("ACL", "DELUSER", "1")
     words = name.encode().split(b" ")
     for arguments in (entry.arity_min, entry.arity_min - 1):
@@ -96,8 +96,6 @@ def test_reply_matches_redis(entry: Entry, reference: RealRedis) -> None:
         got = parse(answer)[0]
         if real("COMMAND", "INFO", name.lower().replace(" ", "|"))[0] is None or name in OWN:
             continue  # newer than the reference, or about the server itself
-        if name in NEWER_ARITY and arguments == entry.arity_min:
-            continue
         real.socket.sendall(wire)
         buffer = b""
         while True:

@@ -70,10 +70,7 @@ def some_extent(rng: random.Random) -> list[str]:
 
 
 def same_stored(twin: Twin, key: str) -> None:
-    """Compare a sorted set numerically, since 7.0 and 7.2 format fractions differently."""
-    stored = [server("ZRANGE", key, 0, -1, "WITHSCORES") for server in (twin.real, twin.ours)]
-    assert stored[0][::2] == stored[1][::2]
-    assert list(map(float, stored[0][1::2])) == list(map(float, stored[1][1::2]))
+    twin("ZRANGE", key, 0, -1, "WITHSCORES")
 
 
 # Arithmetic
@@ -253,7 +250,12 @@ def test_searches_match_redis_including_order(twin: Twin, seed: int) -> None:
         extent = some_extent(rng)
         order = rng.choice([[], ["ASC"], ["DESC"], ["COUNT", "5", "ANY"], ["COUNT", "7", "DESC"]])
         details = [word for word in ("WITHDIST", "WITHHASH", "WITHCOORD") if rng.random() < 0.4]
-        found = twin("GEOSEARCH", "g", *center, *extent, *order, *details)
+        request = "GEOSEARCH", "g", *center, *extent, *order, *details
+        expected, found = twin.real(*request), twin.ours(*request)
+        if "WITHCOORD" in details:  # Redis prints a few doubles with a digit that they do not need
+            for row in expected + found:
+                row[-1] = [float(text) for text in row[-1]]
+        assert found == expected, request
         names = [each[0] if details else each for each in found]
         if len(set(names)) == len(names):  # Redis aborts if it has to store a member twice
             storedist = rng.choice([[], ["STOREDIST"]])

@@ -1,8 +1,7 @@
 """Commands for the TTLs of hash fields.
 
-The reference server, Redis 7.0, lacks them. Replies, errors, events and propagation follow the
-documentation and the tests of Redis 7.4 and 8.0. A test says so where those leave the behavior
-open.
+Replies, errors, events and propagation follow the documentation and the tests of Redis 7.4 and 8.0.
+A test says so where those leave the behavior open.
 """
 
 from __future__ import annotations

@@ -9,24 +9,15 @@ import pytest
 from pyredis.commands.table import command_table
 from tests.support import EngineClient, ReplyError, Status, Twin
 
-OURS = (b"display_text", b"notes")
-"""Fields that only one of Redis 7.0 and pyredis has."""
-
 
 def skeleton(reply: Any) -> Any:
-    """Return the types in a reply, without the fields that only one of the two servers has."""
+    """Return the types in a reply."""
     if isinstance(reply, tuple) and reply[0] == "map":
-        pairs = [(key, value) for key, value in reply[1] if key not in OURS]
-        return ("map", [(key, skeleton(value)) for key, value in pairs])
+        return ("map", [(key, skeleton(value)) for key, value in reply[1]])
     if isinstance(reply, tuple):
         return (reply[0], [skeleton(item) for item in reply[1]])
     if isinstance(reply, list):
-        items = list(reply)
-        for name in OURS:
-            while name in items:
-                at = items.index(name)
-                del items[at : at + 2]
-        return [skeleton(item) for item in items]
+        return [skeleton(item) for item in reply]
     return type(reply)
 
 
@@ -34,7 +25,7 @@ def skeleton(reply: Any) -> Any:
 def test_reply_types_match_redis(twin: Twin, protocol: int) -> None:
     twin.real("HELLO", protocol)
     twin.ours("HELLO", protocol)
-    for names in (["get", "Set", "nope", "sort", "config|get", "get|x", "config|x", "a|b|c"],
+    for names in (["get", "Append", "nope", "lmove", "config|get", "get|x", "config|x", "a|b|c"],
                   ["sunionstore", "spublish", "sscan", "mset"]):  # fmt: skip
         real, ours = twin.real("COMMAND", "INFO", *names), twin.ours("COMMAND", "INFO", *names)
         assert skeleton(real) == skeleton(ours)
@@ -42,8 +33,7 @@ def test_reply_types_match_redis(twin: Twin, protocol: int) -> None:
     names = ["lpop", "brpoplpush", "nope", "config|get", "expire", "mget", "get|x"]
     for name in names:
         real, ours = twin.real("COMMAND", "DOCS", name), twin.ours("COMMAND", "DOCS", name)
-        if name != "config|get":  # which 7.2 describes more simply
-            assert skeleton(real) == skeleton(ours)
+        assert skeleton(real) == skeleton(ours)
 
 
 def test_command_count_and_docs_cover_all_commands(client: EngineClient) -> None:

@@ -132,9 +132,10 @@ def test_sizes_are_those_of_a_listpack(twin: Twin) -> None:
     odd = [b"00", b"-0", b"+1", b" 1", b"1_0", b"-", b"-1_0", b"9" * 20]
     for value in numbers + texts + odd:
         twin.real("DEL", "l")
-        twin.real("RPUSH", "l", value)
+        twin.real("RPUSH", "l", value, "x" * 9000)  # only a quicklist shows its size
         shown = twin.real("DEBUG", "OBJECT", "l")
-        assert b"ql_uncompressed_size:%d" % (7 + entry_bytes(value)) in shown, value
+        size = 7 + entry_bytes(value) + 9000  # the long element is a node without a listpack
+        assert b"ql_uncompressed_size:%d" % size in shown, value
     sizes = (4095, 4096, 16377, 16378, 2**21)
     assert [entry_bytes(b"x" * size) - size for size in sizes] == [4, 7, 7, 8, 9]
 
@@ -146,7 +147,7 @@ def test_integers_of_every_length_have_the_size_of_their_encoding() -> None:
             assert entry_bytes(text) == len(listpack.encode_entry(text)), text
 
 
-# Encoding: Redis 7.2 distinguishes listpack from quicklist, 7.0 does not
+# Encoding
 
 
 def encoding(client: EngineClient, key: bytes = b"l") -> bytes:

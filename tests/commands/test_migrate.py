@@ -15,8 +15,8 @@ from tests.support.observe import Observer
 
 
 @pytest.fixture(scope="module")
-def target_server(real_redis: RealRedis) -> Iterator[RealRedis]:
-    server = RealRedis("--requirepass", "secret")
+def target_server(reference_server: str) -> Iterator[RealRedis]:
+    server = RealRedis("--requirepass", "secret", program=reference_server)
     yield server
     server.close()
 

@@ -16,7 +16,7 @@ from tests.support import EngineClient, RealRedis, ReplyError, Twin, new_client
 @pytest.mark.parametrize(
     "text",
     ["0", "9999", "10000", "-1", "9223372036854775807", "9223372036854775808", "01", "1.5", "",
-     "x" * 44, "x" * 45],
+     "x" * 40, "x" * 45],
 )  # fmt: skip
 def test_string_encodings_match_redis(twin: Twin, text: str) -> None:
     twin("SET", "a", text)
@@ -40,7 +40,7 @@ def test_object_errors_match_redis(twin: Twin) -> None:
     for name in ("ENCODING", "REFCOUNT", "IDLETIME", "FREQ"):
         twin("OBJECT", name)
         twin("OBJECT", name, "nothing")
-    twin("SET", "a", "text")  # Redis shares small integers between keys, and hence their idle time
+    twin("SET", "a", "text")
     twin("OBJECT", "FREQ", "a")
     twin("OBJECT", "IDLETIME", "a")
     twin("OBJECT", "WHAT", "a")

@@ -1,7 +1,6 @@
 """XDELEX and XACKDEL, and the options KEEPREF, DELREF and ACKED when trimming a stream.
 
-The reference server, Redis 7.0, lacks them. The expectations follow the documentation and the tests
-of Redis 8.2.
+The expectations follow the documentation and the tests of Redis 8.2.
 """
 
 from __future__ import annotations

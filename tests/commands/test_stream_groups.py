@@ -156,10 +156,7 @@ def test_xgroup_create_and_setid_match_redis(twin: Twin) -> None:
     ):  # fmt: skip
         twin("XGROUP", *line.split())
     for key in ("s", "no", "new"):
-        real, ours = (  # without the lag, which 7.0 computes differently
-            [group[:-2] for group in one("XINFO", "GROUPS", key)] for one in (twin.real, twin.ours)
-        )
-        assert real == ours
+        twin("XINFO", "GROUPS", key)
         twin("EXISTS", key)
 
 

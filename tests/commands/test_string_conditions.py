@@ -1,7 +1,7 @@
 """DIGEST, DELEX, MSETEX and the comparison conditions of SET, all new in Redis 8.4.
 
-The reference server, Redis 7.0, lacks them. The expectations follow the documentation and Redis'
-own tests. A test says so where those leave the behavior open.
+The expectations follow the documentation and Redis' own tests. A test says so where those leave
+the behavior open.
 """
 
 from __future__ import annotations

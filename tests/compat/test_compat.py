@@ -29,7 +29,7 @@ SEQUENCES = 60
 
 
 @pytest.fixture(scope="module")
-def judge(redis_server: str) -> Iterator[Judge]:
+def judge(reference_server: str) -> Iterator[Judge]:
     reference = Follower.reference()
     yield Judge(1, [reference])
     reference.close()
@@ -85,7 +85,7 @@ def test_wrong_propagated_command_is_detected(judge: Judge) -> None:
     assert found.value.where == "stream"
 
 
-@pytest.mark.needs("redis-server")
+@pytest.mark.usefixtures("reference_server")
 def test_a_run_that_is_stopped_leaves_no_server_behind() -> None:
     command = [sys.executable, "-m", "compat", "--seconds", "100"]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as run:
@@ -126,14 +126,11 @@ def test_comparison_rules_allow_undefined_behavior() -> None:
     assert not undefined.same([b"SMEMBERS", b"s"], [b"a"], [b"a", b"b"])
     assert undefined.same([b"SRANDMEMBER", b"s", b"2"], [b"a", b"b"], [b"c", b"a"])
     assert not undefined.same([b"SRANDMEMBER", b"s", b"2"], [b"a", b"b"], [b"a", b"a"])
-    assert differences.explain([b"ZSCORE", b"z", b"a"], b"0.10000000000000001", b"0.1")
-    assert differences.explain([b"GET", b"a"], b"0.10000000000000001", b"0.1") is None
     asked, flagged = b"COMMAND GETKEYSANDFLAGS ZINTER 01 k".split(), [[b"k", [("+", b"RO")]]]
     assert differences.explain(asked, [[b"k", []]], flagged)
     assert not differences.explain(asked, [[b"other", []]], flagged)
     assert not differences.explain(asked, flagged, [[b"k", []]])
-    for version, rows_max in (((7, 0), 19), ((8, 8), 8)):
-        assert sum(row.since <= version < row.before for row in differences.ROWS) <= rows_max
+    assert len(differences.ROWS) <= 5
 
 
 def test_commands_called_by_a_script_are_recognized() -> None:
@@ -143,18 +140,6 @@ def test_commands_called_by_a_script_are_recognized() -> None:
     assert inside([b"EVAL", SEVERAL, b"0", *get, b"|", *incr, b"|"]) == ([get, incr], True)
     for other in ([b"EVAL", b"return 1", b"0", *get], [b"GET", b"a"], [b"EVAL", CALL, b"x", b"a"]):
         assert inside(other) == ([], False)
-
-
-def test_known_acl_differences_are_explained() -> None:
-    old, new = (b"NOPERM this user has", b"NOPERM User alice has")
-    tail = b" no permissions to run the 'get' command"
-    assert differences.explain([b"GET", b"a"], ("-", old + tail), ("-", new + tail))
-    key = b" no permissions to access one of the keys used as arguments"
-    assert not differences.explain([b"GET", b"a"], ("-", old + key), ("-", new + tail))
-    assert differences.explain(
-        [b"ACL", b"LIST"], [b"user a on ~b +@all"], [b"user a on sanitize-payload ~b +@all +get"]
-    )
-    assert not differences.explain([b"ACL", b"LIST"], [b"user a on ~b"], [b"user a on ~c"])
 
 
 def test_dump_payloads_are_compared_by_content() -> None:

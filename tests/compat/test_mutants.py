@@ -17,7 +17,7 @@ from compat.differential.judge import Difference, Judge
 from compat.servers import Follower
 from pyredis.commands.data import sorting
 from pyredis.commands.table import command_table
-from pyredis.protocol.resp import Error, Scored, SetReply
+from pyredis.protocol.resp import Scored, SetReply
 
 SEQUENCES = 60
 INVENTED = b"no such thing"
@@ -92,7 +92,7 @@ MUTANTS = [
 
 
 @pytest.fixture(scope="module")
-def judge(redis_server: str) -> Iterator[Judge]:
+def judge(reference_server: str) -> Iterator[Judge]:
     reference = Follower.reference()
     yield Judge(1, [reference])
     reference.close()
@@ -128,15 +128,7 @@ def test_mutated_command_is_detected(judge: Judge, name: str, maker: str, lie: L
 def test_sort_that_accepts_any_text_as_a_number_is_detected(
     judge: Judge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    honest = sorting._number
-
-    def any_number(text: bytes) -> float:
-        try:
-            return honest(text)
-        except Error:
-            return 0.0
-
-    monkeypatch.setattr(sorting, "_number", any_number)
+    monkeypatch.setattr(sorting, "_numbers", lambda texts: [0.0] * len(texts))
     assert is_found(judge, ["SORT", "RPUSH", "SADD"])
 
 

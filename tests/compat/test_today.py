@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from compat import today
-from compat.commands import NEW_SETTINGS
+from compat.omissions import NOT_IN_REDIS
 from pyredis.config.config import Config
 
 SECTIONS = today.sections()
@@ -35,7 +35,6 @@ def test_every_file_is_used() -> None:
 def test_table_of_pyredis_directives_is_complete() -> None:
     text = (today.EXAMPLES / "README.md").read_text()
     rows = dict(re.findall(r"^\| `([a-z -]+)` \| (\S+) \|", text, re.M))
-    own = {name for name, since in NEW_SETTINGS.items() if since in ("pyredis", "valkey 9")}
     config = Config()
-    expected = {name: config.show(name) or "none" for name in own}
-    assert rows == expected
+    expected = {name: config.show(name) or "none" for name in NOT_IN_REDIS["pyredis"].split()}
+    assert rows == expected, "Add the directive and its default to the table in examples/README.md."

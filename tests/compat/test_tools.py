@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from compat import command_matrix, commands, programs, suites
+from compat import command_matrix, programs, suites
 from compat.suites import Verdict
 from pyredis.commands.table import command_table
 
@@ -71,13 +71,6 @@ def test_the_matrix_gives_the_state_of_each_command() -> None:
     assert "| BGSAVE | done | own tests |" in lines
     assert "| CLUSTER MIGRATESLOTS | not yet |  |" in lines
     assert "| ACL HELP | differs: pyredis has its own help texts | own tests |" in lines
-
-
-@pytest.mark.needs("redis-server")
-def test_every_command_and_setting_is_as_on_the_reference(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    assert commands.main() == 0, capsys.readouterr().out
 
 
 def test_every_program_has_its_job() -> None:

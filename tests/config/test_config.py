@@ -2,7 +2,7 @@
 
 import pytest
 
-from compat.commands import NEW_SETTINGS
+from compat.omissions import LISTED, NOT_IN_REDIS
 from pyredis.config.config import (
     BY_NAME,
     TABLE,
@@ -173,14 +173,15 @@ VALUES = {
     "protected-mode": ["NO", "1", "", "yes"],
     "cluster-announce-hostname": ["a" * 256, "a" * 255, "a_b", "a.b-c", ""],
     "proc-title-template": ["", "{title}", "{foo}", "{", "}", "{{", "{title} {port}"],
+    "cluster-slot-stats-enabled": ["cpu", "NET", "no net", "no", "", "x"],
     "masterauth": ["a\0b", ""],
     "masteruser": ["a\0b", ""],
 }  # fmt: skip
 
 
-def as_in_7_0(error: str) -> str:
-    """Remove the values that came after Redis 7.0 from an error that lists the valid ones."""
-    return error.replace("ocaSTIV", "").replace(", safe, failover", "")
+def as_in_redis(error: str) -> str:
+    """Remove Valkey's values from an error that lists the valid ones."""
+    return error.replace(", safe, failover", "").replace(" URI,", "")
 
 
 @pytest.mark.parametrize("name", VALUES)
@@ -196,7 +197,7 @@ def test_value_parsing_matches_redis(name: str, real_redis: RealRedis) -> None:
             got = "OK"
         except ConfigError as error:
             got = f"ERR {error}"
-        assert as_in_7_0(got) == reply.decode(), value
+        assert as_in_redis(got) == reply.decode(), value
         assert config.show(name) == decode(redis("CONFIG", "GET", name)[1]), value
     assert redis("CONFIG", "SET", name, before) == b"OK"
     redis.close()
@@ -220,13 +221,15 @@ def test_names_defaults_and_ranges_match_redis(real_redis: RealRedis) -> None:
     values = dict(zip(reply[::2], reply[1::2], strict=True))
     for raw, value in values.items():
         name = raw.decode()
+        if name in LISTED:  # pyredis lacks it
+            continue
         if name not in given:
             assert config.show(name) == decode(value), name
-        differs = name in ("maxmemory-samples", "loglevel", "maxmemory-policy")  # newer values
-        if BY_NAME[name].change is not Mutability.PROTECTED and not differs:
+        if BY_NAME[name].change is not Mutability.PROTECTED:
             same_refusal(redis, config, name)
     added = {name for name, _ in config.get(["*"])} - {raw.decode() for raw in values}
-    assert added == set(NEW_SETTINGS)
+    listed = set(" ".join(NOT_IN_REDIS.values()).split())
+    assert added == listed, f"add {added - listed} to NOT_IN_REDIS in compat/omissions.py"
     redis.close()
 
 
@@ -235,4 +238,4 @@ def same_refusal(redis: WireClient, config: Config, name: str) -> None:
     for value in ("-9223372036854775807", "\x01/"):
         if BY_NAME[name].kind.__class__.__name__ not in ("Text", "Addresses"):
             reply = redis("CONFIG", "SET", name, value).decode()
-            assert as_in_7_0(refused(config, name, value)) == reply.removeprefix("ERR "), name
+            assert as_in_redis(refused(config, name, value)) == reply.removeprefix("ERR "), name

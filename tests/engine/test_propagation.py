@@ -1,4 +1,4 @@
-"""The replication stream, compared with that of redis-server, and for commands that it lacks.
+"""The replication stream, compared with that of redis-server, and with fixed expectations.
 
 The command sequences are in ``compat/corpus/propagation.txt``; ``compat/differential/judge.py``
 runs them on both servers.
@@ -14,7 +14,6 @@ from compat.__main__ import CORPUS
 from compat.differential.judge import NORMAL, Judge
 from compat.differential.propagation import (
     NO_DATABASE,
-    Allowed,
     FeedTap,
     Propagated,
     difference,
@@ -29,7 +28,7 @@ SEQUENCES = read((CORPUS / "propagation.txt").read_text("latin-1"))
 
 
 @pytest.fixture(scope="module")
-def judge(redis_server: str) -> Iterator[Judge]:
+def judge(reference_server: str) -> Iterator[Judge]:
     reference = Follower.reference()
     yield Judge(1, [reference])
     reference.close()
@@ -76,7 +75,7 @@ def test_example_sequence_produces_the_expected_stream(client: EngineClient) -> 
         ("XADD x MAXLEN ~ 1 KEEPREF * a 1", "XADD x MAXLEN = 2 KEEPREF {now}-0 a 1"),
     ],
 )
-def test_commands_missing_from_the_reference_propagate_as_expected(
+def test_the_outcome_of_a_command_is_propagated(
     client: EngineClient, line: str, expected: str
 ) -> None:
     tap = FeedTap()
@@ -100,33 +99,23 @@ def stream(*lines: str) -> list[Propagated]:
 
 
 def test_comparison_ignores_only_insignificant_differences() -> None:
-    nothing = Allowed()
-    assert difference(stream("set a 1"), stream("SET a 1"), nothing) is None
+    assert difference(stream("set a 1"), stream("SET a 1")) is None
     one, other = stream("SET a 1"), stream("SET a 2")
-    assert difference(one, other, nothing) == (one[0], other[0])
-    assert difference(one, [], nothing) == (one[0], None)
+    assert difference(one, other) == (one[0], other[0])
+    assert difference(one, []) == (one[0], None)
     now, later = stream("SET a 1 PXAT 1700000000000"), stream("SET a 1 PXAT 1700000000003")
-    assert difference(now, later, nothing) is None
-    assert difference(now, stream("SET a 1 PXAT 1700000009000"), nothing) is not None
+    assert difference(now, later) is None
+    assert difference(now, stream("SET a 1 PXAT 1700000009000")) is not None
     assert (
-        difference([Propagated(1, [b"INCR", b"a"])], [Propagated(0, [b"INCR", b"a"])], nothing)
-        is not None
+        difference([Propagated(1, [b"INCR", b"a"])], [Propagated(0, [b"INCR", b"a"])]) is not None
     )
 
 
 def test_comparison_allows_differences_for_random_commands() -> None:
-    several = stream("MULTI", "SREM s a", "SREM s b", "EXEC", "INCR a")
-    once = stream("SREM s c d", "INCR a")
-    assert difference(several, once, Allowed()) is not None
-    assert difference(several, once, Allowed(chance=True)) is None
-    assert difference(several, stream("SREM s c", "INCR a"), Allowed(chance=True)) is not None
-
-
-def test_comparison_allows_differences_for_group_reads() -> None:
-    claim = "XCLAIM s g c 0 1-1 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1-1"
-    newer = stream("MULTI", claim, "XGROUP SETID s g 1-1 ENTRIESREAD 1", "EXEC")
-    assert difference(stream(claim), newer, Allowed()) is not None
-    assert difference(stream(claim), newer, Allowed(groups=True)) is None
+    popped, other = stream("SREM s a b", "INCR a"), stream("SREM s c d", "INCR a")
+    assert difference(popped, other) is not None
+    assert difference(popped, other, has_pops=True) is None
+    assert difference(popped, stream("SREM s c", "INCR a"), has_pops=True) is not None
 
 
 def test_tap_parses_complete_commands() -> None:

@@ -4,21 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from compat.omissions import MISSING_FIELDS
 from pyredis.base.version import REDIS_VERSION
 from pyredis.node.info import human_bytes, percentile_us
 from pyredis.node.rates import Rate
 from tests.support import EngineClient, Node, Twin, new_client
 
-NEWER = {
-    "pyredis_version", "listener0", "total_blocking_keys", "total_blocking_keys_on_nokey",
-    "client_query_buffer_limit_disconnections", "client_output_buffer_limit_disconnections",
-    "eventloop_cycles", "eventloop_duration_sum", "eventloop_duration_cmd_sum",
-    "instantaneous_eventloop_cycles_per_sec", "instantaneous_eventloop_duration_usec",
-    "acl_access_denied_auth", "acl_access_denied_cmd", "acl_access_denied_key",
-    "acl_access_denied_channel", "expired_subkeys", "pubsub_clients", "watching_clients",
-    "total_watched_keys", "allocator_muzzy", "mem_overhead_db_hashtable_rehashing",
-    "evicted_scripts", "acl_access_denied_tls_cert", "acl_access_denied_db",
-}  # fmt: skip
+OWN = {"pyredis_version", "acl_access_denied_db"}
 
 
 def fields(text: bytes) -> dict[str, str]:
@@ -34,12 +26,14 @@ def test_same_fields_in_the_same_order_as_redis(twin: Twin) -> None:
     theirs, ours = (list(fields(each("INFO", "all"))) for each in (twin.real, twin.ours))
 
     def varying(name: str) -> bool:
-        return name.startswith(("cmdstat_", "latency_"))
+        return name.startswith(("cmdstat_", "latency_", "module"))
 
-    assert [name for name in ours if name not in NEWER and not varying(name)] == [
-        name for name in theirs if not varying(name)
+    assert [name for name in ours if name not in OWN and not varying(name)] == [
+        name
+        for name in theirs
+        if name.removeprefix("# ") not in MISSING_FIELDS and not varying(name)
     ]
-    assert set(ours) >= NEWER
+    assert set(ours) >= OWN
 
 
 @pytest.mark.parametrize(
@@ -52,7 +46,7 @@ def test_section_selection_matches_redis(twin: Twin, sections: str) -> None:
         [name for name in fields(each("INFO", *sections.split())) if name.startswith("#")]
         for each in (twin.real, twin.ours)
     ]
-    assert titles[0] == titles[1]
+    assert [title for title in titles[0] if title[2:] not in MISSING_FIELDS] == titles[1]
 
 
 def test_debug_is_shown_only_when_asked_for(client: EngineClient) -> None:

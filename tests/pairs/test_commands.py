@@ -18,7 +18,6 @@ from tests.cluster.test_routes import start as cluster_node
 from tests.sentinel.test_commands import NAME, new_sentinel
 from tests.support import EngineClient, new_client
 
-NEWEST: Final = (99, 0, 0)
 ENDS_THE_PROCESS: Final = {
     *("DEBUG SEGFAULT", "DEBUG PANIC", "DEBUG RESTART", "DEBUG CRASH-AND-RECOVER"),
     *("DEBUG OOM", "DEBUG ASSERT"),
@@ -48,7 +47,7 @@ def requests(entry: Entry, rng: Random) -> Iterator[list[bytes]]:
     for filler in (b"1", NAME.encode()):
         yield [*words, *[filler] * (entry.arity_min - len(words))]
     if not entry.children:
-        template = Template(entry, [b"{a}1", b"{a}2"], NEWEST)
+        template = Template(entry, [b"{a}1", b"{a}2"])
         yield from (template.draw(rng) for _ in range(2))
 
 

@@ -9,7 +9,7 @@ import pytest
 from pyredis.data.datatypes.registry import type_of
 from pyredis.persistence.aof.commands import write
 from pyredis.persistence.aof.syntax import AofReader
-from tests.support import EngineClient, ReplyError, Twin
+from tests.support import EngineClient, ReplyError, Twin, new_client
 
 
 def requests(client: EngineClient, key: str) -> list[list[bytes]]:
@@ -76,7 +76,7 @@ def test_stream_round_trips(twin: Twin, commands: list[str]) -> None:
 
     This holds for any deletions and counter values.
     """
-    client = twin.ours
+    client = new_client(announced_version="7.2")  # later releases limit ENTRIESREAD
     for command in commands:
         client(*command.split())
 

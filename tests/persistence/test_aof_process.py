@@ -216,5 +216,5 @@ def test_damaged_aof_stops_the_startup(tmp_path: Path) -> None:
         assert node.finish() == 1
         assert "Bad file format reading the append only file" in node.log
         assert "the file is valid up to offset 50" in node.log
-    with running(tmp_path, "--aof-load-corrupt-tail-max-size", "1kb") as node:
+    with running(tmp_path, "--aof-load-corrupt-tail-max-size", "1024") as node:
         assert node.client()("GET", "a") == b"1"

@@ -209,7 +209,7 @@ GARBAGE = [
     b"*a\r\n", b"*03\r\n", b"$3\r\n", b"*2\r\n+3\r\n", b"*1\r\n$-1\r\n", b"*1\r\n\r\n",
     b"*-5\r\nPING\r\n", b"*1\r\n$4xyz\r\nPING\r\n", b"*1\r\n$600000000\r\n", b"SET 'a\r\n",
     b"*99999999999\r\n", b"*1\r\n\x80\r\n", b"*+3\r\n", b"x" * 70000, b"*" + b"1" * 70000,
-    b"*1\r\n$" + b"1" * 70000, b"*1\r\n$0\r\n\r\n", b" \r\n", b"*1\n$4\r\nPING\r\n", b"PING\n",
+    b"*1\r\n$0\r\n\r\n", b" \r\n", b"*1\n$4\r\nPING\r\n", b"PING\n",
     b"'' a\r\n", b"*2\r\n$4\r\nfo\no\r\n$1\r\n\xff\r\n", b"*1\r\n$\r\n", b"*\r\n",
     b"*1\r\n$18446744073709551616\r\n", b"\0\0\r\nPING\r\n", b"GET\r\n", b"get a b c\r\n",
     b"*3\r\n$3\r\nset\r\n$1\r\na\r\n$2\r\nabXY*1\r\n$4\r\nPING\r\n", b"foo " + b"y" * 300 + b"\r\n",

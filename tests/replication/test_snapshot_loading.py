@@ -10,7 +10,7 @@ import pytest
 from tests.replication.helpers import chain, fill, syncs
 from tests.support.group import Group, Member
 
-LOADS = ["disabled", "on-empty-db", "swapdb"]
+LOADS = ["disabled", "on-empty-db", "swapdb", "flushdb"]
 SENDS = ["yes", "no"]
 
 
@@ -41,7 +41,7 @@ def test_full_sync_succeeds_in_every_load_mode(load: str, send: str, empty: bool
     replica.follow(primary)
     group.wait_for_links()
     assert replica.digest() == primary.digest()
-    direct = load == "swapdb" or (load == "on-empty-db" and empty)
+    direct = load in ("swapdb", "flushdb") or (load == "on-empty-db" and empty)
     assert replica.disk.exists("dump.rdb") is not direct
     assert [name for name in replica.disk.names() if name.startswith("temp")] == []
     primary("SET", "a", "1")

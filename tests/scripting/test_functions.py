@@ -193,7 +193,7 @@ def test_flush_kill_and_argument_errors_match_redis(twin: Twin) -> None:
 
 def test_function_dump_and_restore_match_redis(twin: Twin, real_redis: RealRedis) -> None:
     twin("FUNCTION", "FLUSH")
-    twin("FUNCTION", "DUMP")
+    assert len(twin.ours("FUNCTION", "DUMP")) == len(twin.real("FUNCTION", "DUMP"))
     twin("FUNCTION", "LOAD", LIBRARY + "-- " + "x" * 500)
     theirs, ours = twin.real("FUNCTION", "DUMP"), twin.ours("FUNCTION", "DUMP")
     for payload in (theirs, ours):

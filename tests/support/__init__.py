@@ -134,12 +134,15 @@ class ServerProcess:
 
 
 class RealRedis(ServerProcess):
-    """A redis-server that accepts connections. ``within`` is a prefix for its command line."""
+    """A redis-server that accepts connections: ``program``, or else the one on the path.
 
-    def __init__(self, *options: str, within: Sequence[str] = ()) -> None:
-        program = (*within, *local.REDIS)
+    ``within`` is a prefix for its command line.
+    """
+
+    def __init__(self, *options: str, program: str = "", within: Sequence[str] = ()) -> None:
+        command = (*within, program) if program else (*within, *local.REDIS)
         super().__init__(
-            program, "--save", "", *options, stdout=subprocess.DEVNULL, env={"TZ": "UTC"}
+            command, "--save", "", *options, stdout=subprocess.DEVNULL, env={"TZ": "UTC"}
         )
         try:  # not until it is ready: some tests watch it load
             local.wait_until(lambda: is_listening(self.server.target), poll_s=0.002)

@@ -62,15 +62,15 @@ def test_report_describes_the_contents(tmp_path: Path, capsys: pytest.CaptureFix
 
 
 def test_every_value_type_written_by_redis_is_accepted(
-    real_redis: RealRedis, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    system_redis: RealRedis, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    real = real_redis.client()
+    real = system_redis.client()
     real("FLUSHALL")
     for name, commands in VALUES.items():
         for command in commands:
             real(*(name if part == "k" else part for part in command))
     real("SAVE")
-    data = (Path(real_redis.folder) / "dump.rdb").read_bytes()
+    data = (Path(system_redis.folder) / "dump.rdb").read_bytes()
     real("FLUSHALL")
     real.close()
     status, out = run(data, tmp_path, capsys)

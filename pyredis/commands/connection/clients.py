@@ -251,9 +251,10 @@ def client_import_source(ctx: Context, mode: bytes) -> Reply:
     complexity="O(N) where N is the number of client connections",
     usage="filter=<old-format=ip:port | new-format=<[ID client-id] | "
     "[TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR addr=ip:port] | "
-    "[LADDR laddr=ip:port] | [SKIPME yes/no] | [MAXAGE maxage] [[ID client-id] | "
+    "[LADDR laddr=ip:port] | [SKIPME <YES | NO>] | [MAXAGE maxage] "
+    "[[ID client-id] | "
     "[TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR ip:port] | "
-    "[LADDR ip:port] | [SKIPME yes/no] | [MAXAGE maxage] ...]>>",
+    "[LADDR ip:port] | [SKIPME <YES | NO>] | [MAXAGE maxage] ...]>>",
     history=[
         ("2.8.12", "Added filters, which can match any number of clients."),
         ("2.8.12", "Added the `ID` and `TYPE` filters."),

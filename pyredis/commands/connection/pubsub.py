@@ -48,7 +48,7 @@ def _change(ctx: Context, word: bytes, change: Change, names: tuple[bytes, ...])
 @command(
     "SUBSCRIBE",
     arity=-2,
-    flags="pubsub noscript loading stale",
+    flags="denyoom pubsub noscript loading stale",
     since="2.0.0",
     complexity="O(N) where N is the number of channels to subscribe to.",
     usage="channel [channel ...]",
@@ -75,7 +75,7 @@ def unsubscribe(ctx: Context, *channels: bytes) -> Reply:
 @command(
     "PSUBSCRIBE",
     arity=-2,
-    flags="pubsub noscript loading stale",
+    flags="denyoom pubsub noscript loading stale",
     since="2.0.0",
     complexity="O(N) where N is the number of patterns the client is already subscribed to.",
     usage="pattern [pattern ...]",
@@ -90,8 +90,7 @@ def psubscribe(ctx: Context, *patterns: bytes) -> Reply:
     arity=-1,
     flags="pubsub noscript loading stale",
     since="2.0.0",
-    complexity="O(N+M) where N is the number of patterns the client is already subscribed and M "
-    "is the number of total patterns subscribed in the system (by any client).",
+    complexity="O(N) where N is the number of patterns.",
     usage="[pattern [pattern ...]]",
 )
 def punsubscribe(ctx: Context, *patterns: bytes) -> Reply:
@@ -103,7 +102,7 @@ def punsubscribe(ctx: Context, *patterns: bytes) -> Reply:
 @command(
     "SSUBSCRIBE",
     arity=-2,
-    flags="pubsub noscript loading stale",
+    flags="denyoom pubsub noscript loading stale",
     keys=span("not_key"),
     since="7.0.0",
     complexity="O(N) where N is the number of shard channels to subscribe to.",

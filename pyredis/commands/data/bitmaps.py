@@ -313,7 +313,6 @@ _WITH_OTHERS: Final = frozenset((b"DIFF", b"DIFF1", b"ANDOR"))
     since="2.6.0",
     complexity="O(N)",
     usage="<AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE> destkey key [key ...]",
-    history=[("8.2.0", "Added the operations `DIFF`, `DIFF1`, `ANDOR` and `ONE`.")],
 )
 def bitop(ctx: Context, operation: bytes, destination: bytes, *keys: bytes) -> Reply:
     """Stores the result of a bitwise operation on strings, and returns its length.

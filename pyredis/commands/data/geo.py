@@ -28,7 +28,7 @@ from pyredis.data.structures import geohash
 from pyredis.data.structures.geohash import Box, Circle, Found, Polygon, Position, Shape
 from pyredis.data.structures.zset import ZSet
 from pyredis.engine.context import Context
-from pyredis.protocol.resp import NULL_ARRAY, Double, Error, Reply
+from pyredis.protocol.resp import NULL_ARRAY, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, after, first
 
 command = CommandGroup("geo", acl="geo")
@@ -48,6 +48,7 @@ _RADIUS_COST: Final = (
 )
 _UNIT_HISTORY: Final = ("7.0.0", "Units may be written in upper case.")
 _ANY_HISTORY: Final = ("6.2.0", "Added the `ANY` option of `COUNT`.")
+_BY_MEMBER_HISTORY: Final = [("6.2.0", "Added the ANY option of COUNT."), _UNIT_HISTORY]
 
 
 # Arguments and replies
@@ -81,13 +82,7 @@ def _distance_text(distance: float) -> bytes:
 
 
 def _position_reply(place: Position) -> list[Reply]:
-    return [_degrees(place[0]), _degrees(place[1])]
-
-
-def _degrees(x: float) -> Double:
-    """Format a coordinate with up to 17 decimals."""
-    text = (b"%.17f" % x).rstrip(b"0").removesuffix(b".")
-    return Double(b"0" if text == b"-0" else text)
+    return list(place)
 
 
 # Members
@@ -135,7 +130,7 @@ def geoadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="readonly",
     keys=first("RO access"),
     since="3.2.0",
-    complexity="O(N) where N is the number of members requested.",
+    complexity="O(1) for each member.",
     usage="key [member [member ...]]",
 )
 def geopos(ctx: Context, key: bytes, *members: bytes) -> Reply:
@@ -154,8 +149,7 @@ def geopos(ctx: Context, key: bytes, *members: bytes) -> Reply:
     flags="readonly",
     keys=first("RO access"),
     since="3.2.0",
-    complexity="O(log(N)) for each member requested, where N is the number of elements in the "
-    "sorted set.",
+    complexity="O(1) for each member.",
     usage="key [member [member ...]]",
 )
 def geohash_(ctx: Context, key: bytes, *members: bytes) -> Reply:
@@ -171,7 +165,7 @@ def geohash_(ctx: Context, key: bytes, *members: bytes) -> Reply:
     flags="readonly",
     keys=first("RO access"),
     since="3.2.0",
-    complexity="O(log(N))",
+    complexity="O(1)",
     usage="key member1 member2 [M | KM | FT | MI]",
 )
 def geodist(ctx: Context, key: bytes, member1: bytes, member2: bytes, *unit: bytes) -> Reply:
@@ -488,7 +482,7 @@ def georadius(
     complexity=_RADIUS_COST,
     usage="key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
     "[COUNT count [ANY]] [ASC | DESC]",
-    history=[_ANY_HISTORY],
+    history=[_ANY_HISTORY, _UNIT_HISTORY],
     deprecated="`GEOSEARCH` with the `BYRADIUS` argument",
     deprecated_since="6.2.0",
 )
@@ -531,7 +525,7 @@ def _around_position(
     complexity=_RADIUS_COST,
     usage="key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
     "[COUNT count [ANY]] [ASC | DESC] [STORE storekey=key | STOREDIST storedistkey=key]",
-    history=[_UNIT_HISTORY],
+    history=_BY_MEMBER_HISTORY,
     deprecated="`GEOSEARCH` and `GEOSEARCHSTORE` with the `BYRADIUS` and `FROMMEMBER` arguments",
     deprecated_since="6.2.0",
 )
@@ -551,6 +545,7 @@ def georadiusbymember(
     complexity=_RADIUS_COST,
     usage="key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
     "[COUNT count [ANY]] [ASC | DESC]",
+    history=_BY_MEMBER_HISTORY,
     deprecated="`GEOSEARCH` with the `BYRADIUS` and `FROMMEMBER` arguments",
     deprecated_since="6.2.0",
 )

@@ -45,7 +45,7 @@ _ONE_KEY_ONLY: Final = (
     "the target instance. See the pages of these commands for time complexity. Also an O(N) data "
     "transfer between the two instances is performed.",
     usage='host port <key | ""> destination-db timeout [COPY] [REPLACE] '
-    "[AUTH password | AUTH2 username password] [KEYS key [key ...]]",
+    "[AUTH auth=password | AUTH2 username password] [KEYS keys=key [key ...]]",
     history=[
         ("3.0.0", "Takes `COPY` and `REPLACE`."),
         ("3.0.6", "Added the `KEYS` option, which moves multiple keys."),

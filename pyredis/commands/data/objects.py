@@ -5,17 +5,14 @@ track their own. A string's encoding is derived from its content, because Redis 
 value is set: `int` for a 64-bit integer, `embstr` for up to 44 bytes, and `raw` for longer strings
 and for any string that was modified in place.
 
-The reference count is 1, except for the integers 0 to 9999, which Redis shares between all keys. It
-does not share them under an LRU or LFU eviction policy, which needs access data for each key.
+The reference count is always 1, as in Redis, where keys share no values.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from pyredis.commands.args import canonical_integer
 from pyredis.commands.help import help_reply
-from pyredis.config.config import Config
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.database import Value
 from pyredis.engine.context import Context
@@ -24,8 +21,6 @@ from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("generic", acl="keyspace")
 
-_SHARED_COUNT: Final = 10_000
-_SHARED_REFERENCES: Final = (1 << 31) - 1
 
 _SWITCHING: Final = (
     "Please note that when switching between policies at runtime LRU and LFU data will take "
@@ -73,8 +68,7 @@ def object_encoding(ctx: Context, key: bytes) -> Reply:
 )
 def object_refcount(ctx: Context, key: bytes) -> Reply:
     """Counts the references to the value at a key."""
-    value = _lookup(ctx, key)
-    return None if value is None else reference_count(value, ctx.config)
+    return None if _lookup(ctx, key) is None else 1
 
 
 @command(
@@ -138,15 +132,3 @@ def _lookup(ctx: Context, key: bytes) -> Value | None:
     else:
         ctx.ks.hits += 1
     return value
-
-
-def reference_count(value: Value, config: Config) -> int:
-    """Return the reference count that OBJECT REFCOUNT reports for a value."""
-    number = value if type(value) is int else None
-    if type(value) is bytes:
-        number = canonical_integer(value)
-    policy = config.maxmemory_policy
-    shares = not config.maxmemory or not policy.endswith(("lru", "lrm", "lfu"))
-    if shares and number is not None and 0 <= number < _SHARED_COUNT:
-        return _SHARED_REFERENCES
-    return 1

@@ -31,7 +31,7 @@ from pyredis.data.structures.sets import Set
 from pyredis.data.structures.zset import ZSet, in_order
 from pyredis.engine.context import Context
 from pyredis.node.context import DataContext, NodeContext
-from pyredis.protocol.doubles import parse_double, parse_doubles
+from pyredis.protocol.doubles import parse_doubles
 from pyredis.protocol.resp import Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, KeySpec, first
 
@@ -62,7 +62,6 @@ _STORE_KEY = (
     ),
 )
 _NO_DOUBLE: Final = "ERR One or more scores can't be converted into double"
-_BLANKS: Final = b" \t\n\v\f\r"
 
 
 @dataclass(slots=True)
@@ -231,29 +230,15 @@ def _sorted(ctx: Context, elements: list[bytes], options: Options) -> list[bytes
             ranks = {place: (text is not None, text or b"") for place, text in enumerate(found)}
             order = sorted(ranks, key=ranks.__getitem__, reverse=desc)
             return [elements[place] for place in order]
-        weights = _numbers([text or b"0" for text in found])
+        weights = _numbers([b"0" if text is None else text for text in found])
     ordered = in_order(weights, elements)[1]
     return ordered[::-1] if desc else ordered
 
 
 def _numbers(texts: list[bytes]) -> list[float]:
-    """Parse weights as numbers, using a fast path if all of them are valid sorted-set scores."""
+    """Parse weights as numbers. Raises Error if one is not a valid score of a sorted set."""
     try:
         return parse_doubles(texts)
-    except ValueError:
-        return [_number(text) for text in texts]
-
-
-def _number(text: bytes) -> float:
-    """Parse a weight like strtod: leading whitespace is skipped, and an empty string is 0.
-
-    Raises Error if anything follows the number.
-    """
-    seen = text.partition(b"\0")[0]
-    if not seen:
-        return 0.0
-    try:
-        return parse_double(seen.lstrip(_BLANKS))
     except ValueError:
         raise Error(_NO_DOUBLE) from None
 

@@ -54,7 +54,7 @@ def xgroup(ctx: Context) -> Reply:
     keys=first("RW insert", at=2),
     since="5.0.0",
     complexity="O(1)",
-    usage="key group <id | $> [MKSTREAM] [ENTRIESREAD entries-read]",
+    usage="key group <id | $> [MKSTREAM] [ENTRIESREAD entriesread=entries-read]",
     history=[("7.0.0", "Added the ENTRIESREAD option.")],
 )
 def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options: bytes) -> Reply:
@@ -98,7 +98,7 @@ def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options:
     keys=first("RW update", at=2),
     since="5.0.0",
     complexity="O(1)",
-    usage="key group <id | $> [ENTRIESREAD entries-read]",
+    usage="key group <id | $> [ENTRIESREAD entriesread=entries-read]",
     history=[("7.0.0", "Added the ENTRIESREAD option.")],
 )
 def xgroup_setid(ctx: Context, key: bytes, name: bytes, place: bytes, *options: bytes) -> Reply:

@@ -74,10 +74,7 @@ def _keys(start: int) -> tuple[KeySpec, ...]:
     flags="readonly blocking movablekeys",
     keys=_keys(1),
     since="5.0.0",
-    complexity="For each stream mentioned: O(N) with N being the number of elements being "
-    "returned, it means that XREAD-ing with a fixed COUNT is O(1). Note that when the BLOCK "
-    "option is used, XADD will pay O(M) time in order to serve the M clients blocked on the "
-    "stream getting new data.",
+    complexity="Linear in the number of entries returned.",
     usage="[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
 )
 def xread(ctx: Context, *args: bytes) -> Reply:
@@ -118,7 +115,6 @@ def _start(ctx: Context, key: bytes, place: bytes) -> int:
     "order to serve the N clients blocked on the stream getting new data.",
     usage="GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
     "[NOACK] STREAMS key [key ...] id [id ...]",
-    history=[("8.4.0", "Added the `CLAIM` option, which also claims idle pending entries.")],
 )
 def xreadgroup(ctx: Context, *args: bytes) -> Reply:
     """Delivers new entries of several streams to a consumer, or returns its pending ones."""

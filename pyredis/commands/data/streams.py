@@ -73,7 +73,7 @@ _IDENTITY_VALUES: Final = {b"IDMP": 2, b"IDMPAUTO": 1}  # how many values follow
     history=[
         ("6.2.0", "Takes `NOMKSTREAM`, `MINID` and `LIMIT`."),
         ("7.0.0", "Accepts IDs of the form `<ms>-*`, whose sequence number is generated."),
-        ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`."),
+        ("8.2.0", "Takes KEEPREF, DELREF and ACKED."),
         ("8.6.0", "Takes `IDMP` and `IDMPAUTO`, with which a retry adds no second entry."),
     ],
 )
@@ -174,10 +174,10 @@ def _new_id(arg: bytes) -> tuple[int, bool]:
     complexity="O(N), with N being the number of evicted entries. Constant times are very "
     "small however, since entries are organized in macro nodes containing multiple entries "
     "that can be released with a single deallocation.",
-    usage="key <<MAXLEN | MINID> [= | ~] threshold [LIMIT count]> [KEEPREF | DELREF | ACKED]",
+    usage="key <<MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]>",
     history=[
         ("6.2.0", "Takes `MINID` and `LIMIT`."),
-        ("8.2.0", "Takes `KEEPREF`, `DELREF` and `ACKED`."),
+        ("8.2.0", "Takes KEEPREF, DELREF and ACKED."),
     ],
 )
 def xtrim(ctx: Context, key: bytes, *args: bytes) -> Reply:

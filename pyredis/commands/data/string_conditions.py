@@ -52,7 +52,7 @@ def digest(ctx: Context, key: bytes) -> Reply:
     "DELEX",
     arity=-2,
     flags="write fast",
-    keys=first("RW delete"),
+    keys=first("RW delete variable_flags"),
     since="8.4.0",
     complexity="O(1) for IFEQ/IFNE, O(N) for IFDEQ/IFDNE where N is the length of the string "
     "value.",

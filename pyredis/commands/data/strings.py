@@ -108,10 +108,10 @@ def get(ctx: Context, key: bytes) -> Reply:
     "IFDNE ifdne-digest] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|"
     "PXAT unix-time-milliseconds|KEEPTTL]",
     history=[
-        ("2.6.12", "Added the options `EX`, `PX`, `NX` and `XX`."),
+        ("2.6.12", "Added the options `EX` and `PX`, and the `condition` NX or XX."),
         ("6.0.0", "Added the option `KEEPTTL`."),
         ("6.2.0", "Added the options `GET`, `EXAT` and `PXAT`."),
-        ("7.0.0", "`NX` and `GET` can be used together."),
+        ("7.0.0", "NX and GET can be used together."),
         ("8.4.0", "Added the conditions `IFEQ`, `IFNE`, `IFDEQ` and `IFDNE`."),
     ],
 )

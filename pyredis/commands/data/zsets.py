@@ -320,7 +320,7 @@ def zmscore(ctx: Context, key: bytes, *members: bytes) -> Reply:
     since="2.0.0",
     complexity="O(log(N))",
     usage="key member [WITHSCORE]",
-    history=[("7.2.0", "Added the `WITHSCORE` option.")],
+    history=[("7.2.0", "Added the WITHSCORE option.")],
 )
 def zrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
     """Returns the rank of a member, counted from 0 at the lowest score."""
@@ -335,7 +335,7 @@ def zrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
     since="2.0.0",
     complexity="O(log(N))",
     usage="key member [WITHSCORE]",
-    history=[("7.2.0", "Added the `WITHSCORE` option.")],
+    history=[("7.2.0", "Added the WITHSCORE option.")],
 )
 def zrevrank(ctx: Context, key: bytes, member: bytes, *options: bytes) -> Reply:
     """Returns the rank of a member, counted from 0 at the highest score."""

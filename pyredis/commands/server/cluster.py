@@ -120,7 +120,7 @@ def bumpepoch(ctx: Context) -> Reply:
 @command(
     "CLUSTER COUNT-FAILURE-REPORTS",
     arity=3,
-    flags="admin stale",
+    flags="admin loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
     complexity="O(N) where N is the number of failure reports",
@@ -214,7 +214,7 @@ def forget(ctx: Context, *arguments: bytes) -> Reply:
     flags="stale",
     tips="nondeterministic_output",
     since="3.0.0",
-    complexity="O(log(N)) where N is the number of requested keys",
+    complexity="O(N) where N is the number of requested keys",
     usage="slot count",
 )
 def getkeysinslot(ctx: Context, *arguments: bytes) -> Reply:
@@ -225,7 +225,7 @@ def getkeysinslot(ctx: Context, *arguments: bytes) -> Reply:
 @command(
     "CLUSTER INFO",
     arity=2,
-    flags="stale",
+    flags="loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
     complexity="O(1)",
@@ -238,7 +238,7 @@ def info(ctx: Context) -> Reply:
 @command(
     "CLUSTER KEYSLOT",
     arity=3,
-    flags="stale",
+    flags="loading stale",
     since="3.0.0",
     complexity="O(N) where N is the number of bytes in the key",
     usage="key:string",
@@ -251,7 +251,7 @@ def keyslot(ctx: Context, *arguments: bytes) -> Reply:
 @command(
     "CLUSTER LINKS",
     arity=2,
-    flags="stale",
+    flags="loading stale",
     tips="nondeterministic_output",
     since="7.0.0",
     complexity="O(N) where N is the total number of Cluster nodes",
@@ -278,7 +278,7 @@ def meet(ctx: Context, *arguments: bytes) -> Reply:
 @command(
     "CLUSTER MYID",
     arity=2,
-    flags="stale",
+    flags="loading stale",
     since="3.0.0",
     complexity="O(1)",
 )
@@ -290,7 +290,7 @@ def myid(ctx: Context) -> Reply:
 @command(
     "CLUSTER MYSHARDID",
     arity=2,
-    flags="stale",
+    flags="loading stale",
     tips="nondeterministic_output",
     since="7.2.0",
     complexity="O(1)",
@@ -303,7 +303,7 @@ def myshardid(ctx: Context) -> Reply:
 @command(
     "CLUSTER NODES",
     arity=2,
-    flags="stale",
+    flags="loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
     complexity="O(N) where N is the total number of Cluster nodes",
@@ -316,10 +316,10 @@ def nodes(ctx: Context) -> Reply:
 @command(
     "CLUSTER REPLICAS",
     arity=3,
-    flags="admin stale",
+    flags="admin loading stale",
     tips="nondeterministic_output",
     since="5.0.0",
-    complexity="O(1)",
+    complexity="O(N) where N is the number of replicas",
     usage="node-id",
 )
 def replicas(ctx: Context, *arguments: bytes) -> Reply:
@@ -394,7 +394,7 @@ def set_config_epoch(ctx: Context, *arguments: bytes) -> Reply:
     flags=_CHANGES,
     since="3.0.0",
     complexity="O(1)",
-    usage="slot <IMPORTING node-id|MIGRATING node-id|NODE node-id|STABLE>",
+    usage="slot <IMPORTING importing=node-id|MIGRATING migrating=node-id|NODE node=node-id|STABLE>",
 )
 def setslot(ctx: Context, *arguments: bytes) -> Reply:
     """Marks a hash slot as importing, migrating or stable, or assigns it to a node."""
@@ -417,10 +417,10 @@ def shards(ctx: Context) -> Reply:
 @command(
     "CLUSTER SLAVES",
     arity=3,
-    flags="admin stale",
+    flags="admin loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
-    complexity="O(1)",
+    complexity="O(N) where N is the number of replicas",
     usage="node-id",
     deprecated="`CLUSTER REPLICAS`",
     deprecated_since="5.0.0",

@@ -15,7 +15,6 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, integer_in
-from pyredis.commands.data.objects import reference_count
 from pyredis.commands.server.config import allowed, rewrite
 from pyredis.data.codec.codes import VERSION_DEFAULT
 from pyredis.data.codec.encoding import Encoder
@@ -401,7 +400,7 @@ def _object(ctx: Context, key: bytes) -> Reply:
     record = type_of(value)
     idle_s = 0 if ctx.ks.lfu else ctx.db.idle_seconds(key)
     text = (
-        f"Value at:{id(value):#x} refcount:{reference_count(value, ctx.config)} "
+        f"Value at:{id(value):#x} refcount:1 "
         f"encoding:{record.encoding(value, ctx.config).decode()} "
         f"serializedlength:{_serialized_bytes(value, ctx.config.rdbcompression)} "
         f"lru:{(ctx.ks.lru_clock - idle_s) & _LRU_CLOCK_MAX} lru_seconds_idle:{idle_s}"

@@ -32,8 +32,8 @@ def hotkeys(ctx: Context) -> Reply:
     tips=_TIPS,
     since="8.6.0",
     complexity="O(1)",
-    usage="METRICS count [CPU] [NET] [COUNT k:integer] [DURATION seconds] [SAMPLE ratio:integer] "
-    "[SLOTS count slot [slot ...]]",
+    usage="METRICS <count [CPU] [NET]> [COUNT k:integer] [DURATION seconds] "
+    "[SAMPLE ratio:integer] [SLOTS count slot [slot ...]]",
 )
 def hotkeys_start(
     ctx: Context, *args: bytes, slot_of: Callable[[bytes], int] | None = None

@@ -303,7 +303,7 @@ def _argument(argument: Argument) -> Reply:
     if argument.key_spec is not None:
         reply[b"key_spec_index"] = argument.key_spec
     if argument.token is not None:
-        reply[b"token"] = argument.token.encode()
+        reply[b"token"] = argument.token.strip('"').encode()
     if argument.since:
         reply[b"since"] = argument.since.encode()
     flags = [name for name in ("optional", "multiple", "multiple_token") if getattr(argument, name)]

@@ -96,7 +96,7 @@ def module_load(ctx: Context, path: bytes, *arguments: bytes) -> Reply:
     flags=_CHANGES,
     since="7.0.0",
     complexity="O(1)",
-    usage="path [CONFIG name value [CONFIG name value ...]] [ARGS arg [arg ...]]",
+    usage="path [CONFIG name value [CONFIG name value ...]] [ARGS args [args ...]]",
 )
 def module_loadex(ctx: Context, path: bytes, *arguments: bytes) -> Reply:
     """Returns an error, because this server cannot load modules, with or without settings."""

@@ -40,10 +40,10 @@ if TYPE_CHECKING:
 
 CATEGORIES: Final = (
     *("keyspace", "read", "write"),
-    *("set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream"),
-    *("pubsub", "admin", "fast", "slow", "blocking", "dangerous"),
+    *("set", "sortedset", "list", "hash", "string", "array", "bitmap", "hyperloglog", "geo"),
+    *("stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous"),
     *("connection", "transaction", "scripting"),
-    *(family.name for family in FAMILIES),
+    *(family.name for family in FAMILIES if family.name != "array"),
 )
 """All ACL categories, in the order in which ACL CAT lists them."""
 

@@ -69,7 +69,6 @@ _INITIAL_SCAN_NS: Final = 5_000_000
 _LIMIT_US_BASE: Final = 50  # microseconds per step of tenacity, up to 10
 _LIMIT_GROWTH: Final = 1.15  # for each step beyond 10
 OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
-_LEAVES_MULTI: Final = frozenset(("EXEC", "DISCARD", "QUIT", "RESET"))
 
 Candidate = tuple[int, bytes, int, Any]
 """(rank, key, position in the index it was sampled from, database)."""
@@ -433,12 +432,10 @@ class Evictor:
     ) -> Any:
         """Retry eviction, and return an OOM error for a denyoom command if the server is full.
 
-        This gate returns None to let a command run. Inside MULTI, queuing itself uses memory, so
-        every command is refused except those that end the transaction.
+        This gate returns None to let a command run.
         """
         if engine.busy or self.evict_to_fit() is not Outcome.FULL:
             return None
-        grows = "denyoom" in flags_of(engine, session, entry, argv)
-        if grows or (session.multi is not None and entry.spec.name not in _LEAVES_MULTI):
+        if "denyoom" in flags_of(engine, session, entry, argv):
             return Error(OOM)
         return None

@@ -150,6 +150,7 @@ _READ: Final = ("RO", "access")
 _STORE: Final = ("OW", "update")
 _TAKE: Final = ("RW", "access", "delete")
 _CHANGE: Final = ("RW", "access", "update")
+_COMPARISONS: Final = frozenset((b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"))
 
 
 @cache
@@ -174,8 +175,15 @@ def _options(spec: Spec, argv: Sequence[bytes], start: int) -> Iterator[tuple[in
 
 
 def _set_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
-    gets = len(argv) > 3 and any(word == b"GET" for _, word in _options(spec, argv, 3))
-    return [KeyArg(1, _CHANGE if gets else _STORE)]
+    words = {word for _, word in _options(spec, argv, 3)} if len(argv) > 3 else ()
+    if b"GET" in words:
+        return [KeyArg(1, _CHANGE)]
+    return [KeyArg(1, _STORE if _COMPARISONS.isdisjoint(words) else ("RW", "update"))]
+
+
+def _delex_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
+    compares = not _COMPARISONS.isdisjoint(map(bytes.upper, argv[2:]))
+    return [KeyArg(1, ("RW" if compares else "RM", "delete"))]
 
 
 def _bitfield_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
@@ -221,6 +229,7 @@ def _stream_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
 
 FINDERS: Final[Mapping[str, Finder]] = {
     "SET": _set_keys,
+    "DELEX": _delex_keys,
     "BITFIELD": _bitfield_keys,
     "SORT": _storing(2, b"STORE"),
     "SORT_RO": _sort_ro_keys,

@@ -12,11 +12,12 @@ and the tree is derived by these rules:
 4. The type of a value is inferred from its name, or given as a suffix: ``min:double``.
 5. Choices and blocks are named in the tree but not in the synopsis. Their names are looked up by
    shape, or given as a prefix: ``wherefrom=<LEFT | RIGHT>``. A prefix also names a value whose
-   display text differs from its name: ``by-pattern=pattern``.
+   display text differs from its name: ``by-pattern=pattern``. A named token and its value form
+   a block: ``exact=EXACT string``.
 6. The n-th key belongs to the n-th key spec; any further keys belong to the last one.
 7. An optional argument dates from the first history entry that quotes it in backticks.
 
-``plain`` strips the annotations of rules 4 and 5. Argument names are those of Redis 7.2.
+``plain`` strips the annotations of rules 4 and 5. Argument names are those of Redis 8.8.
 """
 
 from __future__ import annotations
@@ -132,6 +133,7 @@ _BLOCKS: Final = {
     "count WITHSCORES": "options",
     "FULL COUNT": "full-block",
     "strategy operator threshold LIMIT": "trim",
+    "strategy operator threshold LIMIT condition": "trim",
     "IDLE start end count consumer": "filters",
     "BYRADIUS unit": "circle",
     "BYBOX height unit": "box",
@@ -165,7 +167,7 @@ def arguments(spec: Spec) -> tuple[Argument, ...]:
 
 _VALUE_TYPES: Final = "string|integer|double|key|pattern|unix-time"
 _TYPE_MARK: Final = re.compile(rf"(?<=[a-z0-9]):({_VALUE_TYPES})(?![a-z0-9-])")
-_NAME_MARK: Final = re.compile(r"(?<![^\s\[<|])([a-z0-9-]+)=(?=[<\[a-z])")
+_NAME_MARK: Final = re.compile(r"(?<![^\s\[<|])([a-z0-9-]+)=(?=[<\[a-zA-Z])")
 
 
 def plain(usage: str) -> str:
@@ -361,6 +363,9 @@ def _token(word: Word, behind: Sequence[Node], top: bool) -> tuple[Argument, int
     values = 0
     while values < len(behind) and _is_value(behind[values]):
         values += 1
+    if values and word.mark.name:
+        children = (*_build([word]), *_build(behind[:values]))
+        return Argument(word.mark.name, "block", children=children), values
     if values > 1 and token not in _OWN_VALUE_ONLY:
         taken = values if top else len(behind)
         name = _BEHIND_TOKENS.get(token, token.lower())
@@ -457,7 +462,8 @@ def _date(tree: tuple[Argument, ...], since: Mapping[str, str]) -> tuple[Argumen
 
 
 def _dated(argument: Argument, since: Mapping[str, str], may_be_new: bool) -> Argument:
-    version = since.get(argument.token or argument.display, "") if may_be_new else ""
+    version = since.get(argument.token or argument.display or argument.name, "")
+    version = version if may_be_new else ""
     if argument.type != "oneof":
         return replace(argument, since=version, children=_date(argument.children, since))
     choices = tuple(_dated(choice, since, True) for choice in argument.children)

@@ -98,7 +98,7 @@ function redis.log(...)
   local level = tonumber((...))
   if not level then complain("ERR First argument must be a number (log level).") end
   level = floor(level)
-  if not (level >= 0 and level <= 3) then complain("ERR Invalid debug level.") end
+  if not (level >= 0 and level <= 3) then complain("ERR Invalid log level.") end
   local pieces = {}
   for at = 2, arguments do
     local value = select(at, ...)
@@ -145,7 +145,7 @@ function redis.setresp(...)
 end
 
 function redis.set_repl(...)
-  if select("#", ...) ~= 1 then complain("ERR redis.set_repl() requires two arguments.") end
+  if select("#", ...) ~= 1 then complain("ERR redis.set_repl() requires one argument.") end
   local flags = tonumber((...)) or 0
   if not (flags >= 0 and flags <= 3) then
     complain("ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")

@@ -1,7 +1,6 @@
 """Expired hash fields: how commands see them and how they are deleted.
 
-The reference server, Redis 7.0, has no field expiry. The expectations follow the tests of Redis
-7.4.
+The expectations follow the tests of Redis 7.4.
 """
 
 from __future__ import annotations

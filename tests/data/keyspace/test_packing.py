@@ -24,7 +24,6 @@ from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, new_client
 
 GROUPS = {"hash", "list", "set", "sorted-set", "geo", "generic", "transactions", "scripting"}
-NEWEST = (99, 0, 0)
 UNLIKE = {b"MEMORY", b"INFO", b"SLOWLOG", b"LATENCY"}  # these report sizes
 
 
@@ -67,9 +66,9 @@ def run_cron(client: EngineClient, after_ms: int) -> None:
 @cache
 def generator() -> Generator:
     entries = list(command_table().all())
-    others = set(Generator(entries, version=NEWEST).groups) - GROUPS
+    others = set(Generator(entries).groups) - GROUPS
     wanted = [entry for entry in entries if entry.spec.group in GROUPS]
-    return Generator(wanted, skip=sorted(others), version=NEWEST)
+    return Generator(wanted, skip=sorted(others))
 
 
 class Recorder:

@@ -1,4 +1,4 @@
-"""The ACL command, compared with redis-server where 7.0 and 7.2 agree."""
+"""The ACL command, compared with redis-server."""
 
 from __future__ import annotations
 
@@ -24,26 +24,13 @@ def users(twin: Twin) -> Iterator[Twin]:
     twin.real("ACL", "DELUSER", NAME, OTHER)
 
 
-def facts(reply: Any) -> list[Any]:
-    """Return ACL GETUSER without the parts that 7.2 changed: sanitize-payload and command rules."""
-    fields = dict(zip(reply[::2], reply[1::2], strict=True))
-    flags = [flag for flag in fields[b"flags"] if flag != b"sanitize-payload"]
-    selectors = [selector[3:] for selector in fields[b"selectors"]]
-    return [flags, fields[b"passwords"], fields[b"keys"], fields[b"channels"], selectors]
-
-
 def same_user(twin: Twin, name: str = NAME) -> None:
     """Assert that the user is the same on both servers."""
-    assert facts(twin.ours("ACL", "GETUSER", name)) == facts(twin.real("ACL", "GETUSER", name))
+    twin("ACL", "GETUSER", name)
 
 
 def dry(twin: Twin, *request: Any) -> Any:
-    """Run ACL DRYRUN on both servers and compare, ignoring the user name that Redis 7.2 adds."""
-    expected = twin.real("ACL", "DRYRUN", NAME, *request)
-    expected = expected.replace(b"This user", b"User " + NAME.encode())
-    got = twin.ours("ACL", "DRYRUN", NAME, *request)
-    assert got == expected, f"{request!r}: redis {expected!r}, ours {got!r}"
-    return got
+    return twin("ACL", "DRYRUN", NAME, *request)
 
 
 def words(text: str) -> list[str]:
@@ -98,8 +85,8 @@ def test_each_single_rule_matches_redis(users: Twin, rule: str) -> None:
 
 def test_categories_hold_the_same_commands(users: Twin) -> None:
     categories = users.real("ACL", "CAT")
-    assert users.ours("ACL", "CAT") == categories  # it announces 7.2
-    assert new_client()("ACL", "CAT") == categories + [each.name.encode() for each in FAMILIES]
+    modules = [each.name.encode() for each in FAMILIES if each.name != "array"]
+    assert users.ours("ACL", "CAT") == categories + modules
     for category in categories:
         for request in REQUESTS:
             users("ACL", "SETUSER", NAME, "reset", "~*", "&*", b"+@" + category)
@@ -124,7 +111,6 @@ def test_categories_hold_the_same_commands(users: Twin) -> None:
         "ACL USERS",
         "ACL WHOAMI x",
         "ACL WHOAMI",
-        "ACL CAT",
         "ACL CAT nosuch",
         "ACL CAT a b",
         "ACL GENPASS 0",
@@ -173,12 +159,7 @@ def test_resp3_reply_types_match_redis(users: Twin) -> None:
         server("HELLO", 3)
     users("ACL", "GETUSER", "nobody")
     users("ACL", "SETUSER", NAME, "on", "nopass", "(~a)")
-    ours, theirs = (server("ACL", "GETUSER", NAME) for server in (users.ours, users.real))
-    assert ours[0] == theirs[0] == "map"
-    assert [key for key, _ in ours[1]] == [key for key, _ in theirs[1]]
-    assert ours[1][0] == (b"flags", ("set", [b"on", b"nopass", b"sanitize-payload"]))
-    assert theirs[1][0] == (b"flags", ("set", [b"on", b"nopass"]))
-    assert ours[1][-1] == theirs[1][-1]
+    assert users("ACL", "GETUSER", NAME)[0] == "map"
 
 
 def test_acl_cat_follows_the_command_specs(client: EngineClient) -> None:

@@ -17,10 +17,6 @@ from tests.support import EngineClient, Node, Twin, WireClient, new_client
 
 NO_KEY = b"NOPERM No permissions to access a key"
 NO_CHANNEL = b"NOPERM No permissions to access a channel"
-_REAL_KEY = b"NOPERM this user has no permissions to access one of the keys used as arguments"
-_REAL_CHANNEL = (
-    b"NOPERM this user has no permissions to access one of the channels used as arguments"
-)
 
 
 def no_command(name: str, user: str = "joe") -> bytes:
@@ -60,14 +56,6 @@ def joe(twin: Twin) -> Iterator[Twin]:
     twin.real("ACL", "LOG", "RESET")
 
 
-def as_in_7_2(reply: Any) -> Any:
-    """Convert a Redis 7.0 error to the wording of 7.2."""
-    if not isinstance(reply, bytes):
-        return reply
-    reply = reply.replace(_REAL_KEY, NO_KEY).replace(_REAL_CHANNEL, NO_CHANNEL)
-    return reply.replace(b"NOPERM this user has", b"NOPERM User joe has")
-
-
 LINES = (
     """
 GET a|GET b|SET a 1|SET r 1|GET r|SET r 1 GET|DEL a|MGET a b|NOSUCH|GET|EXISTS a zz
@@ -89,8 +77,7 @@ def test_permission_errors_match_redis(joe: Twin, line: str) -> None:
     joe("ACL", "SETUSER", "joe", *rules.split())
     other = joe.another()
     other("AUTH", "joe", "")
-    expected, got = other.real(*line.split()), other.ours(*line.split())
-    assert got == as_in_7_2(expected)
+    other(*line.split())
 
 
 def test_permission_errors_in_transactions_match_redis(joe: Twin) -> None:
@@ -102,13 +89,15 @@ def test_permission_errors_in_transactions_match_redis(joe: Twin) -> None:
         *(["MULTI"], ["DEL", "a"], ["EXEC"]),
         *(["MULTI"], ["GET", "a"], ["SET", "a", "1"], ["PUBLISH", "c", "x"], ["PING"]),
     ):
-        expected, got = other.real(*line), other.ours(*line)
-        assert got == as_in_7_2(expected)
+        other(*line)
     joe("ACL", "SETUSER", "joe", "-get", "resetkeys", "resetchannels")
-    other("EXEC")
+    expected, got = other.real("EXEC"), other.ours("EXEC")
+    assert got.pop(1).endswith(b"no permission to touch the specified keys")
+    assert expected.pop(1) == b"OK"  # Redis 8.8.0 does not check the keys again
+    assert got == expected
     joe("ACL", "SETUSER", "joe", "+@all", "-exec")
     other("MULTI")
-    assert other.ours("EXEC") == as_in_7_2(other.real("EXEC"))
+    other("EXEC")
 
 
 def test_acl_log_matches_redis(joe: Twin) -> None:
@@ -416,6 +405,6 @@ def test_server_process_enforces_its_acl_file() -> None:
             node.close()
 
 
-def test_script_can_check_a_request_that_lacks_its_key(client: EngineClient) -> None:
+def test_script_cannot_check_a_request_that_lacks_its_key(client: EngineClient) -> None:
     client("ACL", "SETUSER", "default", "resetkeys", "~a*")
-    assert client("EVAL", "return redis.acl_check_cmd('get')", 0) == 1
+    assert b"Wrong number of args" in client("EVAL", "return redis.acl_check_cmd('get')", 0)

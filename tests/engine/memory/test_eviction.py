@@ -315,7 +315,8 @@ def full(twin: Twin) -> Iterator[Twin]:
     twin("RPUSH", "list", "a", "b")
     twin("CONFIG", "SET", "maxmemory", 1)
     yield twin
-    twin("CONFIG", "SET", "maxmemory", 0, "maxmemory-policy", "noeviction")
+    twin.real("RESET")
+    twin.real("CONFIG", "SET", "maxmemory", 0, "maxmemory-policy", "noeviction")
 
 
 COMMANDS = """
@@ -323,7 +324,8 @@ GET k|SET k 1|SET new 1|DEL nothing|INCR n|APPEND k x|EXPIRE k 1000|PERSIST k|LP
 LPOP list|LMOVE list other LEFT LEFT|RENAME k kk|COPY k k2|HSET h f v|SADD s a|ZADD z 1 a
 XADD st * f v|PFADD p x|GETDEL kk|SETBIT b 1 1|SORT list ALPHA STORE x|PING|EXISTS n|PUBLISH c m
 EVAL "return redis.call('get','n')" 0|EVAL "return redis.pcall('set','n',2)['err']" 0
-CLIENT SETNAME x|GETEX n EX 100|LINSERT list BEFORE b a|BLPOP list 1|MOVE n 1|RESTORE r 0 x
+SUBSCRIBE c|CLIENT SETNAME x|GETEX n EX 100|LINSERT list BEFORE b a|BLPOP list 1|MOVE n 1
+RESTORE r 0 x
 """
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from compat.omissions import MISSING_FIELDS
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.weight import string_bytes
 from pyredis.engine.host import Host, MemoryUse
@@ -120,14 +121,9 @@ def test_stats_has_the_fields_of_redis(twin: Twin) -> None:
     for client in (twin.real, twin.ours):
         client("SET", "k", "v", "PX", 1000000)
     theirs, ours = (each("MEMORY", "STATS") for each in (twin.real, twin.ours))
-    newer = {
-        *(b"overhead.db.hashtable.lut", b"overhead.db.hashtable.rehashing"),
-        *(b"db.dict.rehashing.count", b"allocator.muzzy", b"script.VMs"),
-    }
-    assert [name for name in ours[::2] if name not in newer] == theirs[::2]
-    assert newer < set(ours[::2])
+    assert ours[::2] == [name for name in theirs[::2] if name.decode() not in MISSING_FIELDS]
     of_theirs, of_ours = (stats[stats.index(b"db.0") + 1][::2] for stats in (theirs, ours))
-    assert [*of_ours, b"overhead.hashtable.slot-to-keys"] == of_theirs, "7.4 drops it"
+    assert of_ours == of_theirs
 
 
 def test_used_memory_of_a_small_server_is_the_accounted_size(client: EngineClient) -> None:

@@ -252,7 +252,7 @@ def test_noloop_suppresses_own_invalidations(peer: NewPeer) -> None:
     one.run("SET a 1")
     other.run("SET b 1")
     assert (one.invalidated(), other.invalidated()) == ([[b"b"]], [[b"a"], [b"b"]])
-    one.run("FLUSHALL")
+    one.run("FLUSHALL ASYNC")  # otherwise Redis blocks the client, and replies after the push
     assert one.invalidated() == [None]
 
 
@@ -592,7 +592,7 @@ LINES = (
     "CLIENT TRACKING ON|CLIENT TRACKING ON NOLOOP|CLIENT TRACKING ON OPTIN|CLIENT TRACKING ON BCAST"
     "|CLIENT TRACKING ON BCAST PREFIX a PREFIX b|CLIENT TRACKING ON OPTOUT|CLIENT TRACKING OFF"
     "|CLIENT CACHING YES|CLIENT CACHING NO|MGET a b|GET ab|EXISTS b|SET a 1|SET b 1|MSET ab 1 ba 1"
-    "|DEL a|RENAME a b|MULTI|EXEC|FLUSHDB|RESET|CLIENT TRACKINGINFO|SELECT 1"
+    "|DEL a|RENAME a b|MULTI|EXEC|FLUSHDB ASYNC|RESET|CLIENT TRACKINGINFO|SELECT 1"
 )
 
 

@@ -1,4 +1,4 @@
-"""Compare every command spec with Redis 7.0.15; ``compat/specs.py`` has the known differences."""
+"""Compare every command spec with that of Redis 8.8."""
 
 from __future__ import annotations
 
@@ -7,60 +7,37 @@ from itertools import islice, product
 
 import pytest
 
-from compat.specs import (
-    ADDED,
-    CHANGED,
-    NEW,
-    NEW_ARGUMENTS,
-    docs_of,
-    info_of,
-    plain,
-    renamed,
-)
+from compat.replies import parse
+from compat.servers import Wire
+from compat.specs import docs_facts, info_facts
 from pyredis.commands.table import command_table
-from pyredis.protocol.specs.registry import Entry
-from tests.support import RealRedis, WireClient, new_client
+from tests.support import RealRedis, new_client
 
-ENTRIES = {entry.name: entry for entry in command_table().all()}
+ENTRIES = {
+    entry.name: entry
+    for entry in command_table().all(with_families=True)
+    if "module" not in entry.spec.flags
+}
 
 
 @pytest.fixture(scope="module")
-def reference(real_redis: RealRedis) -> Iterator[WireClient]:
-    client = real_redis.client()
-    client("HELLO", 3)
-    yield client
-    client.close()
+def reference(real_redis: RealRedis) -> Iterator[Wire]:
+    wire = Wire(real_redis.port)
+    wire.ask(b"HELLO", b"3")
+    yield wire
+    wire.close()
 
 
 @pytest.mark.parametrize("name", ENTRIES)
-def test_spec_matches_redis(name: str, reference: WireClient) -> None:
-    entry: Entry = ENTRIES[name]
+def test_spec_matches_redis(name: str, reference: Wire) -> None:
     client = new_client()
     client("HELLO", 3)
-    assert entry.spec.summary.endswith("."), "the docstring must begin with a sentence"
-    info, (_, docs) = client("COMMAND", "INFO", name)[0], client("COMMAND", "DOCS", name)
-    real_info = reference("COMMAND", "INFO", name)[0]
-    if name in NEW:
-        assert real_info is None, "the command is listed as new but exists in the reference"
-        if name in NEW_ARGUMENTS:
-            assert docs_of(plain(docs[0][1]))["arguments"] == NEW_ARGUMENTS[name]
-        return
-    assert real_info is not None, "no such command in the reference"
-    _, real_docs = reference("COMMAND", "DOCS", name)
-    our_docs, their_docs = plain(docs[0][1]), plain(real_docs[0][1])
-    renamed(our_docs.get("arguments", ()), their_docs.get("arguments", ()))
-    ours, theirs = info_of(info) | docs_of(our_docs), info_of(real_info) | docs_of(their_docs)
-    theirs["subcommands"] += [child for child in NEW if child.startswith(f"{name}|")]
-    theirs["subcommands"].sort()
-    versions, pieces = ADDED.get(name, ([], {}))
-    theirs["history"] = ("set", sorted([*theirs["history"][1], *versions]))
-    for theirs_piece, our_piece in pieces.items():
-        assert theirs_piece in theirs["arguments"]
-        theirs["arguments"] = theirs["arguments"].replace(theirs_piece, our_piece)
-    for field, (value, _reason) in CHANGED.get(name, {}).items():
-        assert theirs.get(field) != value, f"{field}: the listed difference no longer exists"
-        theirs[field] = value
-    assert ours == theirs
+    assert ENTRIES[name].spec.summary.endswith("."), "the docstring must begin with a sentence"
+    if reference.ask(b"COMMAND", b"INFO", name.encode()) == [None]:
+        return  # compat/redis-commands.txt says where it comes from
+    for word, facts in (("INFO", info_facts), ("DOCS", docs_facts)):
+        ours = parse(client.raw(f"COMMAND {word} {name}\r\n".encode()))[0]
+        assert facts(ours) == facts(reference.ask(b"COMMAND", word.encode(), name.encode()))
 
 
 def test_tables_share_their_specs_but_neither_statistics_nor_renames() -> None:

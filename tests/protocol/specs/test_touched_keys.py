@@ -136,7 +136,7 @@ def entries() -> list[Entry]:
 def test_command_accesses_only_its_declared_keys(entry: Entry) -> None:
     rng = random.Random(entry.name)
     client = new_client()
-    template = Template(entry, [key for keys in KEYS.values() for key in keys], (99, 0))
+    template = Template(entry, [key for keys in KEYS.values() for key in keys])
     databases = client.engine.ks.dbs
     for number in range(REQUESTS_MISLEADING if entry.spec.name in MISLEADING else REQUESTS):
         if number % 25 == 0:

@@ -183,7 +183,8 @@ def arscan(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) 
     "ARGREP",
     -6,
     "key start:string end:string "
-    "predicate=<EXACT string | MATCH string | GLOB pattern:string | RE pattern:string> ... "
+    "predicate=<exact=EXACT string | match=MATCH string | glob=GLOB pattern:string | "
+    "re=RE pattern:string> ... "
     "[options=<AND | OR | LIMIT limit | WITHVALUES | NOCASE> ...]",
     "O(N * P) for N existing elements in the range and P predicates",
 )
@@ -201,7 +202,7 @@ def argrep(ctx: Context, key: bytes, start: bytes, end: bytes, *words: bytes) ->
 @command.read(
     "AROP",
     -5,
-    "key start end operation=<SUM | MIN | MAX | AND | OR | XOR | MATCH value | USED>",
+    "key start end operation=<SUM | MIN | MAX | AND | OR | XOR | match=MATCH value | USED>",
     _PER_ELEMENT,
 )
 def arop(ctx: Context, key: bytes, start: bytes, end: bytes, name: bytes, *rest: bytes) -> Reply:
