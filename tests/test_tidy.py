@@ -63,8 +63,7 @@ PLATFORM_SPECIFIC = (
     "pyredis/base/system/",
     "pyredis/server/process/children.py",  # used only if ``system.CAN_FORK``
     "pyredis/server/net/poller.py",  # has a portable poller beside the one for epoll
-    "pyredis/lab/real/processes.py",  # these two are used only if ``system.IS_LINUX``
-    "pyredis/lab/real/run.py",
+    "pyredis/lab/real/processes.py",  # used only if ``system.IS_LINUX``
 )
 
 

@@ -18,7 +18,7 @@ from typing import Any, Final, Self
 
 import pyredis
 from pyredis.base.system import processes
-from pyredis.config.kinds import quoted
+from pyredis.config.kinds import encode, quoted
 from pyredis.local.layout import PYREDIS, Node, Program
 from pyredis.local.ports import HOST, free_port
 from pyredis.local.waiting import wait_until
@@ -75,6 +75,7 @@ class Process:
         self.folder = (folder or Path(tempfile.mkdtemp(prefix="pyredis-"))).absolute()
         self.folder.mkdir(parents=True, exist_ok=True)
         self.log_path = self.folder / "log"
+        self.is_stopping = False  # set by a caller that has sent SHUTDOWN
         self._owns_folder = folder is None
         self._popen_options = popen_options
         self._popen: subprocess.Popen[bytes] | None = None
@@ -125,7 +126,14 @@ class Process:
     def state(self) -> State:
         """The current state."""
         is_expected = self._state in (State.STARTING, State.RUNNING, State.PAUSED)
-        return State.EXITED if is_expected and not self.is_up else self._state
+        if not is_expected or self.is_up:
+            return self._state
+        return State.STOPPED if self.is_stopping and not self.popen.returncode else State.EXITED
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the process has exited by itself, with a status other than 0."""
+        return self.state is State.EXITED and self.popen.returncode != 0
 
     @property
     def is_up(self) -> bool:
@@ -174,7 +182,7 @@ class Process:
         except OSError as error:
             raise StartError(f"cannot run {program}: {error.strerror}") from error
         self._disconnect()
-        self._state = State.STARTING
+        self._state, self.is_stopping = State.STARTING, False
 
     def is_ready(self) -> bool:
         """Return whether the server answers and has loaded its data.
@@ -182,7 +190,7 @@ class Process:
         Raises StartError if the process has exited.
         """
         if not self.is_up:
-            raise StartError(f"{self.name} cannot start. The end of its log:\n{self.log_tail()}")
+            raise self.start_error()
         try:
             # No AUTH: any reply but LOADING, NOAUTH included, shows that the server is ready.
             with Client(self.target._replace(password=""), REPLY_S) as client:
@@ -193,6 +201,10 @@ class Process:
             return False
         self.mark_running()
         return True
+
+    def start_error(self) -> StartError:
+        """Return the error for a start that has failed."""
+        return StartError(f"{self.name} cannot start. The end of its log:\n{self.log_tail()}")
 
     def wait_until_ready(self, timeout_s: float = START_S, poll_s: float = 0.005) -> None:
         """Wait until the server has loaded its data. Raises StartError or WaitTimeoutError."""
@@ -327,8 +339,12 @@ class Member(Process):
         if not self.config_path.exists():
             if node.nodes_conf:
                 (self.folder / "nodes.conf").write_text(node.nodes_conf, "utf-8")
-            own = (f"port {node.port}", f"bind {node.host}", f"dir {quoted(str(self.folder))}")
-            self.config_path.write_text("\n".join([*own, *node.directives, ""]), "utf-8")
+            self.write_config()
+
+    def write_config(self) -> None:
+        """Write the node's initial configuration file. Raises OSError."""
+        own = (f"port {self.port}", f"bind {self.host}", f"dir {quoted(str(self.folder))}")
+        self.config_path.write_bytes(encode("\n".join([*own, *self.node.directives, ""])))
 
     def use(self, program: Program) -> None:
         """Run ``program`` on the same files from the next start on, as in an upgrade."""

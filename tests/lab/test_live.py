@@ -26,9 +26,10 @@ from pyredis.base.system import IS_LINUX
 from pyredis.lab.cli import main
 from pyredis.lab.clients.client import Load
 from pyredis.lab.real import probe
-from pyredis.lab.real.hub import HUB_VARIABLE, Directory, Hub, Report, Routes, probed
-from pyredis.lab.real.links import BLOCKED, FaultyLinks
+from pyredis.lab.real.hub import HUB_VARIABLE, Directory, Hub, Report, probed
+from pyredis.lab.real.links import FaultyLinks
 from pyredis.lab.real.recorder import LiveRecorder
+from pyredis.lab.real.routes import BLOCKED, Routes
 from pyredis.lab.story import format as story_format
 from pyredis.lab.story.summary import causes, states_at
 
@@ -138,6 +139,19 @@ def test_healing_does_not_resume_a_link_that_its_owner_holds(wire: Wire) -> None
     assert wire.take().endswith("ReceivedA")
 
 
+def test_routes_follow_the_steps() -> None:
+    routes = Routes().after("delay", "a", "a,b", "500000").after("partition", "a", "b,c")
+    assert routes.delays("a", "b") == routes.delays("c", "a") == (BLOCKED, BLOCKED)
+    assert routes.delays("b", "c") == routes.delays("a", "a") == (0, 0)
+    routes = routes.after("release", "a,c", "b,a").after("block", "b", "c")
+    assert routes.delays("a", "b") == (0.5, BLOCKED)
+    assert routes.state() == {
+        "blocked": [["a", "c"], ["b", "a"], ["b", "c"]],
+        "slow": [["a", "b", 500_000]],
+    }
+    assert routes.after("heal") == Routes()
+
+
 def test_directory_names_addresses_bus_ports_and_ids() -> None:
     names = Directory({"10.0.0.1:6379": "a"}, {"1" * 40: "a"})
     assert [names.host("10.0.0.1", port) for port in (6379, 16379, 1)] == ["a", "a", "10.0.0.1:1"]
@@ -154,7 +168,7 @@ def hub() -> Iterator[Hub]:
 
 def test_hub_answers_only_probes_with_its_token(hub: Hub) -> None:
     port, token = hub.environment[HUB_VARIABLE].split()
-    hub.set_routes(Routes({("a", "b"): BLOCKED}))
+    hub.set_routes(routes := Routes().after("block", "a", "b").after("delay", "b", "a", "7"))
 
     def first_line(hello: object) -> bytes:
         with socket.create_connection(("127.0.0.1", int(port)), 10) as link:
@@ -162,9 +176,9 @@ def test_hub_answers_only_probes_with_its_token(hub: Hub) -> None:
             return link.makefile("rb").readline()
 
     assert first_line(["guess", "a", ""]) == first_line(7) == b""
-    assert json.loads(first_line([token, "a", "ID"]))["routes"] == [["a", "b", BLOCKED]]
+    assert Routes.of(json.loads(first_line([token, "a", "ID"]))["routes"]) == routes
     assert hub.names.ids == {"ID": "a"}
-    assert probe.__name__ in probed("a", is_sentinel=False)
+    assert probe.__name__ in probed("a")
 
 
 class Reports:

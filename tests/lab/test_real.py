@@ -200,7 +200,8 @@ def test_no_server_outlives_a_lab_that_ends_during_a_restart(number: int, tmp_pa
     command = [sys.executable, "-um", "pyredis.tools.cli", "lab", "run", tmp_path / "s.txt"]
     command += ["--real", "--verbose", "--server", f"sh {tmp_path}/server.sh"]
     settings = {**os.environ, "TMPDIR": str(tmp_path)}
-    with subprocess.Popen(command, stdout=subprocess.PIPE, env=settings) as lab:
+    pipe = subprocess.PIPE  # the standard error stays open until the watchdog has finished
+    with subprocess.Popen(command, stdout=pipe, stderr=pipe, env=settings) as lab:
         try:
             assert lab.stdout is not None
             line = next(line for line in lab.stdout if b" hangs " in line)
@@ -211,7 +212,7 @@ def test_no_server_outlives_a_lab_that_ends_during_a_restart(number: int, tmp_pa
     has_ended = select.select([server], [], [], PATIENCE_S)[0]
     os.close(server)
     assert has_ended
-    assert number == signal.SIGKILL or not list(tmp_path.glob("pyredis-lab-*"))
+    assert not list(tmp_path.glob("pyredis-lab-*"))
 
 
 def test_failures_are_printed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -249,7 +250,7 @@ def test_an_internal_error_fails_the_run(
         ("at 1s clock a +1h", [], "line 2: 'clock' is not supported on real processes: all"),
         ("", ["--without", "majority"], "--without cannot be combined with --real"),
         ("config a: no-such-directive 1", [], "s.txt, line 2: no-such-directive 1: Bad directive"),
-        ("config a: no-such-directive 1", ["--server", "false"], "a failed to start"),
+        ("config a: no-such-directive 1", ["--server", "false"], "a cannot start"),
         ("", ["--server", "z=redis-server"], "unknown node 'z'"),
         ("", ["--server", ""], "--server : no program given"),
         ("", ["--server", 'a="'], '--server a=": No closing quotation'),

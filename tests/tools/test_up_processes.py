@@ -185,7 +185,7 @@ def test_cluster_starts_and_can_be_operated(
         "node-4 is running",
         "1",
     ]
-    assert captured.err.startswith("There are 3 primaries; say node-")
+    assert captured.err.startswith("A cluster has several primaries; name one")
 
 
 @pytest.mark.slow
@@ -309,6 +309,9 @@ def test_actions_affect_replication(capsys: pytest.CaptureFixture[str]) -> None:
         ("up start node-1", "node-1 is running; try: pyredis up restart node-1"),
         ("up kill node-9", "pyredis up kill: expected one of node-1, node-2, sentinel-1, found"),
         ("up load rate 0", "pyredis up load: expected a number from 1 to 999, found '0'"),
+        ("up node-1: ACL SETUSER default -shutdown", "OK"),
+        ("up restart node-1", "node-1 refuses to shut down: NOPERM"),
+        ("up pause node-2", "node-2 is paused"),
         ("up stop {node-2,sentinel-1}", "node-2 is stopped\nsentinel-1 is stopped"),
         ("why node-1", "Group mymaster\n  sentinel-1 did not answer: Connection refused"),
     ]:

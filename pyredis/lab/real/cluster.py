@@ -1,16 +1,15 @@
-"""Cluster scenarios on real processes: the initial files, and the operator.
+"""The operator of a cluster of real processes.
 
-The procedures are those of ``operator.py``. The nodes' views are read with commands that Redis also
-has.
+The procedures are those of ``lab/cluster/operator.py``. The nodes' views are read with commands
+that Redis also has.
 """
 
 from __future__ import annotations
 
-import re
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pyredis.lab.cluster import bootstrap, operator
+from pyredis.lab.cluster import operator
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
 from pyredis.lab.scenario.procedure import Procedure
 from pyredis.protocol.client.replies import Failure, text
@@ -18,15 +17,6 @@ from pyredis.protocol.nodes import read_line
 
 if TYPE_CHECKING:
     from pyredis.lab.real.run import RealRun
-
-
-def initial_files(run: RealRun, name: str) -> dict[str, str]:
-    """Return a node's initial files by name: a ``nodes.conf`` if it is in the initial cluster."""
-    is_pyredis = name not in run.setup.programs  # Redis 7.0 takes a shard ID for a host name
-    content = bootstrap.initial_nodes_conf(
-        run.scenario.shards, name, run.seed, run.ip_and_port, is_pyredis
-    )
-    return {"nodes.conf": content} if content else {}
 
 
 def plan(run: RealRun, words: tuple[str, ...]) -> Procedure:
@@ -57,8 +47,7 @@ def _views(run: RealRun) -> dict[str, NodeView]:
 
 
 def _offset(run: RealRun, name: str) -> int:
-    found = re.search(r"master_repl_offset:(\d+)", text(run.ask(name, ["INFO", "replication"])))
-    return int(found[1]) if found else 0
+    return int(run.info(name, "replication").get("master_repl_offset", 0))
 
 
 def _count_keys(run: RealRun, name: str, slot: int) -> int:

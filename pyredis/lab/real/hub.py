@@ -7,7 +7,6 @@ All methods are thread-safe.
 from __future__ import annotations
 
 import contextlib
-import itertools
 import json
 import re
 import secrets
@@ -19,6 +18,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from pyredis.lab.real.routes import Routes
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 HUB_VARIABLE: Final = "PYREDIS_HUB"
@@ -61,29 +61,16 @@ class Directory:
         return _NAME_AT_NAME.sub(r"\1", text)
 
 
-class Routes(dict[tuple[str, str], float]):
-    """The delay in seconds of each faulty route, by source and target; see ``links.BLOCKED``."""
-
-    def delays(self, name: str, peer: str) -> tuple[float, float]:
-        """Return the delays from a node to a peer, and back."""
-        return self.get((name, peer), 0.0), self.get((peer, name), 0.0)
-
-
-def probed(name: str, is_sentinel: bool) -> tuple[str, ...]:
+def probed(name: str) -> tuple[str, ...]:
     """Return the program that runs pyredis with a probe. It needs the hub's ``environment``."""
-    mode = ("--sentinel",) if is_sentinel else ()
-    return (sys.executable, "-m", "pyredis.lab.real.probe", name, *mode)
+    return (sys.executable, "-m", "pyredis.lab.real.probe", name)
 
 
 class Hub:
     """The connections to the probes of one deployment, and the reports that are not taken yet."""
 
-    def __init__(self, names: Directory, reports_exits: bool = False) -> None:
-        """Listen for probes in a background thread. Raises OSError.
-
-        With ``reports_exits``, the end of a probe's connection is reported as that of its node.
-        """
-        self._reports_exits = reports_exits
+    def __init__(self, names: Directory) -> None:
+        """Listen for probes in a background thread. Raises OSError."""
         self.names = names
         self.routes = Routes()
         self._origin_us = time.perf_counter_ns() // 1000
@@ -120,10 +107,10 @@ class Hub:
             self.routes = routes
             self._send(self._probes)
 
-    def cut(self, ones: Iterable[str], others: Iterable[str]) -> None:
-        """Reset all links between two sets of nodes."""
+    def cut(self, one: str, others: Iterable[str]) -> None:
+        """Reset all links between a node and these others."""
         with self._lock:
-            for one, other in itertools.product(ones, others):
+            for other in others:
                 self._send([one], cut=[other])
                 self._send([other], cut=[one])
 
@@ -136,7 +123,7 @@ class Hub:
             "origin": self._origin_us,
             "addresses": self.names.addresses,
             "ids": self.names.ids,
-            "routes": [[*route, delay_s] for route, delay_s in self.routes.items()],
+            "routes": self.routes.state(),
             "cut": [*cut],
         }
         for name in self._probes.keys() & names:
@@ -166,10 +153,6 @@ class Hub:
                 if is_new:
                     self.names.ids = self.names.ids | {node_id: name}
                 self._send(self._probes if is_new else [name])
-            try:
-                for time_us, kind, data in map(json.loads, lines):
-                    with self._lock:
-                        self._reports.append(Report(time_us, kind, name, data))
-            finally:
-                if self._reports_exits and self._probes[name] is link:
-                    self.report("status", name, change="down")
+            for time_us, kind, data in map(json.loads, lines):
+                with self._lock:
+                    self._reports.append(Report(time_us, kind, name, data))

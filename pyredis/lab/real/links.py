@@ -12,11 +12,9 @@ Clients are not affected, and neither is MIGRATE, which connects as a client.
 from __future__ import annotations
 
 import asyncio
-import math
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final
 
 from pyredis.base.interfaces.machine import (
     Action,
@@ -29,9 +27,7 @@ from pyredis.base.interfaces.machine import (
     Resume,
     Tick,
 )
-
-BLOCKED: Final = math.inf
-"""The delay of a route that passes nothing."""
+from pyredis.lab.real.routes import BLOCKED
 
 Delays = Callable[[str], tuple[float, float]]
 """Returns the delays in seconds of the routes to a peer and from it."""

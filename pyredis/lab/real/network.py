@@ -14,6 +14,7 @@ from typing import Any, cast
 
 from pyredis.lab.real.addresses import PORT, RealAddresses, RealHost
 from pyredis.lab.real.proxy import Proxy, ProxyLink
+from pyredis.lab.real.routes import Routes
 from pyredis.lab.real.world import RealWorld
 from pyredis.lab.world.network import NetworkSettings, Route
 from pyredis.lab.world.world import World
@@ -42,8 +43,9 @@ class RealNetwork:
         self.endpoints: set[RealEndpoint] = set()
         self.numbers = itertools.count(1)  # of links
         self.unpowered: set[str] = set()  # nothing reaches these hosts, or comes from them
+        self.routes = Routes()
         self._world = cast(World, RealWorld(loop, seed))  # its time is never stopped
-        self.routes: dict[tuple[str, str], Route] = {}
+        self._paths: dict[tuple[str, str], Route] = {}
         self._releases: dict[tuple[str, str], asyncio.Event] = {}  # by route
         self._proxies: dict[str, list[Proxy]] = {}
 
@@ -66,22 +68,17 @@ class RealNetwork:
             self.refuse(name)
             self.cut(name)
 
-    def route(self, source: str, target: str) -> Route:
-        """Return the one-way route from ``source`` to ``target``, creating it if necessary."""
-        if (source, target) not in self.routes:
-            self.routes[source, target] = Route(self._world, self.settings, source, target)
-        return self.routes[source, target]
+    def transit_us(self, source: str, target: str, size: int) -> int:
+        """Return the time that ``size`` bytes need on a route, as the ``settings`` have it."""
+        if (source, target) not in self._paths:
+            self._paths[source, target] = Route(self._world, self.settings, source, target)
+        path = self._paths[source, target]
+        return path.delay_us(path.draw(), size)
 
-    def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
-        """Block the routes from each of ``sources`` to each of ``targets``."""
-        for source, target in itertools.product(sources, targets):
-            self.route(source, target).blocked = source != target
-
-    def release(self, sources: Iterable[str], targets: Iterable[str]) -> None:
-        """Open the routes from each of ``sources`` to each of ``targets``, and resend at once."""
-        for source, target in itertools.product(sources, targets):
-            self.route(source, target).blocked = False
-            if released := self._releases.pop((source, target), None):
+    def resend(self, routes: Iterable[tuple[str, str]]) -> None:
+        """Try again at once to send what waits on these routes."""
+        for route in routes:
+            if released := self._releases.pop(route, None):
                 released.set()
 
     async def wait_to_resend(self, source: str, target: str, seconds: float) -> None:
@@ -89,16 +86,6 @@ class RealNetwork:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._releases.setdefault((source, target), asyncio.Event()).wait()
-
-    def delay(self, sources: Iterable[str], targets: Iterable[str], lag_us: int) -> None:
-        """Add a delay to the routes from each of ``sources`` to each of ``targets``."""
-        for source, target in itertools.product(sources, targets):
-            self.route(source, target).lag_us = lag_us
-
-    def heal(self) -> None:
-        """Open all routes, and end their added delays."""
-        for route in self.routes.values():
-            route.blocked, route.lag_us = False, 0
 
     def cut(self, *names: str) -> None:
         """Reset each connection whose endpoints include all of ``names``."""

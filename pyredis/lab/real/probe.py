@@ -24,8 +24,9 @@ from pyredis.base.system.console import ignore_locale
 from pyredis.cluster.server.process import ClusterServer
 from pyredis.config.config import Config
 from pyredis.engine.state_machine_component import StateMachineComponent
-from pyredis.lab.real.hub import HUB_VARIABLE, Directory, Routes
+from pyredis.lab.real.hub import HUB_VARIABLE, Directory
 from pyredis.lab.real.links import FaultyLinks
+from pyredis.lab.real.routes import Routes
 from pyredis.lab.story import views
 from pyredis.lab.story.decisions import to_record
 from pyredis.sentinel.server.process import SentinelProcess
@@ -87,7 +88,7 @@ class Probe(asyncio.Protocol):
         for message in map(json.loads, lines):
             self._origin_us = message["origin"]
             self._names = Directory(message["addresses"], message["ids"])
-            self._routes = Routes({(one, other): each for one, other, each in message["routes"]})
+            self._routes = Routes.of(message["routes"])
             for driver, links in self._filters:
                 for peer in message["cut"]:
                     for number in links.numbers(peer):

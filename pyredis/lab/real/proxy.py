@@ -145,7 +145,7 @@ class ProxyLink:
             except ConnectionError:
                 data = b""
             await self._transit(source, target, len(data))
-            lag_us = network.route(source, target).lag_us
+            lag_us = network.routes.lags_us.get((source, target), 0)
             if lag_us or (late is not None and not late.done()):
                 late = self._copies.create_task(deliver_late(data, lag_us, late))
                 if not data:
@@ -156,11 +156,12 @@ class ProxyLink:
     async def _transit(self, source: str, target: str, size: int) -> None:
         """Wait while ``size`` bytes cross a route, without its added delay. Raises TimeoutError."""
         network = self._network
-        route = network.route(source, target)
         retry_s, left_s = _FIRST_RETRY_S, network.settings.give_up_us / US_PER_S
-        while route.blocked or not network.unpowered.isdisjoint(self.ends):
+        while (source, target) in network.routes.blocked or not network.unpowered.isdisjoint(
+            self.ends
+        ):
             if left_s <= 0:
                 raise TimeoutError
             await network.wait_to_resend(source, target, min(retry_s, left_s))
             retry_s, left_s = 2 * retry_s, left_s - retry_s
-        await asyncio.sleep((route.delay_us(route.draw(), size) - route.lag_us) / US_PER_S)
+        await asyncio.sleep(network.transit_us(source, target, size) / US_PER_S)

@@ -12,16 +12,10 @@ grace period ``--patience`` limits that wait, and the result says how late each 
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import itertools
 import re
-import signal
-import sys
-import tempfile
-import threading
-from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -32,26 +26,26 @@ from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.real import cluster
-from pyredis.lab.real.addresses import HOSTS_MAX, PORT, RealAddresses
+from pyredis.lab.real.actions import POLL_S, Operator
+from pyredis.lab.real.addresses import HOSTS_MAX, PORT
+from pyredis.lab.real.group import exit_reason
 from pyredis.lab.real.ledgers import lost_writes
-from pyredis.lab.real.network import RealNetwork
-from pyredis.lab.real.processes import DirectConnection
-from pyredis.lab.real.servers import CONFIG_FILE, START_S, Servers
+from pyredis.lab.real.processes import ServerProcess
+from pyredis.lab.real.servers import Servers
 from pyredis.lab.real.world import RealWorld
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_target
 from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
-from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure, arguments
 from pyredis.lab.scenario.render import render, show_action, show_expectation
 from pyredis.lab.scenario.shards import disagreement
-from pyredis.lab.scenario.switch import switch
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
 from pyredis.lab.world.world import US_PER_S, World
-from pyredis.local import PYREDIS, StartError
-from pyredis.protocol.client.replies import NO_ANSWER, Failure, Reply
+from pyredis.local import StartError
+from pyredis.local.process import START_S
+from pyredis.protocol.client.replies import Failure, Reply
 
 _UNSUPPORTED: Final = {
     "clock": "all processes have the same clock",
@@ -71,14 +65,17 @@ _SIMULATOR_ONLY: Final = (
     "settled",
 )
 """Conditions that only the simulator can evaluate."""
-_REPLICA_DIRECTIVES: Final = ("replicaof", "slaveof")
+_PROCESS_FAULTS: Final[dict[str, Callable[[ServerProcess], None]]] = {
+    "fill-disk": lambda process: process.fill_disk(True),
+    "free-disk": lambda process: process.fill_disk(False),
+    "kill-child": ServerProcess.kill_child,
+    "erase": ServerProcess.erase,
+}
 _STOPPING_ACTIONS: Final = ("kill", "power-off", "stop", "restart", "pause")
 """The actions before which a server's sync counters are read."""
-_POLL_S: Final = 0.1
 _PROGRESS_S: Final = 5.0
 _HANDSHAKE_S: Final = 10.0
 _OPERATION_S: Final = 10.0
-_OPERATION_POLL_S: Final = 0.005
 _NO_PRIMARY: Final = "cannot check the writes of {}: no primary is reachable"
 
 
@@ -94,8 +91,6 @@ class Setup:
     keep: Path | None = None  # the directory in which to keep the servers' files
     patience_s: float = 0.0
     on_progress: Callable[[str], None] | None = None  # called with a status every few seconds
-    on_start: Callable[[RealRun], None] | None = None  # called before the first server starts
-    environment: Mapping[str, str] = field(default_factory=dict)  # added to that of the servers
 
 
 def check_possible(scenario: Scenario) -> None:
@@ -124,54 +119,26 @@ def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = 
 
     Raises SimulationOnlyError, or StartError or OSError if the run cannot begin.
     """
-    scenario = draw_faults(scenario, seed)
-    check_possible(scenario)
-    trace = trace or Trace()
-    with contextlib.ExitStack() as stack:
-        folder = setup.keep or stack.enter_context(tempfile.TemporaryDirectory("", "pyredis-lab-"))
-        addresses = stack.enter_context(contextlib.closing(RealAddresses(scenario)))
-        loop = stack.enter_context(asyncio.Runner(loop_factory=asyncio.new_event_loop)).get_loop()
-        if threading.current_thread() is threading.main_thread():
-            for number in (signal.SIGTERM, signal.SIGHUP):
-                loop.add_signal_handler(number, sys.exit, 128 + number)
-        run = RealRun(scenario, seed, setup, trace, loop, addresses)
-        stack.callback(run.close)
-        for name in scenario.servers:
-            process = run.add(
-                name, Path(folder, name), setup.programs.get(name, PYREDIS), setup.environment
-            )
-            stack.callback(process.close)
-        if setup.on_start is not None:
-            setup.on_start(run)
-        outcome = run.run()
-    outcome.trace_hash = trace.digest()
-    return outcome
+    return RealRun(scenario, seed, setup, trace or Trace()).run()
 
 
 class RealRun(Servers):
     """A run of a scenario on real processes. It implements ``RunQueries``."""
 
-    def __init__(
-        self,
-        scenario: Scenario,
-        seed: int,
-        setup: Setup,
-        trace: Trace,
-        loop: asyncio.AbstractEventLoop,
-        addresses: RealAddresses,
-    ) -> None:
-        super().__init__(scenario, RealNetwork(loop, addresses, seed, self._note))
-        self.world = RealWorld(loop, seed)
-        self.setup = setup
-        self.seed = seed
+    def __init__(self, scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> None:
+        """Prepare a run; ``run`` must follow. Raises SimulationOnlyError or OSError."""
+        scenario = draw_faults(scenario, seed)
+        check_possible(scenario)
+        super().__init__(scenario, seed, setup.keep, self._note)
+        self.world = RealWorld(self.loop, seed)
+        self.clients: list[SimClient] = []
+        self._setup = setup
         self._trace = trace
         self._outcome = Outcome(seed, scenario)
-        self.clients: list[SimClient] = []
+        self._operator = Operator(self, self._on_failure)
         self._replies: dict[str, Reply] = {}
-        self._connections: dict[str, DirectConnection] = {}  # named connections, such as a/me
-        self._commands: set[asyncio.Task[None]] = set()  # commands that await replies
-        self._operations: deque[Iterator[None]] = deque()
-        self._restarting: set[str] = set()  # servers to start as soon as they have exited
+        first = (step.words for step in scenario.steps if not step.time_us)
+        self._absent = {words[1] for words in first if words[0] in ("kill", "power-off")}
         self._undecided = [
             each for each in scenario.expectations if each.words[0] not in _SIMULATOR_ONLY
         ]
@@ -180,93 +147,66 @@ class RealRun(Servers):
             for each in scenario.expectations
             if each not in self._undecided
         )
-        loop.set_exception_handler(
+        self.loop.set_exception_handler(
             lambda _, context: self._report_lab_error(
                 context.get("exception") or context["message"]
             )
         )
 
-    def run(self) -> Outcome:
+    def run(self, has_probes: bool = False) -> Outcome:
         """Run the scenario to its end, or to the first violation. Raises StartError, OSError."""
-        with self.world.stopped():
-            self._show_progress()
-            self._start_servers()
-            self._start_clients()
-        try:
-            self._run_timeline()
-        except StartError as error:
-            self._report("start", str(error))
-        except Exception as error:
-            self._report_lab_error(error)
-        with self.world.stopped():
-            self._collect_results()
+        with contextlib.closing(self):
+            with self.world.stopped():
+                for words in self.scenario.network:
+                    self.network.settings.set(words)
+                for name in self.scenario.servers:
+                    self.add_server(name, self._setup.programs.get(name), has_probes)
+                self._show_progress()
+                self.start(self._absent)
+                self._start_clients()
+            try:
+                self._run_timeline()
+            except StartError as error:
+                self._report("start", str(error))
+            except Exception as error:
+                self._report_lab_error(error)
+            with self.world.stopped():
+                self._collect_results()
+        self._outcome.trace_hash = self._trace.digest()
         return self._outcome
 
     def close(self) -> None:
-        """Close all connections."""
+        """Stop the clients, close all connections, and kill all processes."""
         self.world.end()
-        self.network.close()
-        for connection in self._connections.values():
-            connection.close()
+        self._operator.close()
+        super().close()
 
     # Startup
 
-    def _start_servers(self) -> None:
-        """Start primaries first and Sentinels last, so that a slow start causes no failover."""
-        scenario = self.scenario
-        for words in scenario.network:
-            self.network.settings.set(words)
-        for name in scenario.servers:
-            self._install(name, is_first=True)
-        members = [name for shard in scenario.shards for name in shard]
-        replicas = [name for shard in scenario.shards for name in shard[1:]] + [
-            each.node for each in scenario.config if each.text.split()[0] in _REPLICA_DIRECTIVES
-        ]
-        for names in ([name for name in scenario.nodes if name not in replicas], replicas):
-            is_complete = self._start_together(names)
-            if (
-                members
-                and is_complete
-                and (why := self._await(lambda: disagreement(self, members)))
-            ):
+    def await_starts(self) -> None:
+        """Wait for the new servers, with the scenario's clock stopped."""
+        with self.world.stopped():
+            super().await_starts()
+
+    def _after_stage(self, stage: int) -> None:
+        members = [name for shard in self.scenario.shards for name in shard]
+        if members and not self._absent:
+            if why := self._await(lambda: disagreement(self, members), START_S):
                 raise StartError(f"the cluster did not form: {why}")
-        if scenario.sentinels:  # Redis' Sentinel looks for new replicas only every ten seconds
-            self._await(lambda: self._unconnected(replicas), _HANDSHAKE_S)
-            self._start_together(scenario.sentinels)
+        elif self.scenario.sentinels and stage == 1:
+            # Redis' Sentinel looks for new replicas only every ten seconds.
+            self._await(self._unconnected, _HANDSHAKE_S)
 
-    def _install(self, name: str, is_first: bool) -> None:
-        files = cluster.initial_files(self, name) if is_first else {}
-        self.processes[name].install({CONFIG_FILE: self.configuration(name), **files})
-
-    def _start_together(self, names: Sequence[str]) -> bool:
-        """Start these servers, except any that the scenario kills at time 0.
-
-        Return whether the scenario kills no server at time 0.
-        """
-        steps = (step.words for step in self.scenario.steps if not step.time_us)
-        absent = {words[1] for words in steps if words[0] in ("kill", "power-off")}
-        names = [name for name in names if name not in absent]
-        for name in names:
-            self.launch(name)
-        self.await_starts()
-        for name in itertools.filterfalse(self.is_up, names):
-            raise self.start_error(name)
-        return not absent
-
-    def _unconnected(self, replicas: Sequence[str]) -> str:
-        states = {name: self.info(name, "replication") for name in replicas}
+    def _unconnected(self) -> str:
+        states = {name: self.info(name, "replication") for name in self.replicas}
         return " ".join(
             name for name, state in states.items() if state.get("master_link_status") == "down"
         )
 
     def _start_clients(self) -> None:
-        kind, world, network = (
-            KINDS[self.scenario.kind],
-            cast(World, self.world),
-            cast(SimNetwork, self.network),
-        )
+        world, network = cast(World, self.world), cast(SimNetwork, self.network)
         for load in self.scenario.loads:
-            make = kind.client if load.uses_discovery else SimClient
+            make = KINDS[self.kind].client if load.uses_discovery else SimClient
             self.clients.append(make(world, network, self._trace, load, PORT, self))
 
     # Time
@@ -300,46 +240,30 @@ class RealRun(Servers):
             if time_us > self.scenario.end_us and not is_open:
                 break
             left_s = (time_us - self.world.now_us) / US_PER_S
-            self._wait(min(left_s, _POLL_S))
+            self._operator.wait(min(left_s, POLL_S))
             if self.world.now_us >= time_us:
                 return True
             self._check(min(self.world.now_us, time_us - 1))
         return False
 
-    def _wait(self, seconds: float) -> None:
-        """Wait for ``seconds`` of real time, advancing operator actions and pending restarts."""
-        end_s = self._loop.time() + seconds
-        while self._operations:
-            with contextlib.suppress(StopIteration):
-                operation = self._operations.popleft()
-                next(operation)
-                self._operations.append(operation)
-            if self._loop.time() >= end_s:
-                break
-        self.sleep(end_s - self._loop.time())
-        for name in list(itertools.filterfalse(self.is_up, self._restarting)):
-            self._restarting.remove(name)
-            self.launch(name)
-        with self.world.stopped():
-            self.await_starts()
+    def _await(self, failure_reason: Callable[[], str], seconds: float) -> str:
+        """Poll ``failure_reason`` for up to ``seconds`` until it is ""; return its last result.
 
-    def _await(self, failure_reason: Callable[[], str], seconds: float = START_S) -> str:
-        """Poll ``failure_reason`` for up to ``seconds`` until it is ""; return its last result."""
-        end_s = self._loop.time() + seconds
-        while (
-            (reason := failure_reason()) and self._loop.time() < end_s and self._outcome.succeeded
-        ):
-            self._wait(min(_POLL_S, end_s - self._loop.time()))
-        return reason
+        A violation ends the wait, with the result "".
+        """
+        outcome = self._outcome
+        return self._operator.wait_for(
+            lambda: failure_reason() if outcome.succeeded else "", seconds
+        )
 
     def _show_progress(self) -> None:
-        if self.setup.on_progress is not None:
-            self.setup.on_progress(
+        if self._setup.on_progress is not None:
+            self._setup.on_progress(
                 f"{self.world.now_us / US_PER_S:.0f} of {self.scenario.end_us / US_PER_S:g} s: "
                 f"{sum(map(self.is_up, self.processes))} of {len(self.processes)} servers running, "
                 f"{self.count('acked')} writes acknowledged"
             )
-            self._loop.call_later(_PROGRESS_S, self._show_progress)
+            self.loop.call_later(_PROGRESS_S, self._show_progress)
 
     # Steps
 
@@ -356,132 +280,51 @@ class RealRun(Servers):
         self.count_syncs(words[1] for words in taken if words[0] in _STOPPING_ACTIONS)
         for (verb, *place), group in itertools.groupby(taken, batch):
             actions = list(group)
-            for words in actions:
-                self._note("fault", show_action(words))
+            for action in map(show_action, actions):
+                self._note("fault", action)
+                self.step(action)
             with self.world.stopped():
                 if place and "/" in place[0]:
-                    self._send(place[0], [(words[2], words[3:]) for words in actions])
+                    self._send(place[0], [words[2:] for words in actions])
                     continue
                 if verb in OPERATIONS:  # in the simulator, earlier procedures have ended by now
-                    self._await(lambda: "in progress" if self._operations else "", _OPERATION_S)
+                    self._await(lambda: "busy" if self._operator.procedures else "", _OPERATION_S)
                 for words in actions:
                     self._run_action(*words)
                 self.await_starts()
 
     def _run_action(self, verb: str, *args: str) -> None:
-        network = self.network
+        """Carry out an action that only scenarios have, or pass it to the operator."""
         if verb == "command":
-            self._send(args[0], [(args[1], args[2:])])
-        elif verb in ("partition", "block"):
-            network.block(args[0].split(","), args[1].split(","))
-            if verb == "partition":
-                network.block(args[1].split(","), args[0].split(","))
-        elif verb == "delay":
-            network.delay(args[0].split(","), args[1].split(","), int(args[2]))
-        elif verb == "release":
-            network.release(args[0].split(","), args[1].split(","))
-        elif verb == "heal":
-            network.heal()
-        elif verb == "cut":
-            network.cut(*args)
+            self._send(args[0], [args[1:]])
         elif verb == "network":
-            network.settings.set(args)
-        elif verb == "switch":
-            procedure = switch(self, self.scenario.kind, args[0], self.ip_and_port)
-            self._operations.append(self._perform((verb, *args), procedure))
+            self.network.settings.set(args)
         elif verb in OPERATIONS:
-            procedure = cluster.plan(self, (verb, *args))
-            self._operations.append(self._perform((verb, *args), procedure))
+            self._operator.perform((verb, *args), cluster.plan(self, (verb, *args)))
+        elif verb == "power-off":
+            self.network.unpowered.add(args[0])
+            self.kill(args[0])
+        elif verb in _PROCESS_FAULTS:
+            _PROCESS_FAULTS[verb](cast(ServerProcess, self.processes[args[0]]))
         else:
-            self._apply_to_server(verb, args[0])
+            self._operator.apply(verb, *args)
 
-    def ip_and_port(self, name: str) -> str:
-        """Return a node's ``IP port``, for use as two arguments of a command."""
-        return f"{self.network.host(name).address} {PORT}"
+    def _on_failure(self, words: tuple[str, ...], why: str) -> None:
+        self.remark(f"{' '.join(words)}: stopped: {why}")
 
-    def _perform(self, words: tuple[str, ...], procedure: Procedure) -> Iterator[None]:
-        """Run the procedure for the action ``words``, yielding after each command."""
-        job = RunningProcedure(words, procedure)
-        reply: Reply = None
-        while (request := job.advance(reply)) is not None:
-            reply = None
-            if request:
-                node, *commands = request
-                *_, reply = self.ask_all(node, list(map(arguments, commands)))
-            else:
-                until_s = self._loop.time() + WAIT_MS / 1000
-                while self._loop.time() < until_s:
-                    self.sleep(_OPERATION_POLL_S)  # the proxies and the clients must run
-                    yield
-            yield
-        if job.error:
-            self.remark(job.remark)
-
-    def _apply_to_server(self, verb: str, name: str) -> None:
-        process = self.processes[name]
-        if verb in ("kill", "power-off"):
-            if verb == "power-off":
-                self.network.unpowered.add(name)
-            process.kill()
-            self.network.refuse(name)
-        elif verb == "start":
-            if process.is_up and process.is_stopping:
-                self._restarting.add(name)
-            self.launch(name)
-        elif verb in ("stop", "restart"):
-            process.is_stopping = True
-            self._send(name, [("", ["SHUTDOWN"])])
-            if verb == "restart":
-                self._restarting.add(name)
-        elif verb in ("pause", "resume"):
-            (process.pause if verb == "pause" else process.resume)()
-        elif verb in ("fill-disk", "free-disk"):
-            process.fill_disk(verb == "fill-disk")
-        elif verb == "kill-child":
-            process.kill_child()
-        elif verb != "erase":
-            raise NotImplementedError(verb)
-        elif not process.is_up:
-            self._install(name, is_first=False)
-
-    def _send(self, place: str, commands: Sequence[tuple[str, Sequence[str]]]) -> None:
-        """Send commands, and store the replies under their labels.
-
-        The next step should follow the replies, but a command may block, so the wait is short.
-        """
+    def _send(self, place: str, commands: Sequence[Sequence[str]]) -> None:
+        """Send commands, and store their replies. Each is a label, or "", and the arguments."""
         name = place.partition("/")[0]
-        if not self.is_up(name):
-            for _, argv in commands:
+        if self.is_up(name):
+            requests = [self.arguments(argv) for _, *argv in commands]
+            self._operator.send(place, requests, partial(self._on_reply, name, commands))
+        else:
+            for _, *argv in commands:
                 self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
-            return
-        requests = [self.arguments(argv) for _, argv in commands]
-        connection = self.connect(name)
-        if place != name:
-            connection = self._connections.setdefault(place, connection)
 
-        async def ask() -> None:
-            asked = iter(commands)
-            with contextlib.closing(connection) if place == name else contextlib.nullcontext():
-                async for reply in connection.ask(requests):
-                    self._on_reply(name, *next(asked), self.network.addresses.as_simulated(reply))
-
-        task = self._loop.create_task(ask())
-        self._commands.add(task)
-        task.add_done_callback(self._on_answered)
-        self._loop.run_until_complete(asyncio.wait([task], timeout=_POLL_S))
-
-    def _on_answered(self, task: asyncio.Task[None]) -> None:
-        self._commands.remove(task)
-        if not task.cancelled() and task.exception():
-            self._report_lab_error(task.exception())
-
-    def _on_reply(self, name: str, label: str, argv: Sequence[str], reply: Reply) -> None:
-        if reply is NO_ANSWER:
-            return
+    def _on_reply(self, name: str, commands: Sequence[Sequence[str]], at: int, raw: Reply) -> None:
+        (label, *argv), reply = commands[at], self.network.addresses.as_simulated(raw)
         self._note("ask", name, " ".join(argv), show_reply(argv, reply))
-        if argv[0] == "SHUTDOWN":  # a reply means that the shutdown was refused
-            self.processes[name].is_stopping = False
-            self._restarting.discard(name)
         if label:
             self._replies[label] = reply
         elif isinstance(reply, Failure):
@@ -513,15 +356,15 @@ class RealRun(Servers):
         """Record whether an expectation has passed or failed, at its deadline plus a
         grace period.
         """
-        due_s, reason = self._loop.time(), self._failure_reason(each)
+        due_s, reason = self.loop.time(), self._failure_reason(each)
         if not reason:
             return
         with self.world.stopped():
-            patience_s = self.setup.patience_s
+            patience_s = self._setup.patience_s
             if not patience_s or self._await(partial(self._failure_reason, each), patience_s):
                 self._fail(each, reason)
-            else:
-                late_s = self._loop.time() - due_s
+            elif self._outcome.succeeded:
+                late_s = self.loop.time() - due_s
                 self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
 
     def count(self, what: str, name: str = "") -> int | str:
@@ -586,8 +429,8 @@ class RealRun(Servers):
             if client.problem() and client.name not in exempt:
                 self._report("client", client.problem())
         for name, process in self.processes.items():
-            if process.failure and name not in exempt:
-                self._report("down", f"{name} exited unexpectedly: {process.failure}")
+            if process.has_failed and name not in exempt:
+                self._report("down", f"{name} exited unexpectedly: {exit_reason(process)}")
             if defects := [
                 line for line in process.read_log().splitlines() if "BUG REPORT:" in line
             ]:

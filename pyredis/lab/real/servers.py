@@ -1,80 +1,84 @@
-"""Configuring, starting and querying the servers of a run on real processes.
-
-This code is synchronous, like a script. The event loop, with the proxies and clients, runs whenever
-the code waits. So conditions are checked by the same plain functions as in the simulator.
-"""
+"""The group of a scenario: real servers behind proxies, and the queries that conditions make."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
+import tempfile
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from pyredis.lab.real.addresses import BUS_PORT, PORT
+from pyredis.lab.cluster.bootstrap import initial_nodes_conf
+from pyredis.lab.real.addresses import BUS_PORT, PORT, RealAddresses
+from pyredis.lab.real.group import Group
 from pyredis.lab.real.network import RealNetwork
-from pyredis.lab.real.processes import DirectConnection, ServerProcess
+from pyredis.lab.real.processes import ServerProcess
+from pyredis.lab.real.routes import between
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, CLUSTER_DEFAULTS, LAB_DIRECTIVES
 from pyredis.lab.scenario.model import Scenario
-from pyredis.local import StartError
+from pyredis.local import PYREDIS, Member, Node
 from pyredis.protocol.client.info import parse_info
-from pyredis.protocol.client.replies import NO_ANSWER, Reply, Status, text
+from pyredis.protocol.client.replies import Reply, Status, text
 
-CONFIG_FILE: Final = "server.conf"
-START_S: Final = 60.0
-_REPLY_S: Final = 5.0
-_LOG_LINES_SHOWN: Final = 20
+_REPLICA_DIRECTIVES: Final = ("replicaof", "slaveof")
 _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
 
 
-class Servers:
-    """A scenario's real server processes, and the queries that its conditions make of them."""
+class Servers(Group):
+    """A scenario's real server processes, and the proxies between them."""
 
-    def __init__(self, scenario: Scenario, network: RealNetwork) -> None:
+    def __init__(
+        self, scenario: Scenario, seed: int, keep: Path | None, note: Callable[..., None]
+    ) -> None:
+        """Create an empty group. It calls ``note`` to add a record to the run's trace."""
+        home = Path(tempfile.mkdtemp(prefix="pyredis-lab-"))
+        super().__init__(scenario.kind, [load.name for load in scenario.loads], home, keep)
         self.scenario = scenario
-        self.network = network
-        self.processes: dict[str, ServerProcess] = {}
-        self._loop = network.loop
-        self._starting: list[str] = []
-        self._last_info: dict[
-            str, dict[str, str]
-        ] = {}  # the last INFO of each process, by its run id
+        self.network = RealNetwork(self.loop, RealAddresses(scenario), seed, note)
+        self.replicas = [name for shard in scenario.shards for name in shard[1:]] + [
+            each.node for each in scenario.config if each.text.split()[0] in _REPLICA_DIRECTIVES
+        ]
+        self._seed = seed
+        self._last_info: dict[str, dict[str, str]] = {}  # of each process, by its run ID
 
-    def sleep(self, seconds: float) -> None:
-        """Run the event loop for ``seconds``, then close the proxies of exited servers."""
-        self._loop.run_until_complete(asyncio.sleep(seconds))
-        for name, process in self.processes.items():
-            if not process.is_up:
-                self.network.refuse(name)
+    def close(self) -> None:
+        """Close all connections, and kill all processes."""
+        self.network.close()
+        super().close()
+        self.network.addresses.close()
 
     # Starting
 
-    def add(
-        self, name: str, folder: Path, program: Sequence[str], environment: Mapping[str, str]
-    ) -> ServerProcess:
-        """Register a server and create its empty directory, without starting it. Raises OSError."""
-        command = [*program, str(folder.absolute() / CONFIG_FILE)]
-        command += ["--sentinel"] if name in self.scenario.sentinels else []
-        address = self.network.host(name).private_address
-        on_line = partial(self.network.note, "log", name)
-        self.processes[name] = ServerProcess(
-            self._loop, folder, command, address, on_line, environment
+    def add_server(self, name: str, program: Sequence[str] | None, has_probe: bool) -> None:
+        """Write the files of a server, which runs ``program`` or else pyredis. Raises OSError."""
+        scenario, is_sentinel = self.scenario, name in self.scenario.sentinels
+        node = Node(
+            tuple(program or PYREDIS),
+            PORT,
+            self.network.host(name).private_address,
+            tuple(self._directives(name)),
+            name=name,
+            is_sentinel=is_sentinel,
+            stage=2 if is_sentinel else int(name in self.replicas),  # so no start causes a failover
+            # Redis 7.0 takes a shard ID for a host name.
+            nodes_conf=initial_nodes_conf(
+                scenario.shards, name, self._seed, self.ip_and_port, with_shard_ids=not program
+            ),
         )
-        return self.processes[name]
+        on_line = partial(self.network.note, "log", name)
+        self.add(node, has_probe, partial(ServerProcess, self.loop, on_line))
 
-    def configuration(self, name: str) -> str:
-        """Return the text of a server's initial configuration file."""
+    def _directives(self, name: str) -> list[str]:
         host = self.network.host(name)
         lines = list(map(self._resolve, self.scenario.directives(name)))
         if self.scenario.is_cluster:
             lines = [*CLUSTER_DEFAULTS, f"cluster-announce-ip {host.address}", *lines]
             lines.append("cluster-enabled yes")
-        lines = ["protected-mode no", *lines]  # for Redis 7.0 only 127.0.0.1 is local
-        lines += [
-            *LAB_DIRECTIVES,
+        return [
+            "protected-mode no",  # for Redis 7.0 only 127.0.0.1 is local
+            *lines,
+            *LAB_DIRECTIVES,  # a scenario can override none of the rest
             f"port {PORT}",
             f"bind {host.private_address}",
             f"bind-source-addr {host.address}",
@@ -82,40 +86,32 @@ class Servers:
             "dir .",
             'logfile ""',
         ]
-        return "\n".join(lines) + "\n"
 
     def launch(self, name: str) -> None:
-        """Start a server if it is down; ``await_starts`` must follow. Raises StartError."""
-        if not self.is_up(name):
-            self.network.power_on(name)
-            self.network.refuse(name)
-            self.processes[name].launch()
-            self._starting.append(name)
+        """Give a server's host power, and start the server. Raises StartError."""
+        self.network.power_on(name)
+        super().launch(name)
 
-    def await_starts(self) -> None:
-        """Wait until the new servers answer or have ended. Raises StartError if one hangs."""
-        deadline_s = self._loop.time() + START_S
-        while self._starting:
-            if self._loop.time() > deadline_s:
-                raise self.start_error(self._starting[0])
-            self.sleep(0.02)
-            self._starting = [
-                name
-                for name in self._starting
-                if self.is_up(name) and not self._open_if_ready(name)
-            ]
+    def _on_ready(self, process: Member) -> None:
+        super()._on_ready(process)
+        self.network.listen(process.name, (PORT, BUS_PORT) if self.scenario.is_cluster else (PORT,))
 
-    def _open_if_ready(self, name: str) -> bool:
-        """Open a server's proxies if it replies to PING, and return whether it does."""
-        if self.ask_all(name, [["PING"]]) == [NO_ANSWER]:
-            return False
-        self.network.listen(name, (PORT, BUS_PORT) if self.scenario.is_cluster else (PORT,))
-        return True
+    # Faults
 
-    def start_error(self, name: str) -> StartError:
-        """Return a StartError with the last lines of the server's log."""
-        lines = self.processes[name].read_log().splitlines()[-_LOG_LINES_SHOWN:]
-        return StartError("\n".join([f"{name} failed to start:", *lines]))
+    def _on_exit(self, name: str, reason: str) -> None:
+        super()._on_exit(name, reason)
+        self.network.refuse(name)
+
+    def change_routes(self, verb: str, *args: str) -> None:
+        """Apply a step of ``ROUTE_ACTIONS`` to the proxies."""
+        super().change_routes(verb, *args)
+        self.network.routes = self.routes
+        if verb == "release":
+            self.network.resend(between(*args))
+
+    def cut(self, *names: str) -> None:
+        """Reset the connections of one host, or those between two."""
+        self.network.cut(*names)
 
     # Queries
 
@@ -139,23 +135,6 @@ class Servers:
                 line = line.replace(f"{{{name}.id}}", text(self.ask(name, ["CLUSTER", "MYID"])))
         return line
 
-    def connect(self, name: str) -> DirectConnection:
-        """Return a direct connection to a server, which network faults do not affect."""
-        return DirectConnection(self.network.host(name).private_address)
-
-    def ask_all(self, name: str, requests: Sequence[Sequence[str]]) -> list[Reply]:
-        """Send requests and return the raw replies; NO_ANSWER if the server is down or silent."""
-
-        async def ask() -> list[Reply]:
-            with contextlib.closing(self.connect(name)) as connection:
-                async with asyncio.timeout(_REPLY_S):
-                    return [reply async for reply in connection.ask(requests)]
-
-        if name in self.processes and self.processes[name].can_answer:
-            with contextlib.suppress(TimeoutError):
-                return self._loop.run_until_complete(ask())
-        return [NO_ANSWER] * len(requests)
-
     def info(self, name: str, *sections: str) -> dict[str, str]:
         """Return a server's INFO fields, or {} if it does not reply."""
         reply = self.ask(name, ["INFO", *sections])
@@ -175,8 +154,7 @@ class Servers:
 
     def ask(self, node: str, argv: list[str]) -> Reply:
         """Run a non-blocking command; return the reply with the simulator's addresses."""
-        (reply,) = self.ask_all(node, [self.arguments(argv)])
-        return self.network.addresses.as_simulated(reply)
+        return self.network.addresses.as_simulated(super().ask(node, self.arguments(argv)))
 
     def digest(self, node: str) -> str:
         """Return a node's DEBUG DIGEST, or "" if it does not reply."""
@@ -197,19 +175,15 @@ class Servers:
             map(self.network.addresses.as_simulated, self.processes[node].read_log().splitlines())
         )
 
-    def is_up(self, node: str) -> bool:
-        """Return whether a node's process exists, running or paused."""
-        return node in self.processes and self.processes[node].is_up
-
     def unsettled(self) -> str:
         """Return "": liveness is not checked on real processes."""
         return ""
-
-    def monitors(self) -> list[str]:
-        """Return the names of all Sentinels or, without Sentinels, of all data nodes."""
-        return list(self.scenario.sentinels or self.scenario.nodes)
 
     def node_at(self, host: str, port: str) -> str:
         """Return the name of the node at an address, or "host:port" if there is none."""
         found = self.network.addresses.find(host)
         return f"{host}:{port}" if found is None else found.name
+
+    def ip_and_port(self, name: str) -> str:
+        """Return the ``IP port`` of a server's proxy."""
+        return f"{self.network.host(name).address} {PORT}"

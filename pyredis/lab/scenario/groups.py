@@ -70,7 +70,7 @@ def resolve_target(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]
         return _resolve_sides(run, words)
     names = words[1 : 3 if words[0] == "cut" else 2]
     found = [
-        _running_primary(run, tuple(each.split()[2:])) if each.split()[0] == "primary" else each
+        running_primary(run, tuple(each.split()[2:])) if each.split()[0] == "primary" else each
         for each in names
     ]
     return (words[0], *found, *words[1 + len(names) :]) if all(found) else ()
@@ -80,7 +80,7 @@ def _resolve_sides(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]
     """Resolve the two sides of a network fault. A primary leaves the side that has its name."""
     verb, *sides = (each.split(",") for each in words[:3])
     phrases = [each for side in sides for each in side if each.split()[0] == "primary"]
-    found = {each: _running_primary(run, tuple(each.split()[2:])) for each in phrases}
+    found = {each: running_primary(run, tuple(each.split()[2:])) for each in phrases}
     resolved = [
         ",".join(found.get(each, each) for each in side if each not in found.values())
         for side in sides
@@ -88,8 +88,11 @@ def _resolve_sides(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]
     return (*verb, *resolved, *words[3:]) if all([*found.values(), *resolved]) else ()
 
 
-def _running_primary(run: GroupQueries, of: tuple[str, ...]) -> str:
-    """Return the primary that most Sentinels or nodes name; "" if that server is not running."""
+def running_primary(run: GroupQueries, of: tuple[str, ...]) -> str:
+    """Return the primary that most Sentinels or nodes name; "" if that server is not running.
+
+    ``of`` is ``("slot", NUMBER)`` in a cluster, ``(GROUP,)`` with Sentinels, and otherwise empty.
+    """
     asked = filter(run.is_up, run.monitors())
     named = Counter(name for each in asked if (name := _named_primary(run, each, of)))
     # ``node_at`` returns host and port for an address that no server has.

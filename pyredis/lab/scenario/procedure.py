@@ -1,8 +1,8 @@
 """Procedures: the actions of an operator that consist of several commands, such as ``switch``.
 
 A procedure is a generator. It yields a ``Request`` and receives the reply, or yields ``WAIT``. So
-the same procedure runs in the simulator (``run/operator.py``), on real processes (``real/run.py``)
-and in ``pyredis up``, and clients write and faults happen between any two of its commands.
+the same procedure runs in the simulator (``run/operator.py``) and on real processes
+(``real/actions.py``), and clients write and faults happen between any two of its commands.
 """
 
 from __future__ import annotations

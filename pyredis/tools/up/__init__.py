@@ -1,16 +1,16 @@
 """``pyredis up``: starts a whole deployment on this host, shows it live and injects failures.
 
 A *group* is everything that one command starts. Its *nodes* are processes: data servers and
-Sentinels. ``pyredis.lab.real`` observes them, and partitions their links.
+Sentinels. ``pyredis.lab.real`` runs and observes them, and carries out the actions.
 
-    layout.py      the addresses of the nodes; ``pyredis.local`` configures and runs them
+    layout.py      the addresses of the nodes; ``pyredis.local`` configures them
     watch.py       polls the nodes, and subscribes to Sentinel events
     load.py        clients that write all the time, and notice outages and lost writes
     events.py      turns Sentinel messages, decisions and state changes into events for display
     screen.py      renders the status tables and events
     clients.py     code snippets that connect a client
-    group.py       a running group: its processes, its state and its story
-    actions.py     kill, partition and the other actions, in the lab's scenario language
+    group.py       a running group's state, events and story
+    actions.py     turns command lines into the lab's actions, and confirms them
     control.py     sends requests to a group from a second terminal
     terminal.py    the main loop, and the answers to those requests
     options.py     the options that describe a group

@@ -1,26 +1,23 @@
-"""A running group: starts and monitors its nodes, and records their story.
+"""The lab's group of real processes, with what the display needs: polled state, events, a story.
 
-The main thread calls ``poll`` and ``take_events`` in a loop. The other methods are also called by
-the threads of requests (``actions.py``).
+The main thread owns the group. The threads of requests only read its state and call ``step``.
 """
 
 from __future__ import annotations
 
-import contextlib
-import signal
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.lab.real.hub import Directory, Hub, Report, Routes, probed
-from pyredis.lab.real.links import BLOCKED
+from pyredis.lab.real.group import Group, exit_reason
+from pyredis.lab.real.hub import Report
 from pyredis.lab.real.recorder import LiveRecorder
+from pyredis.lab.real.routes import Routes
 from pyredis.lab.story.wording import counted, duration
-from pyredis.local import Member, Node, State
-from pyredis.tools.console import ToolError
+from pyredis.local import Node, State
 from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
@@ -33,31 +30,21 @@ if TYPE_CHECKING:
 
 LOG_LINES: Final = 8
 CLOCK_STEP_S: Final = 0.5
+POLL_S: Final = 0.1
 MERGE_S: Final = 0.3
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
-_STORY_KINDS: Final = {"node": "replication", "sentinel": "sentinels", "cluster": "cluster"}
+_SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels", "cluster": "cluster"}
 
 
-class Group:
-    """The nodes started by one ``pyredis up``, with their processes and polled state."""
+class WatchedGroup(Group):
+    """The nodes started by one ``pyredis up``. Their probes put partitions into effect."""
 
-    def __init__(self, layout: Layout, folder: Path, process_group: int) -> None:
-        """Write the nodes' configuration files, without starting them. Raises OSError."""
+    def __init__(self, layout: Layout, home: Path, keep: Path | None) -> None:
+        """Create an empty group, as ``Group`` does; ``prepare`` must follow. Raises OSError."""
+        super().__init__(_SCENARIO_KINDS[layout.kind], layout.clients, home, keep)
         self.layout = layout
-        addresses = {node.endpoint: node.name for node in layout.nodes}
-        ids = {node.run_id: node.name for node in layout.nodes if node.run_id}
-        self.hub = Hub(Directory(addresses, ids))
-        self.processes = {
-            node.name: Member(
-                node._replace(program=probed(node.name, node.is_sentinel))
-                if self._has_probe(node)
-                else node,
-                folder / node.name,
-                process_group=process_group,
-                env=self.hub.environment,
-            )
-            for node in layout.nodes
-        }
+        self.on_poll: Callable[[], None] = lambda: None  # called a few times a second
+        self._poll_s = 0.0  # when the next poll is due
         self.writers = new_writers(layout, self.hub)
         self.network: tuple[str, ...] = ()  # the actions on the network that are in effect
         self._ready_us: int | None = None
@@ -67,14 +54,13 @@ class Group:
         self._known: dict[str, ServerStatus] = {}  # by name: the last poll result
         self._servers = {node.name for node in layout.servers}
         self._reported: dict[str, dict[str, Any]] = {}  # by name: a server's reported state
-        self._states = {name: process.state for name, process in self.processes.items()}
-        self._clients: dict[str, ClientStatus] = {}
+        self._load: dict[str, ClientStatus] = {}
         self._events: SimpleQueue[Event] = SimpleQueue()
         self._new: list[Event] = []
         self._recorder_lock = threading.Lock()
         self._recorder = LiveRecorder(
             f"pyredis up {layout.kind}".removesuffix(" node"),
-            _STORY_KINDS[layout.kind],
+            self.kind,
             (
                 {"name": n.name, "type": "sentinel" if n.is_sentinel else "data"}
                 for n in layout.nodes
@@ -83,20 +69,24 @@ class Group:
 
     # For the main thread
 
-    def start(self) -> None:
-        """Start the first nodes; ``poll`` starts the others. Raises ToolError."""
-        self._continue_startup()
+    def prepare(self) -> None:
+        """Write the nodes' files, without starting them. Raises OSError."""
+        for node in self.layout.nodes:
+            self.add(node, has_probe=node.is_sentinel or self.layout.is_pyredis)
         self._watch.start()
 
-    def poll(self) -> None:
-        """Queue events for state changes, and continue startup. Raises ToolError if it fails."""
-        for name, process in self.processes.items():
-            seen = self.seen[name]
-            if seen:
-                process.mark_running()
-            if isinstance(seen, ServerStatus) and not self._has_probe(process.node):
+    def sleep(self, seconds: float) -> None:
+        """Wait for a short time, and keep the events and the story up to date."""
+        super().sleep(seconds)
+        if self.loop.time() >= self._poll_s:
+            self._poll_s = self.loop.time() + POLL_S
+            self._poll()
+            self.on_poll()
+
+    def _poll(self) -> None:
+        for name, seen in self.seen.items():
+            if isinstance(seen, ServerStatus) and name not in self.probed:
                 self._compare_polls(name, seen)
-            self._compare_states(name, process)
         reports, until_us = self.hub.take()
         with self._recorder_lock:
             for recorded in self._recorder.advance(reports, until_us):
@@ -104,8 +94,6 @@ class Group:
             self._compare_clients()
         for report in reports:
             self._compare_roles(report)
-        if not self.is_ready:
-            self._continue_startup()
 
     def take_events(self) -> list[Event]:
         """Return new events, after a short delay that lets several nodes' reports be merged."""
@@ -143,7 +131,8 @@ class Group:
     @property
     def view(self) -> View:
         """The current state of all nodes, for display."""
-        states, clients = dict(self._states), dict(self._clients)
+        states = {name: process.state for name, process in self.processes.items()}
+        clients = dict(self._load)
         return View(self.layout, states, dict(self.seen), clients, self.network, self._last_step)
 
     def primaries(self) -> list[Node]:
@@ -168,56 +157,56 @@ class Group:
 
     # Changes
 
-    def launch(self, process: Member) -> None:
-        """Start a node's process, without waiting for it. Raises StartError."""
-        self._watch.forget(process.node)
-        process.launch()
-        if not self._has_probe(process.node):
-            self.hub.report("status", process.name, change="up")
+    def launch(self, name: str) -> None:
+        """Start a node that is down; ``await_starts`` must follow. Raises StartError."""
+        self._watch.forget(self.processes[name].node)
+        super().launch(name)
 
-    def step(self, action: str, nodes: list[str]) -> None:
+    def step(self, action: str) -> None:
         """Record an action of the user, just before it is carried out."""
-        self.hub.report("fault", action=action, nodes=nodes)
+        super().step(action)
         self._last_step = Event(time.time(), "", action)
         self._events.put(self._last_step)
 
-    def set_routes(self, routes: Routes, action: str) -> None:
-        """Replace the faults of the network; ``action`` has changed them."""
-        self.network = (*self.network, action) if routes else ()
-        self.hub.set_routes(routes)
-        faults = sorted(routes.items())
-        self.hub.report(
-            "state",
-            blocked=[[*route] for route, delay_s in faults if delay_s == BLOCKED],
-            slow=[[*route, round(delay_s * 1e6)] for route, delay_s in faults if delay_s < BLOCKED],
-        )
+    def change_routes(self, verb: str, *args: str) -> None:
+        """Apply a step of ``ROUTE_ACTIONS`` to the probes, after ``step`` has recorded it."""
+        super().change_routes(verb, *args)
+        self.hub.set_routes(self.routes)
+        assert self._last_step is not None
+        self.network = () if self.routes == Routes() else (*self.network, self._last_step.text)
+
+    def cut(self, *names: str) -> None:
+        """Reset the connections of one host, or those between two."""
+        one, others = names[0], names[1:] or (*self.processes, *self.layout.clients)
+        self.hub.cut(one, others)
+        for writer in self.writers:
+            for peer in others if writer.name == one else [one] if writer.name in others else []:
+                writer.cut(peer)
+
+    def _on_exit(self, name: str, reason: str) -> None:
+        super()._on_exit(name, reason)
+        process = self.processes[name]
+        if not self.is_ready:
+            raise process.start_error()
+        if process.state is State.EXITED:
+            details = tuple(process.log_tail(LOG_LINES).splitlines())
+            text = f"exited ({exit_reason(process)}); the end of its log:"
+            self._events.put(Event(time.time(), name, text, details=details))
 
     # Startup
 
-    def _has_probe(self, node: Node) -> bool:
-        return node.is_sentinel or self.layout.is_pyredis
-
-    def _continue_startup(self) -> None:
-        """Start the next stage of nodes, once all nodes started so far have answered."""
-        for name, state in self._states.items():
-            if state is State.EXITED:
-                log = self.processes[name].log_tail(LOG_LINES)
-                raise ToolError(f"{name} cannot start. The end of its log:\n{log}")
-        if State.STARTING in self._states.values():
-            return
-        new = [node for node in self.layout.nodes if self._states[node.name] is State.NEW]
-        for node in new:
-            if node.stage == new[0].stage:
-                self.launch(self.processes[node.name])
-        if not new and all(map(self._is_served, self.layout.servers)):
+    def _after_stage(self, stage: int) -> None:
+        if stage == max(node.stage for node in self.layout.nodes):
+            while not all(map(self._is_served, self.layout.nodes)):
+                self.sleep(POLL_S)
             self._ready_us = self.hub.now_us
 
     def _is_served(self, node: Node) -> bool:
-        """Return False if a node reports that its cluster, or another node of it, is down."""
+        """Return whether a node was polled, and reports neither its cluster nor a peer as down."""
         seen = self.seen[node.name]
         member = seen.member if isinstance(seen, ServerStatus) else None
         own = self.hub.names.addresses.keys()
-        return member is None or (member.is_served and own.isdisjoint(member.down))
+        return bool(seen) and (member is None or (member.is_served and own.isdisjoint(member.down)))
 
     # Events
 
@@ -237,16 +226,6 @@ class Group:
             if old["primary"] != new["primary"]:
                 self._events.put(events.of_role(self._wall_s(report.time_us), report.node, new))
 
-    def _compare_states(self, name: str, process: Member) -> None:
-        old, new = self._states[name], process.state
-        self._states[name] = new
-        if self.is_ready and old is not new and new is State.EXITED:
-            why = _exit_reason(process)
-            self.hub.report("status", name, change="down", reason=why, is_unexpected=True)
-            details = tuple(process.log_tail(LOG_LINES).splitlines())
-            text = f"exited ({why}); the end of its log:"
-            self._events.put(Event(time.time(), name, text, details=details))
-
     def _compare_clients(self) -> None:
         now_us = self._recorder.now_us
         for writer in self.writers:
@@ -261,7 +240,7 @@ class Group:
                 0 if gap is None else now_us - gap.start_us,
                 writer.error,
             )
-            old, self._clients[writer.name] = self._clients.get(writer.name, ClientStatus()), new
+            old, self._load[writer.name] = self._load.get(writer.name, ClientStatus()), new
             for outage in history.outages[len(old.outages_us) :]:
                 text = f"had no service for {duration(outage['until'] - outage['from'])}"
                 self._events.put(Event(self._wall_s(outage["until"]), writer.name, text))
@@ -306,13 +285,3 @@ def _polled_state(layout: Layout, seen: ServerStatus) -> Iterator[tuple[str, Any
         yield "ok", member.is_served
         yield "suspects", [layout.name_of(each) for each in member.down]
         yield "failed", [layout.name_of(each) for each in member.failed]
-
-
-def _exit_reason(process: Member) -> str:
-    """Return the exit status or the fatal signal of a process that has exited, as text."""
-    status = process.popen.returncode
-    if status >= 0:
-        return f"exit status {status}"
-    with contextlib.suppress(ValueError):
-        return signal.Signals(-status).name
-    return f"signal {-status}"

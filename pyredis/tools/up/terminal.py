@@ -18,18 +18,16 @@ from rich.live import Live
 from rich.text import Text
 
 from pyredis.base.system import signals
-from pyredis.base.system.watchdog import Watchdog
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.local import StartError, WaitTimeoutError
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import clients, control, screen
-from pyredis.tools.up.actions import Operator
+from pyredis.tools.up.actions import Actions
 from pyredis.tools.up.events import Event
-from pyredis.tools.up.group import Group
+from pyredis.tools.up.group import WatchedGroup
 from pyredis.tools.up.layout import Layout
 
-REFRESH_S: Final = 0.1
 _EVENTS_KEPT: Final = 10_000
 
 
@@ -42,29 +40,25 @@ def run(layout: Layout, home: Path, keep: Path | None, rate: int | None, has_pag
     signal.signal(signal.SIGINT, _interrupt)
     signals.on_terminate(_interrupt)
     signals.on_hangup(_interrupt)
-    watchdog = Watchdog(home)
-    try:
+    with contextlib.ExitStack() as stack:
         try:
-            group = Group(layout, keep or home, watchdog.process_group)
+            group = stack.enter_context(contextlib.closing(WatchedGroup(layout, home, keep)))
+            group.prepare()
             session = Session(group, keep, _serve_page(group) if has_page else "")
             control.serve(home, session.answer)
         except OSError as error:
             raise ToolError(f"Cannot prepare {keep or home}: {reason(error)}") from error
+        if keep is not None:
+            stack.callback(group.stop)
         try:
-            group.start()
-            session.show(rate)
+            session.run(rate)
         except KeyboardInterrupt:
             pass
         except StartError as error:
             raise ToolError(str(error)) from error
-        finally:
-            if keep is not None:
-                group.stop()
-    finally:
-        watchdog.close()
 
 
-def _serve_page(group: Group) -> str:
+def _serve_page(group: WatchedGroup) -> str:
     """Serve the lab's viewer with the group's story until the program exits; return its URL."""
     from pyredis.lab.web.server import WebServer
 
@@ -76,9 +70,9 @@ def _serve_page(group: Group) -> str:
 class Session:
     """The user's side of a running group: its terminal, and the requests of other terminals."""
 
-    def __init__(self, group: Group, keep: Path | None, url: str) -> None:
+    def __init__(self, group: WatchedGroup, keep: Path | None, url: str) -> None:
         self._group, self._keep, self._url = group, keep, url
-        self._operator = Operator(group)
+        self._actions = Actions(group)
         self._is_ready = False
         self._stopping = threading.Event()
         self._history: deque[tuple[int, Event]] = deque(maxlen=_EVENTS_KEPT)  # numbered from 1
@@ -86,33 +80,42 @@ class Session:
             "describe": self._describe,
             "status": self._status,
             "log": self._log,
-            "act": self._operator.run,
+            "act": self._actions.run,
             "stop": self._stopping.set,
         }
 
-    def show(self, rate: int | None) -> None:
-        """Poll and display the group until it is asked to stop. Start load once it is ready."""
+    def run(self, rate: int | None) -> NoReturn:
+        """Start the group and its load, display it, and carry out actions. Raises StartError.
+
+        A request to stop raises KeyboardInterrupt, as Ctrl-C does.
+        """
         group, console = self._group, Console(highlight=False)
         is_live = console.is_terminal and not console.is_dumb_terminal
         live = Live(console=console, auto_refresh=False, transient=True)
         numbers, shown = itertools.count(1), None
+
+        def refresh() -> None:
+            nonlocal shown
+            if self._stopping.is_set():
+                raise KeyboardInterrupt
+            for event in group.take_events():
+                self._history.append((next(numbers), event))
+                console.print(screen.event_line(group.layout, event), soft_wrap=True)
+            seen = (group.view, console.size)
+            if is_live and seen != shown:
+                live.update(screen.panel(seen[0]), refresh=True)
+                shown = seen
+
+        group.on_poll = refresh
         with live if is_live else contextlib.nullcontext():
-            while not self._stopping.wait(REFRESH_S):
-                group.poll()
-                for event in group.take_events():
-                    self._history.append((next(numbers), event))
-                    console.print(screen.event_line(group.layout, event), soft_wrap=True)
-                if group.is_ready and not self._is_ready:
-                    for writer in group.writers if rate else ():
-                        writer.start(rate or 0)
-                    self._is_ready = True
-                    if not is_live:
-                        console.print(screen.status(group.view))
-                    console.print(self._welcome(), soft_wrap=True)
-                seen = (group.view, console.size)
-                if is_live and seen != shown:
-                    live.update(screen.panel(seen[0]), refresh=True)
-                    shown = seen
+            group.start()
+            for writer in group.writers if rate else ():
+                writer.start(rate or 0)
+            self._is_ready = True
+            if not is_live:
+                console.print(screen.status(group.view))
+            console.print(self._welcome(), soft_wrap=True)
+            self._actions.serve_forever()
 
     def answer(self, name: str, *arguments: Any) -> object:
         """Execute a request from the control socket, and return the result. Raises ToolError."""
@@ -151,7 +154,7 @@ class Session:
     def _log(self, name: str, position: int, width: int, has_colors: bool) -> tuple[str, str, int]:
         """Return a node's log or else the events from ``position`` on, its name, and the end."""
         if name:
-            process = self._operator.node_named(name)
+            process = self._actions.node_named(name)
             with process.log_path.open("rb") as file:
                 file.seek(position)
                 return file.read().decode(errors="replace"), process.name, file.tell()
