@@ -20,7 +20,7 @@ from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
 from pyredis.tools.cluster import create
 from pyredis.tools.cluster.create import place
-from pyredis.tools.cluster.doctor import Inspector
+from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.open_slots import Step, migration
 from pyredis.tools.cluster.reshard import Request, plan
 from pyredis.tools.console import ToolError

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
 import pytest
 
+from pyredis.cluster.model.slots import ALL
 from pyredis.local import HOST
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
-from pyredis.tools.cluster.doctor import Inspector, repair
+from pyredis.tools.cluster.inspector import Inspector, repair
 from pyredis.tools.cluster.open_slots import Diagnosis, diagnose
 from pyredis.tools.cluster.views import View, disputed, read_view, uncovered
+from pyredis.tools.doctor.checks import present_faults
+from pyredis.tools.doctor.facts import Deployment
 from tests.cluster.groups import cli, is_agreed, nodes, settle
 from tests.cluster.test_process import needs_redis
 from tests.sentinel.groups import OURS, REDIS, Process, until
@@ -93,6 +97,24 @@ def test_cluster_nodes_output_is_parsed() -> None:
     assert list(disputed([found, view(B, 0b11)])) == [0, 1]
 
 
+def test_faults_of_ownership_and_disagreements_are_found() -> None:
+    def seen() -> list[str]:
+        return [each.seen for each in present_faults(Deployment(views=[one, other]))]
+
+    one, other = view(A, ALL - 1), view(B, 1)
+    assert seen() == ["h:7097 is not known to h:7098.", "h:7098 is not known to h:7097."]
+    one.lines[B], other.lines[A] = replace(other.myself), one.myself
+    assert seen() == []
+    one.lines[B].flags = frozenset(("master", "fail?"))
+    other.myself.slots = 0b110
+    assert seen() == [
+        "No reachable node serves these slots: 0.",
+        "Several nodes claim slots 1-2: h:7097, h:7098.",
+        "h:7098 is reachable, but flagged PFAIL or FAIL by h:7097.",
+        "h:7098 is listed with different slots by h:7097.",
+    ]
+
+
 TAGS = {0: "{3560}", 1: "{22179}", 2: "{48756}", 3: "{2977}", 4: "{4569}"}
 
 
@@ -130,7 +152,10 @@ def test_interrupted_migrations_are_repaired(
             assert other("SET", f"{TAGS[2]}3", "an old value") == b"OK"
             assert main(["cluster", "doctor", place], "pyredis") == 1
             output = capfd.readouterr().out
-            assert f"Slot 2 is open: some keys have moved.\n  keys at {place}: 2\n" in output
+            assert f"Slot 2 is open: some keys have moved. Keys at {place}: 2." in " ".join(
+                output.split()
+            )
+            assert f"  move all keys of slot 2 from {place} to {HOST}:{other.port}\n" in output
             assert main(["cluster", "doctor", place, "--repair"], "pyredis") == 0
         else:
             cli("fix", place)

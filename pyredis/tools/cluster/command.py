@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import argparse
+from contextlib import closing
 from typing import Final
 
 from pyredis.cluster.model import slots
 from pyredis.tools.cluster.create import create
-from pyredis.tools.cluster.doctor import check
+from pyredis.tools.cluster.inspector import Inspector, repair
 from pyredis.tools.cluster.reshard import Request, reshard
 from pyredis.tools.console import Arguments
+from pyredis.tools.doctor.command import check_cluster
 from pyredis.tools.login import add_login, target_at
 
 _DESCRIPTION: Final = """\
@@ -38,8 +40,8 @@ def _parser(program: str) -> argparse.ArgumentParser:
     checking = commands.add_parser(
         "check",
         aliases=["doctor"],
-        help="report interrupted slot migrations, unassigned slots, nodes that are down or "
-        "disagree, and single points of failure",
+        help="the part of 'pyredis doctor' that reports interrupted slot migrations, unassigned "
+        "slots, and nodes that are down or disagree",
     )
     checking.add_argument("address", help="host:port of any node")
     checking.add_argument(
@@ -95,7 +97,10 @@ def main(arguments: list[str], program: str = "pyredis cluster") -> int:
         return create(targets, options.replicas, options.yes, options.timeout)
     entry = target_at(options, options.address)
     if options.command != "reshard":
-        return check(entry, options.repair)
+        if not options.repair:
+            return check_cluster(entry)
+        with closing(Inspector(entry)) as inspector:
+            return repair(inspector, inspector.diagnose())
     if options.balance and (options.to or options.source):
         parser.error("--balance takes neither --to nor --from")
     if not options.balance and not options.to:

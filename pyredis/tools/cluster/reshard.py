@@ -17,7 +17,7 @@ from pyredis.cluster.model.slots import describe, members, of
 from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.nodes import SLOTS, Line
 from pyredis.tools.cluster.create import wait_for
-from pyredis.tools.cluster.doctor import Inspector, repair
+from pyredis.tools.cluster.inspector import Inspector, repair
 from pyredis.tools.cluster.open_slots import migration
 from pyredis.tools.cluster.views import disputed, uncovered
 from pyredis.tools.console import ToolError, confirm, format_table

@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pyredis.cluster.model.slots import ALL
+from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.nodes import Line, read_line
 
 
@@ -32,6 +33,16 @@ def read_view(text: str) -> View:
     if myself is None:
         raise ValueError("no line has the flag myself")
     return View(myself, {line.id: line for line in lines})
+
+
+def query_view(client: Client) -> View:
+    """Ask a node for its view, in which its own address is the one that works from here.
+
+    Raises ClientError.
+    """
+    view = read_view(client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
+    view.myself.host, view.myself.port = client.target.host, client.target.port
+    return view
 
 
 def uncovered(views: list[View]) -> int:

@@ -11,6 +11,9 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
+from pyredis.cluster.model.slots import describe, of
+from pyredis.tools.cluster.open_slots import STAGES
+from pyredis.tools.cluster.views import View, disputed, uncovered
 from pyredis.tools.console import format_size
 from pyredis.tools.doctor.facts import Deployment, Group, Server
 
@@ -23,7 +26,7 @@ class Finding(NamedTuple):
     pitfall: str  # "" if the lab cannot show it
     seen: str
     risk: str
-    cure: str
+    cure: str  # further lines are steps, which must not be wrapped
 
 
 def examine(deployment: Deployment) -> list[Finding]:
@@ -34,7 +37,7 @@ def examine(deployment: Deployment) -> list[Finding]:
     found += _voters(deployment)
     found += _replicas(deployment)
     found += _placement(deployment)
-    found += _unfinished(deployment)
+    found += present_faults(deployment)
     found += _memory(deployment.nodes)
     found += _connections(deployment)
     return found
@@ -303,7 +306,11 @@ def _shared_voters(voters: list[Server], needed: int, title: str) -> Iterator[Fi
             )
 
 
-def _unfinished(deployment: Deployment) -> Iterator[Finding]:
+# Present faults
+
+
+def present_faults(deployment: Deployment) -> Iterator[Finding]:
+    """Yield what is wrong now, as opposed to the settings that are a risk."""
     for address, error in deployment.unreachable.items():
         yield Finding(
             "wrong-address",
@@ -312,14 +319,61 @@ def _unfinished(deployment: Deployment) -> Iterator[Finding]:
             "Start it, or correct the address that it announces. If it has another password, pass "
             "that with --sentinel-pass.",
         )
-    for name, slots in deployment.open_slots.items():
+    if views := deployment.views:
+        yield from _ownership(views)
+        yield from _disagreements(views)
+    for (slot, stage, steps), keys in deployment.open_slots:
+        counts = "".join(f" Keys at {address}: {count}." for address, count in keys.items())
+        repair = f"Run 'pyredis cluster check {views[0].myself.address} --repair', or these steps:"
         yield Finding(
             "cut-migration",
-            f"{name} is migrating or importing slot {slots[0]}"
-            + (f" and {len(slots) - 1} more." if slots[1:] else "."),
+            f"Slot {slot} is open: {STAGES[stage]}.{counts}",
             "Unless a reshard is running, the slot stays split, and multi-key commands fail.",
-            f"Run: pyredis cluster check {name} --repair",
+            "\n".join([repair, *map(str, steps)])
+            if steps
+            else "Check again once that is over.",
         )
+
+
+def _ownership(views: list[View]) -> Iterator[Finding]:
+    if missing := uncovered(views):
+        yield Finding(
+            "lost-majority",
+            f"No reachable node serves these slots: {describe(missing)}.",
+            "Their keys are unavailable, and by default the whole cluster is down.",
+            "Start their primary or promote its replica. If they have none, use CLUSTER ADDSLOTS.",
+        )
+    if contested := disputed(views):
+        claimants = sorted({view.myself.address for nodes in contested.values() for view in nodes})
+        yield Finding(
+            "split-brain",
+            f"Several nodes claim slots {describe(of(contested))}: {', '.join(claimants)}.",
+            "The writes to all but one are discarded when they agree.",
+            "They agree within seconds if they reach each other on the cluster bus.",
+        )
+
+
+def _disagreements(views: list[View]) -> Iterator[Finding]:
+    """Yield the ways in which other nodes are wrong about each node that has answered."""
+    for subject in (view.myself for view in views):
+        lines = {each.myself.address: each.lines.get(subject.id) for each in views}
+        errors = {
+            "is not known to": [name for name, line in lines.items() if line is None],
+            "is reachable, but flagged PFAIL or FAIL by": [
+                name for name, line in lines.items() if line and line.flags & {"fail", "fail?"}
+            ],
+            "is listed with different slots by": [
+                name for name, line in lines.items() if line and line.slots != subject.slots
+            ],
+        }
+        for text, names in errors.items():
+            if names:
+                yield Finding(
+                    "wrong-address",
+                    f"{subject.address} {text} {', '.join(names)}.",
+                    "Clients are redirected to the wrong node, or a healthy primary is replaced.",
+                    "If this lasts, check that the nodes reach each other's cluster bus ports.",
+                )
 
 
 # Limits

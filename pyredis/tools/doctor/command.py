@@ -10,8 +10,9 @@ import textwrap
 from contextlib import closing
 from typing import Final
 
-from pyredis.tools.console import Arguments
-from pyredis.tools.doctor.checks import Finding, examine
+from pyredis.protocol.client.blocking import Target
+from pyredis.tools.console import Arguments, ToolError
+from pyredis.tools.doctor.checks import Finding, examine, present_faults
 from pyredis.tools.doctor.discovery import Discovery
 from pyredis.tools.doctor.facts import Deployment
 from pyredis.tools.login import add_login, target_at
@@ -46,9 +47,7 @@ def main(arguments: list[str], program: str = "pyredis doctor") -> int:
     )
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     options = parser.parse_args(arguments)
-    target = target_at(options, options.address)
-    with closing(Discovery(target, options.sentinel_pass)) as discovery:
-        deployment = discovery.explore((target.host, target.port))
+    deployment = _explore(target_at(options, options.address), options.sentinel_pass)
     findings = examine(deployment)
     if options.json:
         report = {
@@ -59,15 +58,30 @@ def main(arguments: list[str], program: str = "pyredis doctor") -> int:
         }
         print(json.dumps(report, indent=2))
     else:
-        _print_report(deployment, findings)
+        _print_report(deployment, findings, [*deployment.not_checked, _INVISIBLE])
     return int(bool(findings))
+
+
+def check_cluster(entry: Target) -> int:
+    """Run ``pyredis cluster check``, which reports only the present faults, as ``main`` does."""
+    deployment = _explore(entry)
+    if not deployment.is_cluster:
+        raise ToolError(f"{entry.name} is not a node of a cluster; try pyredis doctor.")
+    findings = list(present_faults(deployment))
+    _print_report(deployment, findings, ["pyredis doctor also checks settings and placement."])
+    return int(bool(findings))
+
+
+def _explore(entry: Target, sentinel_password: str = "") -> Deployment:
+    with closing(Discovery(entry, sentinel_password)) as discovery:
+        return discovery.explore((entry.host, entry.port))
 
 
 def _count(number: int, noun: str) -> str:
     return f"{number or 'no'} {noun}{'' if number == 1 else 's'}"
 
 
-def _print_report(deployment: Deployment, findings: list[Finding]) -> None:
+def _print_report(deployment: Deployment, findings: list[Finding], notes: list[str]) -> None:
     width = min(100, shutil.get_terminal_size().columns)
 
     def show(label: str, text: str) -> None:
@@ -84,7 +98,10 @@ def _print_report(deployment: Deployment, findings: list[Finding]) -> None:
     for number, finding in enumerate(findings, 1):
         show(f"{number}. ", finding.seen)
         show("   Risk: ", finding.risk)
-        show("   Cure: ", finding.cure)
+        cure, *steps = finding.cure.splitlines()
+        show("   Cure: ", cure)
+        for step in steps:
+            print(" " * len("   Cure: "), step)
         if finding.pitfall:
             show("   See:  ", f"pyredis lab pitfall {finding.pitfall}")
         print()
@@ -92,5 +109,5 @@ def _print_report(deployment: Deployment, findings: list[Finding]) -> None:
     if deployment.sentinels:
         servers += f" and {_count(len(deployment.sentinels), 'Sentinel')}"
     show("", f"Examined {servers}: {_count(len(findings), 'finding')}.")
-    for text in (*deployment.not_checked, _INVISIBLE):
+    for text in notes:
         show("", text)

@@ -23,9 +23,10 @@ from pyredis.protocol.client.blocking import (
 )
 from pyredis.protocol.client.info import parse_pairs
 from pyredis.protocol.client.replies import Failure
-from pyredis.tools.cluster.views import read_view
+from pyredis.tools.cluster.open_slots import diagnose, opened
+from pyredis.tools.cluster.views import View, query_view
 from pyredis.tools.console import ToolError
-from pyredis.tools.doctor.facts import Deployment, Group, Server
+from pyredis.tools.doctor.facts import Deployment, Group, OpenSlot, Server
 
 _TIMEOUT_S: Final = 3.0  # longer than the period of Sentinel's hello messages
 _HELLO_CHANNEL: Final = "__sentinel__:hello"
@@ -76,26 +77,32 @@ class Discovery:
         return self._found
 
     def _explore_cluster(self, entry: Server) -> None:
-        def view_of(server: Server) -> str:
-            text: bytes = self._clients[server].call("CLUSTER", "NODES")
-            return text.decode("utf-8", "replace")
-
-        self._found.is_cluster = True
-        view = read_view(view_of(entry))
+        found, primaries = self._found, dict[Server, View]()
+        found.is_cluster = True
+        view = query_view(self._clients[entry])
         shards = {line.id: Group(line.address) for line in view.lines.values() if line.slots}
         for line in filter(lambda line: line.is_member, view.lines.values()):
             host = line.hostname if self._login.tls and line.hostname else line.host
             for server in [entry] if line is view.myself else self._reach([(host, line.port)]):
                 try:
-                    own = read_view(view_of(server)).myself  # no other line shows its open slots
+                    found.views.append(own := query_view(self._clients[server]))
                 except ClientError as error:  # it is loading, for example
-                    self._found.not_checked.append(f"Open slots were not checked on {error}")
+                    found.unreachable[server.name] = str(error)
                 else:
-                    if slots := sorted({*own.migrating, *own.importing}):
-                        self._found.open_slots[server.name] = slots
+                    primaries |= {server: own} if own.myself.is_primary else {}
                 if shard := shards.get(line.id if line.is_primary else line.primary_id):
                     shard.nodes.append(server)
-        self._found.groups += shards.values()
+        found.groups += shards.values()
+        for slot in opened([*primaries.values()]):
+            found.open_slots.append(self._open_slot(slot, primaries))
+
+    def _open_slot(self, slot: int, primaries: dict[Server, View]) -> OpenSlot:
+        counts = {
+            view.myself.id: self._clients[server].call("CLUSTER", "COUNTKEYSINSLOT", slot)
+            for server, view in primaries.items()
+        }
+        keys = {s.name: count for s, view in primaries.items() if (count := counts[view.myself.id])}
+        return OpenSlot(diagnose(slot, [*primaries.values()], counts), keys)
 
     def _explore_monitored(self, sentinel: Server, name: str, known: Iterable[Server] = ()) -> None:
         def addresses(replies: list[list[bytes]]) -> list[Address]:

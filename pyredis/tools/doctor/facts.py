@@ -3,6 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from pyredis.tools.cluster.open_slots import Diagnosis
+from pyredis.tools.cluster.views import View
 
 
 @dataclass(eq=False)
@@ -43,13 +47,21 @@ class Group:
     misjudged: list[Server] = field(default_factory=list)  # they answer, but are flagged SDOWN
 
 
+class OpenSlot(NamedTuple):
+    """A slot that some primary is importing or migrating."""
+
+    diagnosis: Diagnosis
+    keys: dict[str, int]  # their number, by the address of each primary that has some
+
+
 @dataclass
 class Deployment:
     """Everything that was found from one address."""
 
     groups: list[Group] = field(default_factory=list)
     is_cluster: bool = False
-    open_slots: dict[str, list[int]] = field(default_factory=dict)  # by server name
+    views: list[View] = field(default_factory=list)  # of the cluster's nodes that have answered
+    open_slots: list[OpenSlot] = field(default_factory=list)
     unreachable: dict[str, str] = field(default_factory=dict)  # the error, by address
     not_checked: list[str] = field(default_factory=list)  # a sentence for each refused query
 
