@@ -13,13 +13,11 @@ from __future__ import annotations
 import contextlib
 import shutil
 import subprocess
-import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from pyredis import local
-from pyredis.cluster.model.slots import tag_of
 from pyredis.local import HOST, Node, Shard, free_cluster_port, wait_until
 from pyredis.local.cluster import is_converged
 from tests.sentinel.groups import DATA, Process
@@ -103,28 +101,6 @@ def my_id(node: Process) -> str:
     """Return a node's ID."""
     found: bytes = node("CLUSTER", "MYID")
     return found.decode()
-
-
-def try_out(
-    job: Callable[[list[Shard]], None], kinds: Sequence[tuple[str, str]], *lines: str
-) -> int:
-    """Run ``job`` on a temporary cluster, and return an exit status. Print the logs if it fails."""
-    with tempfile.TemporaryDirectory(prefix="pyredis-cluster-") as folder:
-        try:
-            with shards(Path(folder), kinds, *lines) as group:
-                job(group)
-        except (AssertionError, local.WaitTimeoutError, subprocess.TimeoutExpired) as error:
-            print(f"FAILS: {str(error)[:2000]}")
-            for path in sorted(Path(folder).glob("*/log")):
-                last = path.read_text("utf-8", "replace").splitlines()[-60:]
-                print(f"--- {path}", *last, sep="\n")
-            return 1
-    return 0
-
-
-def key_in(slot: int) -> str:
-    """Return a key that hashes to ``slot``."""
-    return tag_of(slot).decode()
 
 
 def knows(node: Process, ids: Sequence[str]) -> bool:

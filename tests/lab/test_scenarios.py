@@ -1,4 +1,4 @@
-"""Every scenario in ``tests/scenarios`` and every built-in scenario succeeds."""
+"""The scenarios in ``tests/scenarios`` and ``tests/soak``, and the built-in ones, succeed."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from tests.support import ROOT
 
-FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.glob("*.txt"))]
+FOLDERS = (ROOT / "tests" / "scenarios", ROOT / "tests" / "soak" / "scenarios", SHIPPED)
+FILES = [path for folder in FOLDERS for path in sorted(folder.glob("*.txt"))]
 
 
 @pytest.mark.sample(3)

@@ -1,6 +1,6 @@
 """Replication between real processes: pyredis and redis-server, each in both roles.
 
-For a longer run: python -m tests.soak replication --seconds 60
+For a longer run: python -m tests.soak real-scenarios --mixed --kind replication
 """
 
 from __future__ import annotations

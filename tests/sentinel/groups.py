@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pyredis import local
-from pyredis.local import GROUP_NAME, HOST, Node, Program, free_port, wait_until
+from pyredis.local import GROUP_NAME, HOST, Node, Program, wait_until
 from pyredis.protocol.client.blocking import CONNECTION_LOST, Target
 from tests.support import WireClient
 
@@ -93,18 +93,10 @@ class Group(local.SentinelGroup):
         data: Sequence[str] = (OURS, OURS, OURS),
         sentinels: Sequence[str] = (OURS, OURS, OURS),
         quorum: int = 2,
-        one_port: bool = False,
         **options: Any,
     ) -> None:
-        """Prepare the data servers and Sentinels, each given as OURS (pyredis) or REDIS.
-
-        With ``one_port``, the servers listen on the same port of different addresses.
-        """
-        servers: list[Program | Node] = [DATA[kind] for kind in data]
-        if one_port:
-            hosts = [f"127.0.0.{index + 1}" for index in range(len(data))]
-            port = free_port(hosts)
-            servers = [Node(DATA[kind], port, host) for kind, host in zip(data, hosts, strict=True)]
+        """Prepare the data servers and Sentinels, each given as OURS (pyredis) or REDIS."""
+        servers = [DATA[kind] for kind in data]
         monitors = [SENTINELS[kind] for kind in sentinels]
         directives = ["enable-debug-command yes"]
         super().__init__(servers, monitors, quorum=quorum, directives=directives, **options)

@@ -4,8 +4,11 @@
     python -m tests.soak real-scenarios --only 'loss-*'         those with these names
     python -m tests.soak real-scenarios --kind sentinels -- --server sentinels=redis-sentinel
     python -m tests.soak real-scenarios --only 'loss-*' --redis -- --patience 30
+    python -m tests.soak real-scenarios --mixed -- --patience 30 --seed 7
 
-The last example shows that Redis itself has each protocol weakness that can lose a write.
+With ``--redis``, the scenarios ``loss-*`` show that Redis itself has each protocol weakness that
+can lose a write. ``--mixed`` runs groups of pyredis and Redis, one for each line of a scenario like
+``# mixture: a,b=redis-server t=redis-sentinel``, whose words are values of ``--server``.
 
 Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario passes, passes late
 (within ``--patience``), fails, or is refused with a reason. The exit status is 1 if one fails.
@@ -15,12 +18,12 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import subprocess
 import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
-from functools import partial
 from pathlib import Path
 
 from pyredis.lab.cli import SHIPPED
@@ -28,10 +31,19 @@ from pyredis.lab.real.run import SimulationOnlyError, check_possible
 from pyredis.lab.scenario.parser import parse_scenario
 from tests.support import ROOT
 
-FOLDERS = (SHIPPED, ROOT / "tests" / "scenarios", ROOT / "tests" / "cluster" / "scenarios")
+FOLDERS = (SHIPPED, *(ROOT / "tests" / each / "scenarios" for each in ("", "cluster", "soak")))
 
 
-def judge(options: list[str], on_redis: bool, path: Path) -> tuple[str, list[str]]:
+def mixtures(path: Path, options: argparse.Namespace) -> list[str]:
+    """Return the values of ``--server`` for each run of a scenario, separated by spaces."""
+    text = path.read_text()
+    if options.mixed:
+        return re.findall("^# mixture: (.+)", text, re.MULTILINE)
+    sentinels = " sentinels=redis-sentinel" if parse_scenario(text).sentinels else ""
+    return [f"redis-server{sentinels}" if options.redis else ""]
+
+
+def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]:
     """Run a scenario; returns the verdict and its reasons."""
     scenario = parse_scenario(path.read_text())
     try:
@@ -39,9 +51,7 @@ def judge(options: list[str], on_redis: bool, path: Path) -> tuple[str, list[str
     except SimulationOnlyError as error:
         return "refused", [str(error)]
     command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
-    if on_redis:
-        command += ["--server", "redis-server"]
-        command += ["--server", "sentinels=redis-sentinel"] if scenario.sentinels else []
+    command += [f"--server={each}" for each in servers.split()]
     done = subprocess.run([*command, "--quiet", "--json", *options], capture_output=True, text=True)
     if not done.stdout or done.stderr:
         return "FAILS", done.stderr.splitlines()
@@ -56,26 +66,34 @@ def main() -> int:
     parser = argparse.ArgumentParser("python -m tests.soak real-scenarios", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--only", nargs="+", default=["*"], metavar="PATTERN")
-    parser.add_argument("--kind", choices=("plain", "sentinels", "cluster"))
+    parser.add_argument("--kind", choices=("replication", "sentinels", "cluster"))
     parser.add_argument("--jobs", type=int, default=3, help="runs at the same time (3)")
-    parser.add_argument("--redis", action="store_true", help="run Redis in place of all servers")
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("--redis", action="store_true", help="run Redis in place of all servers")
+    which.add_argument("--mixed", action="store_true", help="run the scenarios' mixtures")
     parser.add_argument("rest", nargs="*")
     options = parser.parse_args()
-    paths = [
-        path
+    runs = [
+        (path, servers)
         for folder in FOLDERS
         for path in sorted(folder.glob("*.txt"))
         if any(fnmatch(path.stem, pattern) for pattern in options.only)
-        and options.kind in (None, parse_scenario(path.read_text()).kind or "plain")
+        and options.kind in (None, parse_scenario(path.read_text()).kind)
+        for servers in mixtures(path, options)
     ]
-    if not paths:
+    if not runs:
         parser.error("there is no such scenario")
     counts: Counter[str] = Counter()
     with ThreadPoolExecutor(options.jobs) as pool:
-        results = pool.map(partial(judge, options.rest, options.redis), paths)
-        for path, (verdict, reasons) in zip(paths, results, strict=True):
+        results = pool.map(lambda run: judge(options.rest, *run), runs)
+        for (path, servers), (verdict, reasons) in zip(runs, results, strict=True):
             counts[verdict] += 1
-            print(f"{verdict:8}{path.stem}", *reasons, sep="\n          ", flush=True)
+            print(
+                f"{verdict:8}{path.stem} {servers}".rstrip(),
+                *reasons,
+                sep="\n          ",
+                flush=True,
+            )
     print(", ".join(f"{verdict} {count}" for verdict, count in counts.items()))
     return 1 if counts["FAILS"] else 0
 

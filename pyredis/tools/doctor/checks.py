@@ -329,9 +329,7 @@ def present_faults(deployment: Deployment) -> Iterator[Finding]:
             "cut-migration",
             f"Slot {slot} is open: {STAGES[stage]}.{counts}",
             "Unless a reshard is running, the slot stays split, and multi-key commands fail.",
-            "\n".join([repair, *map(str, steps)])
-            if steps
-            else "Check again once that is over.",
+            "\n".join([repair, *map(str, steps)]) if steps else "Check again once that is over.",
         )
 
 
