@@ -178,6 +178,10 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
             f"ERR Can't assign hashslot {slot} to a different node "
             "while I still hold keys for this hash slot."
         )
+    # Differs from Redis: our replica may win its election before it hears of this claim. The source
+    # would then give the slot to a node that has become a replica, and nobody would own it.
+    if owner is myself and not was_mine and cluster.manual_failover.is_pausing:
+        raise Error("TRYAGAIN A slot cannot be claimed during a manual failover")
     if slot in cluster.migrating and not cluster.server.count_keys(slot):
         del cluster.migrating[slot]
     cluster.assign(1 << slot, owner)

@@ -179,6 +179,21 @@ def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) ->
     run(text, seed)
 
 
+def test_no_slot_is_claimed_during_a_manual_failover() -> None:
+    """The claim could reach the replica after its election, and leave the slot without an owner."""
+    text = """
+        at 3s b1: CLUSTER SETSLOT 0 IMPORTING {a1.id}
+        at 3s a1: CLUSTER SETSLOT 0 MIGRATING {b1.id}
+        at 3500ms delay b1 -> b2 100ms
+        at 4s b2: CLUSTER FAILOVER
+        expect at 4050ms b1: CLUSTER SETSLOT 0 NODE {b1.id} contains "TRYAGAIN"
+        expect b2: CLUSTER NODES contains "[0-<-"
+        expect owner 0 == a1
+        end 5s
+    """
+    run(text)
+
+
 def test_writes_move_with_their_slot() -> None:
     """A slot migrates with its writes, and later returns without them.
 
