@@ -79,6 +79,7 @@ class Shell:
         self.peers = Peers(self.event, blocking._connect)
         self._folder = folder
         self._traced: tuple[str, ...] = ()
+        self._hidden: tuple[str, ...] = ()
         self._result: list[list[Any]] = []  # the mark of a stream, and consecutive bytes on it
         self._doubles = {
             id(time): self.clock,
@@ -110,8 +111,12 @@ class Shell:
         """Show these events from now on: connect, send, close, sync, signal, or a test's own."""
         self._traced = kinds
 
+    def hide(self, *commands: str) -> None:
+        """Leave the commands that begin with these words out of the trace from now on."""
+        self._hidden = commands
+
     def event(self, kind: str, text: str) -> None:
-        if kind in self._traced:
+        if kind in self._traced and not text.partition(" ")[2].startswith(self._hidden):
             self._add(">", f"{kind} {text}\n".encode())
 
     def write(self, path: str, content: bytes | str) -> None:
@@ -149,7 +154,7 @@ class Shell:
                 self._command(shlex.split(text), eval(stdin or "b''", names), patch)
             elif mark == "%":
                 patch.setattr(sys, "displayhook", lambda value: value is None or print(repr(value)))
-                exec(compile(text, "transcript", "single"), names)
+                exec(compile(f"{text}\n", "transcript", "single"), names)
             elif mark == "=":
                 self.peers.script(text, names)
         if mark == "$" and self.clock.elapsed_ms > started_ms:

@@ -111,6 +111,75 @@ def test_number_of_sentinels(known: int, alive: int, quorum: int, is_sound: bool
     assert pitfalls(deployment) == (set() if is_sound else {"too-few-sentinels"})
 
 
+@pytest.mark.parametrize(
+    ("name", "last_sound", "others"),
+    [
+        ("maxmemory", 760, {"total_system_memory": 1000, "used_memory": 0, "used_memory_rss": 0}),
+        ("used_memory", 900, {"maxmemory": 1000}),
+        ("used_memory", 1500 + (100 << 20), {"used_memory_rss": 1000}),
+        ("used_memory_rss", 2 * GB, {}),
+        ("connected_clients", 800, {}),
+        ("rejected_connections", 0, {}),
+        ("total_connections_received", 500, {}),
+        ("total_connections_received", 600, {"uptime_in_seconds": 60}),
+        ("total_connections_received", 600, {"total_commands_processed": 3000}),
+        ("min-replicas-to-write", 1, {}),
+    ],
+)
+def test_limit_of_one_number(name: str, last_sound: int, others: dict[str, int]) -> None:
+    deployment = sentinel_group()
+    replica, counts = deployment.nodes[1], []
+    for value in (last_sound, last_sound + 1):
+        changes = {field: str(each) for field, each in (others | {name: value}).items()}
+        replica.info |= changes
+        replica.config |= changes
+        counts.append(len(examine(deployment)))
+    assert counts == [0, 1]
+
+
+def test_numbers_that_a_server_does_not_report_cause_no_finding() -> None:
+    deployment = sentinel_group()
+    for each in deployment.nodes:
+        each.info |= {"total_system_memory": "", "maxclients": ""}
+    deployment.nodes[0].info["unexpected_error_replies"] = "1"  # they matter only on replicas
+    assert examine(deployment) == []
+    for each in deployment.nodes:
+        each.config["maxclients"] = "150"
+    assert examine(deployment) == []
+    deployment.nodes[0].config["maxclients"] = "149"
+    [finding] = examine(deployment)
+    assert finding.seen == "g has 300 clients; without one node it can take 299."
+
+
+def test_advice_depends_on_how_many_sentinels_are_left() -> None:
+    def advice(known: int, alive: int, quorum: int) -> list[str]:
+        deployment = sentinel_group()
+        group = deployment.groups[0]
+        group.sentinels = [Server(f"s{n}", f"s{n}", {}) for n in range(alive)]
+        group.known_sentinels, group.quorum = known, quorum
+        return [f"{each.risk} {each.cure.split()[0]}" for each in examine(deployment)]
+
+    assert [advice(*each) for each in [(3, 3, 3), (3, 1, 2), (4, 4, 2), (3, 0, 2)]] == [
+        ["If one fails together with the primary, there is no failover. Run"],
+        ["If the primary fails, there is no failover. Restart"],
+        ["They survive no more failures than 3, and two halves have no majority. Run"],
+        [],
+    ]
+
+
+def test_full_coverage_matters_in_a_cluster_and_copies_need_two_machines() -> None:
+    group, shards = sentinel_group(), cluster()
+    for each in (group, shards):
+        each.nodes[0].config["cluster-require-full-coverage"] = "no"
+    assert (pitfalls(group), pitfalls(shards)) == (set(), {"lost-majority"})
+    shards = cluster()
+    shards.nodes[1].machine = "h0"
+    assert [each.seen for each in examine(shards)] == [
+        "All copies of s0 are on h0.",
+        "maxmemory on h0 adds up to 6.0G of 4.0G RAM.",
+    ]
+
+
 def test_voters_on_one_machine_and_missing_capacity() -> None:
     group, shards = sentinel_group(), cluster()
     group.sentinels[1].machine = "h1"
