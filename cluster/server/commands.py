@@ -10,7 +10,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Publication
@@ -178,7 +178,7 @@ def _saveconfig(ctx: ClusterContext) -> Reply:
     return reply
 
 
-def _perform(ctx: ClusterContext, function: Callable[..., Any], *arguments: bytes) -> Any:
+def _perform(ctx: ClusterContext, function: Callable[..., Reply], *arguments: bytes) -> Reply:
     service = ctx.node.service
     cluster = service.machine.at(service.engine.monotonic_ms)
     try:

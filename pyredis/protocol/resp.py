@@ -39,7 +39,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from mypy_extensions import mypyc_attr
 
@@ -202,8 +202,15 @@ PONG: Final = Simple(b"PONG")
 NULL_ARRAY: Final = _Mark("NULL_ARRAY")
 NO_REPLY: Final = _Mark("NO_REPLY")
 
-Reply = Any
-"""What a handler may return: one of the values in the table above."""
+Reply: TypeAlias = (
+    bytes | int | Simple | list[Any] | tuple[Any, ...] | dict[Any, Any] | float | bytearray
+    | Error | Scored | Verbatim | BigNumber | Double | Attributed | _Mark | None
+)  # fmt: skip
+"""What a handler may return: one of the values in the table above.
+
+The elements of aggregates are not checked, since a ``list[bytes]`` would not be a ``list[Reply]``.
+Functions that dispatch on the exact type of a reply take ``Any``, which mypy need not narrow.
+"""
 
 NULL_RESP2: Final = b"$-1\r\n"
 NULL_RESP3: Final = b"_\r\n"
@@ -233,7 +240,7 @@ def encode(value: Reply, resp3: bool = False) -> bytes:
     return b"".join(out)
 
 
-def encode_into(out: list[bytes], value: Reply, resp3: bool) -> None:
+def encode_into(out: list[bytes], value: Any, resp3: bool) -> None:
     """Append the RESP encoding of ``value`` to ``out``, as one or more chunks.
 
     There is one branch for each row of the table in the module docstring, the common ones first.

@@ -16,12 +16,12 @@ Model: Redis' ``replication.c``, ``syncCommand`` to ``replicationCron``; log lin
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.gates import GateOrder, too_few_replicas
 from pyredis.engine.limits import check_output
 from pyredis.persistence.saver import ALL
-from pyredis.protocol.resp import NO_REPLY, Error, encode_command
+from pyredis.protocol.resp import NO_REPLY, Error, Reply, encode_command
 from pyredis.replication.attached_replica import AttachedReplica, Phase
 from pyredis.replication.backlog import Backlog
 from pyredis.replication.diskless import CHUNK_BYTES, Diskless
@@ -155,7 +155,7 @@ class Primary:
             known = session.replica = AttachedReplica(session, self.engine.monotonic_ms)
         return known
 
-    def psync(self, session: Session, replid: str, offset: int, uses_sync: bool = False) -> Any:
+    def psync(self, session: Session, replid: str, offset: int, uses_sync: bool = False) -> Reply:
         """Handle PSYNC: start a partial resync from the backlog, or else a full synchronization.
 
         Replies are written directly to the session, so this returns ``NO_REPLY``. ``uses_sync`` is

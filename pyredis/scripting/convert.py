@@ -69,7 +69,7 @@ def _map_key(key: Reply) -> Any:
     return key.text if type(key) is Simple else nested(key, True)
 
 
-def nested(reply: Reply, resp3: bool) -> Any:
+def nested(reply: Any, resp3: bool) -> Any:
     """Convert a reply to nested Python values that lupa can pass to Lua. O(size).
 
     Raises TypeError for a reply that is already encoded (``Wire``).

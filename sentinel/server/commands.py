@@ -320,7 +320,9 @@ def is_master_down_by_addr(
     complexity="O(1)",
     usage="name ip port quorum",
 )
-def monitor(ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum: bytes) -> Reply:
+def monitor(
+    ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum: bytes
+) -> Reply | Block:
     """Starts to monitor a primary."""
     service, machine, now_ms = _unpack(ctx)
     if not admin.monitor(machine, now_ms, *map(decode, (name, host, port, quorum))):

@@ -54,7 +54,7 @@ def dbsize(ctx: Context) -> Reply:
     usage="[ASYNC|SYNC]",
     history=_FLUSH_HISTORY,
 )
-def flushdb(ctx: Context, *mode: bytes) -> Reply:
+def flushdb(ctx: Context, *mode: bytes) -> Reply | Block:
     """Deletes all keys of the database."""
     reply = _flush(ctx, [ctx.db], mode)
     ctx.propagate(b"FLUSHDB", *mode)
@@ -71,7 +71,7 @@ def flushdb(ctx: Context, *mode: bytes) -> Reply:
     usage="[ASYNC|SYNC]",
     history=_FLUSH_HISTORY,
 )
-def flushall(ctx: DataContext, *mode: bytes) -> Reply:
+def flushall(ctx: DataContext, *mode: bytes) -> Reply | Block:
     """Deletes all keys of all databases."""
     reply = _flush(ctx, ctx.ks.dbs, mode)
     ctx.node.saver.flushed()
@@ -88,7 +88,7 @@ def _lazy(ctx: Context, mode: tuple[bytes, ...]) -> bool:
     return word == b"ASYNC"
 
 
-def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Reply:
+def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Reply | Block:
     """Empty databases. Return OK, or a Block if a SYNC client must wait for the freeing."""
     lazy = _lazy(ctx, mode)
     session, lazyfree = ctx.session, ctx.engine.lazyfree

@@ -471,7 +471,7 @@ def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
-def blpop(ctx: Context, *args: bytes) -> Reply:
+def blpop(ctx: Context, *args: bytes) -> Reply | Block:
     """Removes and returns the head of the first non-empty list; blocks while all are empty."""
     return _blocking_pop(ctx, args[:-1], args[-1], True)
 
@@ -486,7 +486,7 @@ def blpop(ctx: Context, *args: bytes) -> Reply:
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
-def brpop(ctx: Context, *args: bytes) -> Reply:
+def brpop(ctx: Context, *args: bytes) -> Reply | Block:
     """Removes and returns the tail of the first non-empty list; blocks while all are empty."""
     return _blocking_pop(ctx, args[:-1], args[-1], False)
 
@@ -501,7 +501,7 @@ def brpop(ctx: Context, *args: bytes) -> Reply:
     "returned.",
     usage="timeout:double numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 )
-def blmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply:
+def blmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply | Block:
     """Removes and returns elements from the first non-empty list; blocks while all are empty."""
     keys, left, count = multi_pop(args, _IS_LEFT)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
@@ -525,7 +525,7 @@ def blmove(
     wherefrom: bytes,
     whereto: bytes,
     timeout: bytes,
-) -> Reply:
+) -> Reply | Block:
     """Moves an element from one list to another; blocks while the source is empty."""
     left_from, left_to = _is_left(wherefrom), _is_left(whereto)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
@@ -548,7 +548,7 @@ def blmove(
     deprecated="`BLMOVE` with the `RIGHT` and `LEFT` arguments",
     deprecated_since="6.2.0",
 )
-def brpoplpush(ctx: Context, source: bytes, destination: bytes, timeout: bytes) -> Reply:
+def brpoplpush(ctx: Context, source: bytes, destination: bytes, timeout: bytes) -> Reply | Block:
     """Moves the last element of a list to the head of another; blocks while the source is empty."""
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     if ctx.db.write(source) is None:
@@ -570,10 +570,11 @@ def _create(db: Database, key: bytes, found: object) -> List:
     return made
 
 
-def _none(found: object) -> None:
+def _none(found: object) -> Reply:
     """Return None, the reply for a missing key. Raises WRONGTYPE if a value was ``found``."""
-    if found is not None:
-        raise Error(WRONGTYPE)
+    if found is None:
+        return None
+    raise Error(WRONGTYPE)
 
 
 def _removed(db: Database, key: bytes, found: List, event: str, count: int) -> None:
@@ -623,7 +624,9 @@ def _pop_first(ctx: Context, keys: Sequence[bytes], left: bool, count: int) -> R
     return None
 
 
-def _blocking_pop(ctx: Context, keys: tuple[bytes, ...], timeout: bytes, left: bool) -> Reply:
+def _blocking_pop(
+    ctx: Context, keys: tuple[bytes, ...], timeout: bytes, left: bool
+) -> Reply | Block:
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     for key in keys:
         found = ctx.db.write_as(key, List)

@@ -77,7 +77,7 @@ def _keys(start: int) -> tuple[KeySpec, ...]:
     complexity="Linear in the number of entries returned.",
     usage="[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
 )
-def xread(ctx: Context, *args: bytes) -> Reply:
+def xread(ctx: Context, *args: bytes) -> Reply | Block:
     """Returns the entries after a given ID from each of several streams; can block for new ones."""
     request = _Request(ctx, b"XREAD", args)
     places = list(request.streams())
@@ -116,7 +116,7 @@ def _start(ctx: Context, key: bytes, place: bytes) -> int:
     usage="GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
     "[NOACK] STREAMS key [key ...] id [id ...]",
 )
-def xreadgroup(ctx: Context, *args: bytes) -> Reply:
+def xreadgroup(ctx: Context, *args: bytes) -> Reply | Block:
     """Delivers new entries of several streams to a consumer, or returns its pending ones."""
     # Each new entry retries all blocked consumers, and all but one of them block again.
     blocked = ctx.session.blocked
@@ -265,7 +265,7 @@ def _reading(ctx: Context, request: _Request, key: bytes, place: bytes) -> _Read
 
 # Shared by XREAD and XREADGROUP
 
-_Found = list[tuple[bytes, list[Reply]]]
+_Found = list[tuple[bytes, Reply]]
 
 
 class _Request:
@@ -329,7 +329,7 @@ class _Request:
         """Return the (key, ID argument) pairs."""
         return zip(self.keys, self.args[-len(self.keys) :])  # noqa: B905 - a slow keyword
 
-    def wait(self, starts: Sequence[int], again_ms: int = 0) -> Reply:
+    def wait(self, starts: Sequence[int], again_ms: int = 0) -> Reply | Block:
         """Return the result of a read that found nothing: a Block with BLOCK, else a null array.
 
         ``starts`` are the resolved IDs, which replace ``$`` and ``+`` when the command is retried.

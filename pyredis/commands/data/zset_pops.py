@@ -116,7 +116,7 @@ def zmpop(ctx: Context, *args: bytes) -> Reply:
     "of elements in the sorted set, and M being the number of elements popped.",
     usage="timeout:double numkeys key [key ...] <MIN | MAX> [COUNT count]",
 )
-def bzmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply:
+def bzmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply | Block:
     """Pops members from the first non-empty sorted set; blocks while all are empty."""
     keys, highest, count = multi_pop(args, _IS_HIGHEST)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
@@ -149,7 +149,7 @@ def _pop_first(ctx: Context, keys: Sequence[bytes], highest: bool, count: int) -
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
-def bzpopmin(ctx: Context, *args: bytes) -> Reply:
+def bzpopmin(ctx: Context, *args: bytes) -> Reply | Block:
     """Removes and returns the lowest-scoring member of the first non-empty sorted set.
 
     Blocks while all are empty.
@@ -167,7 +167,7 @@ def bzpopmin(ctx: Context, *args: bytes) -> Reply:
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
-def bzpopmax(ctx: Context, *args: bytes) -> Reply:
+def bzpopmax(ctx: Context, *args: bytes) -> Reply | Block:
     """Removes and returns the highest-scoring member of the first non-empty sorted set.
 
     Blocks while all are empty.
@@ -175,7 +175,7 @@ def bzpopmax(ctx: Context, *args: bytes) -> Reply:
     return _await_one(ctx, args, highest=True)
 
 
-def _await_one(ctx: Context, args: tuple[bytes, ...], highest: bool) -> Reply:
+def _await_one(ctx: Context, args: tuple[bytes, ...], highest: bool) -> Reply | Block:
     """Pop one entry from the first sorted set that exists, or block on all the keys."""
     keys = args[:-1]
     deadline_ms = timeout_deadline_ms(ctx, args[-1])

@@ -262,8 +262,10 @@ def zrangestore(
     ctx: Context, destination: bytes, source: bytes, start: bytes, stop: bytes, *options: bytes
 ) -> Reply:
     """Stores the entries within a range, and returns their number."""
-    entries = _range(ctx, source, start, stop, options, stores=True).entries
-    return store(ctx, destination, ((member, score) for score, member in entries), "zrangestore")
+    found = _range(ctx, source, start, stop, options, stores=True)
+    assert isinstance(found, Scored)
+    pairs = ((member, score) for score, member in found.entries)
+    return store(ctx, destination, pairs, "zrangestore")
 
 
 # Counting

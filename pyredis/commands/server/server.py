@@ -123,7 +123,7 @@ def _next_generation(rule: int, cells: list[int]) -> list[int]:
         ("9.0.0", "Takes `SAFE` and `FAILOVER`."),
     ],
 )
-def shutdown(ctx: NodeContext, *options: bytes) -> Reply:
+def shutdown(ctx: NodeContext, *options: bytes) -> Reply | Block:
     """Shuts down the server. On success there is no reply; the connection closes.
 
     The dataset is saved if save points are configured; SAVE and NOSAVE override that. NOW skips

@@ -32,7 +32,7 @@ _TIPS = "request_policy:all_shards response_policy:agg_min"
     complexity="O(1)",
     usage="numreplicas timeout",
 )
-def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply:
+def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply | Block:
     """Blocks until enough replicas have acknowledged the client's writes; returns how many have."""
     node = ctx.node.replication
     if node.address is not None:
@@ -61,7 +61,7 @@ def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply:
     complexity="O(1)",
     usage="numlocal numreplicas timeout",
 )
-def waitaof(ctx: DataContext, numlocal: bytes, numreplicas: bytes, timeout: bytes) -> Reply:
+def waitaof(ctx: DataContext, numlocal: bytes, numreplicas: bytes, timeout: bytes) -> Reply | Block:
     """Blocks until the client's writes are fsynced to the AOF, locally and/or on replicas."""
     node = ctx.node.replication
     local = integer_in(numlocal, 0, 1)

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from mypy_extensions import mypyc_attr
 
@@ -34,6 +34,7 @@ from pyredis.protocol.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
 Override = Callable[[Handler], Handler]
+H = TypeVar("H", bound=Handler)
 
 _ARITY_MAX: Final = (1 << 30) - 1  # CPython compares larger integers more slowly
 # The commands in a replication stream that are not writes.
@@ -162,7 +163,7 @@ class CommandGroup:
         internal: bool = False,
         group: str | None = None,
         secrets: Secrets | None = None,
-    ) -> Callable[[Handler], Handler]:
+    ) -> Callable[[H], H]:
         """Return a decorator that records a ``Spec`` for a handler.
 
         ``deprecated`` names the replacement command. ``acl`` overrides the module's ACL categories.
@@ -170,7 +171,7 @@ class CommandGroup:
         ``secrets`` locates the arguments to redact.
         """
 
-        def attach(handler: Handler) -> Handler:
+        def attach(handler: H) -> H:
             flag_set = frozenset(flags.split())
             spec = Spec(
                 name=name,

@@ -23,7 +23,7 @@ from pyredis.commands.modules.json.text import (
     size_of,
 )
 from pyredis.engine.context import Context
-from pyredis.protocol.resp import Error
+from pyredis.protocol.resp import Error, Reply
 
 NO_KEY: Final = "ERR could not perform this operation on a key that doesn't exist"
 _STEPS_PER_CHANGE: Final = 8
@@ -123,7 +123,7 @@ class Edit:
             for node in sorted(self.targets, key=_order, reverse=True):
                 ctx.propagate(name, self._key, node.path(), *arguments)
 
-    def reply(self, results: list[Any]) -> Any:
+    def reply(self, results: list[Any]) -> Reply:
         """Return all results for a JSONPath, and that of the last target for a legacy path."""
         return results[self.matches.index(self.targets[-1])] if self.path.is_legacy else results
 
