@@ -51,6 +51,8 @@ class Server(local.Process):
         port = local.free_port()
         # An installed package has its byte code cached; so must a checkout, wherever this runs.
         environment = {"PYTHONDONTWRITEBYTECODE": ""}
+        if target.command[0] != sys.executable:
+            environment["PYTHONPATH"] = ""  # or another checkout's server would import this one
         super().__init__(target.argv(port), Address(port=port), name=target.name, env=environment)
         self._core = core
 
