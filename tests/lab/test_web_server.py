@@ -79,3 +79,19 @@ def test_the_address_for_a_command_line_reveals_the_token_only_once(server: WebS
     assert send(server, path)[0].headers["Location"] == server.url
     again, _ = send(server, path)
     assert (again.status, again.headers["Location"]) == (403, None)
+
+
+@pytest.mark.parametrize("length", [f"{(1 << 20) + 1}", "0000000002", "two"])
+def test_a_bad_length_ends_the_connection(server: WebServer, length: str) -> None:
+    response, data = send(server, "/api", b"", **{"Content-Length": length})
+    assert (response.status, response.headers["Connection"]) == (400, "close")
+    assert json.loads(data) == {"error": "A request needs a length of at most 1 MB."}
+
+
+def test_a_request_of_1_mb_is_answered_with_all_headers(server: WebServer) -> None:
+    response, data = send(server, "/api", b"{}".ljust(1 << 20))
+    names = (
+        "Content-Length Cache-Control Referrer-Policy X-Content-Type-Options Connection Location"
+    )
+    expected = [str(len(data)), "no-store", "same-origin", "nosniff", None, None]
+    assert [response.headers[name] for name in names.split()] == expected
