@@ -15,7 +15,7 @@ TESTS_OF_COMPILED := $(addprefix tests/,protocol data engine commands server/net
 IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
-.PHONY: help run up shop docs test test-all style style-js check bench bench-results \
+.PHONY: help run up shop docs test test-all rewrite style style-js check bench bench-results \
     bench-failover bench-cluster profile compat suites programs today deploy-check wine soak \
     campaign command-matrix coverage mutation compiled test-compiled bench-compiled clean
 
@@ -85,6 +85,9 @@ test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
 test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves out: ARGS="-m slow"
 	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) $(ARGS)
+
+rewrite: $(VENV)/.dev  ## record the lab's output in tests/lab/transcripts; review it with git diff
+	REWRITE=1 $(BIN)/python $(PYTEST) tests/lab/test_transcripts.py
 
 style: $(VENV)/.dev  ## check style, types and import contracts
 	$(BIN)/ruff check $(SOURCES) setup.py
