@@ -1,11 +1,11 @@
 // The job of clients.py with ioredis: each turn adds one to a counter in each of four ways.
 // Prints a line of JSON after each turn. Ends when its input does.
-const Redis = require('ioredis');
+const Redis = require("ioredis");
 const { CLUSTER_PORT, KEYS, SCRIPT } = process.env;
-const cluster = new Redis.Cluster([{ host: '127.0.0.1', port: Number(CLUSTER_PORT) }]);
-cluster.on('error', () => {}); // of connections: what counts is what becomes of the commands
+const cluster = new Redis.Cluster([{ host: "127.0.0.1", port: Number(CLUSTER_PORT) }]);
+cluster.on("error", () => {}); // of connections: what counts is what becomes of the commands
 let isOver = false;
-process.stdin.resume().on('end', () => (isOver = true));
+process.stdin.resume().on("end", () => (isOver = true));
 
 async function together(commands) {
   for (const [error] of await commands.exec()) if (error) throw error;
@@ -14,10 +14,10 @@ async function together(commands) {
 const parts = {
   async set(key) {
     await cluster.incr(key);
-    await cluster.call('spublish', `${key}:news`, 'hello');
+    await cluster.call("spublish", `${key}:news`, "hello");
   },
-  pipeline: (key) => together(cluster.pipeline().incr(key).set(`${key}:last`, 'x')),
-  transaction: (key) => together(cluster.multi().incr(key).set(`${key}:last`, 'x')),
+  pipeline: (key) => together(cluster.pipeline().incr(key).set(`${key}:last`, "x")),
+  transaction: (key) => together(cluster.multi().incr(key).set(`${key}:last`, "x")),
   script: (key) => cluster.eval(SCRIPT, 1, key),
 };
 
@@ -28,7 +28,7 @@ async function main() {
       try {
         await run(`{${(turns - 1) % Number(KEYS)}}ioredis-${part}`);
       } catch (error) {
-        errors.push(`${part}: ${error.message.split('.')[0]}`);
+        errors.push(`${part}: ${error.message.split(".")[0]}`);
       }
     }
     console.log(JSON.stringify({ turns, errors }));
