@@ -1,7 +1,7 @@
 """The list of packages, and the optional compiled build: ``PYREDIS_COMPILE=1 pip install .``
 
 Without that variable the package is pure Python. With it, mypyc translates the modules on the path
-of every request into C. ARCHITECTURE.md lists the restrictions on their code.
+of every request into C. CONTRIBUTING.md lists the restrictions on their code.
 """
 
 import os

@@ -1,1 +1,1 @@
-"""Redis Cluster. Start with README.md; ``machine.py`` is the state machine of one node."""
+"""Redis Cluster: slots, gossip and elections. Start with README.md."""

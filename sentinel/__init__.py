@@ -1,1 +1,1 @@
-"""Sentinel: monitors primaries and their replicas, and promotes a replica when a primary fails."""
+"""Sentinel: detects a failed primary and replaces it. Start with README.md."""

@@ -15,10 +15,19 @@ import pytest
 from pyredis.commands.table import module_names
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
+from tests import layers
 from tests.support import ROOT
 
 PACKAGES = [ROOT / name for name in ("pyredis", "sentinel", "cluster")]
 FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
+
+MAX_FUNCTION_LINES = 80
+LONG_FUNCTIONS = {
+    "pyredis/engine/hotpath.py": {"serve"},  # each further call would slow every request down
+    "pyredis/persistence/rdb/reader.py": {"_fill_run"},  # the same, for every key of a file
+    "pyredis/scripting/calls.py": {"make_calls"},  # closures that share one script's state
+    "cluster/model/view.py": {"__init__"},  # declares and explains each field of a node's state
+}
 
 # The shell (the I/O layer): modules that may access the operating system. The rest is the core.
 SHELL = {
@@ -102,6 +111,25 @@ def platform_dependencies(tree: ast.AST) -> set[str]:
     return found | names & PLATFORM_IMPORTS | set(filter(PLATFORM_NAMES.fullmatch, names))
 
 
+def long_functions(tree: ast.AST) -> set[str]:
+    return {
+        node.name
+        for node in ast.walk(tree)
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))
+        and (node.end_lineno or 0) - node.lineno + 1 > MAX_FUNCTION_LINES
+    }
+
+
+def test_long_functions_are_found() -> None:
+    text = "def fits():\n" + " pass\n" * 79 + "def too_long():\n" + " pass\n" * 80
+    assert long_functions(ast.parse(text)) == {"too_long"}
+
+
+def test_the_picture_of_the_packages_is_current() -> None:
+    document = layers.ARCHITECTURE.read_text("utf-8")
+    assert layers.picture() in document, "run python -m tests.layers to update ARCHITECTURE.md"
+
+
 def test_platform_dependencies_are_found() -> None:
     text = "import fcntl; from os import fork; signal.SIGHUP, signal.SIGINT, open('/proc/1')"
     assert platform_dependencies(ast.parse(text)) == {
@@ -120,6 +148,8 @@ def test_module_follows_the_architecture_rules(path: Path) -> None:
     if text.strip():
         assert ast.get_docstring(tree), "the module has no docstring"
     assert text.count("\n") <= 800, "the module is too long"
+    allowed = LONG_FUNCTIONS.get(path.relative_to(ROOT).as_posix(), set())
+    assert long_functions(tree) == allowed, f"a function may have {MAX_FUNCTION_LINES} lines"
     top_level = {name.split(".")[0] for name in imported}
     assert not top_level & {"sentinel", "cluster"}, "these are installed inside pyredis"
     if not path.relative_to(ROOT).as_posix().startswith(PLATFORM_SPECIFIC):

@@ -76,4 +76,5 @@ nav:
       - api.md
       - Benchmarks: repository/bench/RESULTS.md
       - Changelog: repository/CHANGELOG.md
-      - development.md
+      - Contributing: repository/CONTRIBUTING.md
+      - Security: repository/SECURITY.md

@@ -1,4 +1,4 @@
-"""What every other package may use: the operating system, interfaces to it, and small helpers.
+"""The operating system, the interfaces that hide it, and small helpers.
 
 system/        what differs between Linux, macOS and Windows; only the shell calls it
 interfaces/    clocks, random numbers, files and links, as the algorithms see them

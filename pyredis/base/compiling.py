@@ -1,4 +1,4 @@
-"""Helpers that hide the differences between the pure and the compiled build (see ARCHITECTURE.md).
+"""Helpers that hide the differences between the pure and the compiled build (see CONTRIBUTING.md).
 
 A compiled function has no docstring, and a compiled class has no ``__slots__`` and a different
 instance size. ``docstring`` and ``size_of`` return the same results in both builds.

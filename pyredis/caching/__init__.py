@@ -1,11 +1,11 @@
-"""Caching patterns on redis-py, for any Redis, Sentinel group or cluster. See docs/caching.md.
+"""Caching patterns on redis-py, for any Redis server, group or cluster.
 
     cache = Cache(redis.Redis(), ttl=300)
 
     @cached(cache)
     def product(product_id): ...
 
-In reading order:
+See docs/caching.md. In reading order:
 
     policy.py     lifetimes of a value, and the limit on misses
     scripts.py    an entry in Redis, and the atomic operations on it

@@ -1,0 +1,1 @@
+"""The table of all directives, redis.conf, and CONFIG REWRITE."""

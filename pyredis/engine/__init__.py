@@ -1,0 +1,1 @@
+"""Runs commands for sessions, in batches. Start with README.md."""

@@ -1,1 +1,1 @@
-"""The lab: a deterministic simulator that runs pyredis on virtual time, networks and disks."""
+"""The simulator: virtual time, networks and disks, faults and checks."""

@@ -1,4 +1,4 @@
-"""Real server processes on this host: one server, or a whole replicated deployment.
+"""Real server processes on this host: one server, or a whole group.
 
     from pyredis import local
 

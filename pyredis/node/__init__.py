@@ -1,0 +1,1 @@
+"""Joins an engine and its components into a node; INFO; shutdown."""

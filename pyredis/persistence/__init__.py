@@ -1,4 +1,4 @@
-"""Persistence: RDB snapshots and the append-only file (AOF), both in Redis' file formats.
+"""RDB snapshots and the append-only file (AOF), in Redis' formats.
 
 ``rdb/`` reads and writes RDB data, using ``pyredis.data.codec`` and the classes in
 ``pyredis.data.datatypes``. Suggested reading order: ``values`` (one value of any type),

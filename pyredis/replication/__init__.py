@@ -1,1 +1,1 @@
-"""Replication: keeps the data of replicas identical to that of their primary."""
+"""Keeps the data of replicas identical to that of their primary."""

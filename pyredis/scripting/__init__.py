@@ -1,4 +1,4 @@
-"""Lua 5.1 scripting: EVAL, EVALSHA and their variants, and function libraries (FCALL).
+"""Lua 5.1: EVAL and its variants, and function libraries (FCALL).
 
 Suggested reading order:
 

@@ -1,4 +1,4 @@
-"""What turns a node into a running server.
+"""What turns a node into a running server: process, sockets, files.
 
 assembly.py    builds a node from a configuration, a clock, random numbers and a disk
 inmemory/      a disk, files and children for a node without a process of its own

@@ -1,4 +1,4 @@
-"""The real server inside a test: no process to start, and nothing to install but this package.
+"""The real server inside a test, with a movable clock and faults.
 
 From fakeredis, change only the import::
 

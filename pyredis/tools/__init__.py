@@ -1,1 +1,1 @@
-"""Command-line tools for operators; see README.md. They do real I/O."""
+"""Command-line tools for operators. See README.md."""
