@@ -11,19 +11,16 @@ from __future__ import annotations
 import argparse
 import sys
 import time
-from pathlib import Path
 from random import Random
 
 from compat.differential.generate import Generator
 from compat.differential.judge import Difference, Judge
-from compat.differential.sequences import Step, corpus, text
+from compat.differential.sequences import CORPUS, Step, corpus, text
 from compat.differential.shrink import shrink
-from compat.replies import show
 from compat.servers import Follower, NoReplyError
 from pyredis.commands.table import command_table
 from pyredis.tools.console import exit_on_signals
 
-CORPUS = Path(__file__).parent / "corpus"
 _WIRE_EVERY = 4
 """Every nth sequence also runs on a pyredis process."""
 _NO_FEED_EVERY = 5
@@ -140,10 +137,7 @@ class Run:
 
         shortest = shrink(steps, fails)
         final = self.attempt(shortest, small) or difference
-        print(f"\n# {origin}, {'small' if small else 'usual'} limits: {final.where} of "
-              f"{undefined_name(final)} (client {final.client + 1})")  # fmt: skip
-        print(f"#   {final.follower}: {_value(final.expected)}")
-        print(f"#   leader: {_value(final.got)}")
+        print(f"\n# {origin}, {'small' if small else 'usual'} limits: {final}")
         print(text(shortest), flush=True)
 
     def attempt(self, steps: list[Step], small: bool) -> Difference | None:
@@ -175,16 +169,6 @@ class Run:
         print("unexplained differences:" if self.failures else "no unexplained differences")
         for signature, count in sorted(self.failures.items()):
             print(f"  {count:>8,}  {signature}")
-
-
-def undefined_name(difference: Difference) -> str:
-    """Return the request that caused a difference as printable text, cut to 100 bytes."""
-    shown = b" ".join(difference.argv)[:100]
-    return repr(shown)[2:-1]
-
-
-def _value(reply: object) -> str:
-    return reply if isinstance(reply, str) else show(reply)[:600]
 
 
 if __name__ == "__main__":

@@ -18,15 +18,13 @@ from __future__ import annotations
 import re
 from collections import Counter
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
 from compat.differential.differences import ROWS
 from compat.differential.generate import Generator
+from compat.specs import names
 from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.commands.table import command_table
-
-NAMES: Final = Path(__file__).parent / "redis-commands.txt"
 
 TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 """The commands that the harness itself sends around the generated ones."""
@@ -55,22 +53,6 @@ class Command:
     def kind(self) -> str:
         """The status without its reason: ``done``, ``differs`` or ``not yet``."""
         return self.state.partition(":")[0]
-
-
-def names() -> list[tuple[str, str]]:
-    """Return (name, version that introduced it) for all commands, by version and name."""
-    sections: dict[str, str] = {}
-    version = ""
-    for line in NAMES.read_text().splitlines():
-        if line.startswith(" "):
-            sections[version] = sections.get(version, "") + line
-        elif line and not line.startswith("#"):
-            version = line
-    return [
-        (" ".join(name.split()), version)
-        for version, section in sections.items()
-        for name in section.split(",")
-    ]
 
 
 def matrix() -> list[Command]:
@@ -127,7 +109,7 @@ def page() -> str:
     lines.append("| all | " + " | ".join(str(counts[kind]) for kind in kinds) + " |")
     for version in versions:
         title = f"Redis {version} and before" if version == versions[0] else f"New in {version}"
-        title = "Only in Valkey 9.1" if version == "Valkey" else title
+        title = {"Valkey": "Only in Valkey 9.1", "Other": "In neither"}.get(version, title)
         lines += ["", f"## {title}", "", "| command | state | compared by |", "|---|---|---|"]
         lines += [
             f"| {command.name} | {command.state} | {command.judge} |"

@@ -83,7 +83,8 @@ MISSING_FIELDS: Final = frozenset(
 
 NOT_IN_REDIS: Final = {
     "Redis 8.10": "cluster-bus-port-protected-mode",
-    "Redis, but hidden or retired": "aof-disable-auto-gc io-threads-do-reads",
+    "Older releases, or test builds": "io-threads-do-reads enable-debug-assert",
+    "Hosted services": "close-on-replica-write close-on-slave-write repl-diskless-sync-period",
     "Valkey": """
         availability-zone cluster-blacklist-ttl cluster-config-save-behavior
         cluster-manual-failover-timeout commandlog-execution-slower-than
@@ -96,7 +97,7 @@ NOT_IN_REDIS: Final = {
         startup-guard
     """,
 }
-"""The directives that CONFIG GET * does not show in Redis 8.8, by where they come from."""
+"""The directives that Redis 8.8 does not have, by where they come from."""
 
 
 def references() -> list[str]:

@@ -5,8 +5,8 @@ so the harness knows how many replies to expect and which clients block. The *fo
 processes behind real connections: the reference, and in wire mode pyredis, too. Both must reply as
 the leader does.
 
-Each client has one connection to each follower. Two more connections belong to the harness: one for
-its own commands, and one for keyspace events.
+Each client has one connection to each follower. Three more belong to the harness: one reads the
+data, one the keyspace events, and one prepares and observes the server.
 """
 
 from __future__ import annotations
@@ -14,14 +14,16 @@ from __future__ import annotations
 import random
 import re
 import time
+from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from compat.differential.differences import sent, serves
 from compat.differential.evidence import claim
-from compat.differential.propagation import FeedTap, ReplicaTap
-from compat.differential.recipes import inside
-from compat.differential.sequences import CLIENTS_MAX
+from compat.differential.propagation import FeedTap, Propagated, ReplicaTap
+from compat.differential.recipes import CLEANUP, DEFAULTS, inside
+from compat.differential.sequences import CLIENTS_MAX, Argv
 from compat.differential.undefined import is_defined
 from compat.environments import new_server, redis_server
 from compat.replies import Incomplete, parse
@@ -44,15 +46,19 @@ REPLY_TIMEOUT_S = 1.0
 SUBSCRIBE_EVENTS = [b"PSUBSCRIBE", b"__*key*__:*", b"__end"]
 END_CHANNEL = b"__end"
 STATISTICS = ("rdb_changes_since_last_save", "keyspace_hits", "keyspace_misses", "expired_keys")
+OPTIONS = {
+    "enable-debug-command": "yes",
+    "repl-diskless-sync-delay": "0",
+    "repl-timeout": "1000000",
+}
+CLOSED = b"(closed)"
+"""The end of ``Wire.received`` if the server has closed the connection."""
+_START_MARK = [b"PUBLISH", b"__afresh", b""]  # a channel without subscribers
 
 
-INFO = [b"INFO", b"persistence", b"stats"]
-
-
-def read_statistics(info: Any) -> list[int]:
-    """Extract the counters named in ``STATISTICS`` from an ``INFO`` reply."""
-    fields = parse_info(info if isinstance(info, bytes) else info[1])
-    return [int(fields[name]) for name in STATISTICS]
+def real_time_ms() -> int:
+    """Return the Unix time."""
+    return time.time_ns() // 1_000_000
 
 
 class NoReplyError(Exception):
@@ -72,7 +78,9 @@ class _VirtualSleepHost(Host):
 class Leader:
     """The in-process pyredis engine, without sockets, that runs every command first."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, time_ms: Callable[[], int] = real_time_ms) -> None:
+        self.time_ms = time_ms
+        self.request: Argv = [b""]  # the latest one
         self.clock = ManualClock()
         self.follow_time()
         config = Config()
@@ -106,8 +114,8 @@ class Leader:
         self.engine.update_observers()
 
     def follow_time(self) -> None:
-        """Set the engine's wall clock to real time, and advance its monotonic clock to match."""
-        clock, now_ms = self.clock, time.time_ns() // 1_000_000
+        """Set the engine's wall clock to ``time_ms``, and advance its monotonic clock to match."""
+        clock, now_ms = self.clock, self.time_ms()
         clock.monotonic_ms += max(0, now_ms - clock.time_ms)
         clock.time_ms = now_ms
 
@@ -128,6 +136,7 @@ class Leader:
             if not fit or (db.waiting and serves(argv, db.waiting)):
                 commands[at] = argv = [b"PING"]
             check = None if queued else claim(argv, db, engine.config, not self.is_dirty)
+            self.request = argv
             engine.feed(session, encode_command(argv))
             chunks.append(b"".join(out))
             if check is not None and chunks[-1] and not check(parse(chunks[-1])[0]):
@@ -174,7 +183,7 @@ def _is_comparable(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued
     called, _several = inside(argv)
     return (
         is_defined(argv, data, gone, queued)
-        and sent(argv, data, queued)
+        and sent(argv, data, queued or gone)  # in both cases the data may still change
         and all(is_defined(each, data, gone, True) and sent(each, data, True) for each in called)
     )
 
@@ -184,6 +193,7 @@ class Wire(Connection):
 
     def __init__(self, port: int) -> None:
         super().__init__(Target(port=port), REPLY_TIMEOUT_S)
+        self.received = bytearray()  # since the connection was set up
         self.id = self.ask(b"CLIENT", b"ID")
 
     def send_argv(self, argv: list[bytes]) -> None:
@@ -199,8 +209,10 @@ class Wire(Connection):
 
     def fill(self) -> None:
         """Wait for more bytes."""
+        known = len(self.buffer)
         try:
             super().fill()
+            self.received += self.buffer[known:]
         except TimeoutError:
             raise NoReplyError("a reply") from None
         except OSError:
@@ -246,6 +258,7 @@ class Wire(Connection):
             return False
         except OSError:
             pass
+        self.received += CLOSED
         return True
 
 
@@ -255,18 +268,22 @@ class Follower:
     def __init__(self, name: str, program: local.Program, ours: bool) -> None:
         self.name = name
         self.ours = ours
-        options = "--enable-debug-command yes --repl-diskless-sync-delay 0 --repl-timeout 1000000"
-        self.server = new_server(program, *options.split())
+        options = [word for name, value in OPTIONS.items() for word in (f"--{name}", value)]
+        self.server = new_server(program, *options)
         self.port = self.server.port
         self.wires: list[Wire] = []
-        self.stream: ReplicaTap | None = None  # the commands that it propagates
-        self.limits: dict[str, str] = {}  # the encoding limits last set
-        self.is_dirty = False  # see Leader.unclean
+        self.counts: list[int] = []  # see read_counts
+        self.propagated: list[Propagated] = []  # see read_propagated
+        self._counts_before: list[int] = []
+        self._is_dirty = False  # see Leader.is_dirty
+        self._resources = ExitStack()
+        self._resources.callback(self.server.close)
         try:
             self.server.start()
+            self._admin = self._resources.enter_context(Wire(self.port))
+            self._admin.ask(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
             self.connect()
-            self.control.ask(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
-            self.stream = ReplicaTap(self.port)
+            self._stream = self._resources.enter_context(ReplicaTap(self.port))
         except BaseException:  # a signal, too
             self.close()
             raise
@@ -291,6 +308,36 @@ class Follower:
         self.listener.send_argv(SUBSCRIBE_EVENTS)
         for _ in SUBSCRIBE_EVENTS[1:]:
             self.listener.value()
+        for wire in self.wires:
+            wire.received.clear()
+
+    def begin(self, settings: dict[str, str], is_dirty_after: bool) -> None:
+        """Undo the last sequence, apply the settings, and empty the databases."""
+        ask = self._admin.ask
+        if self._is_dirty:
+            *_, users = [ask(*argv) for argv in CLEANUP]
+            for user in users:
+                ask(b"ACL", b"DELUSER", user)
+            settings = DEFAULTS | settings
+        self._is_dirty = is_dirty_after
+        ask(b"CONFIG", b"SET", *(word.encode() for pair in settings.items() for word in pair))
+        ask(*_START_MARK)
+        self._stream.until(_START_MARK)
+        ask(b"FLUSHALL")
+        self._counts_before = self._statistics()
+
+    def read_counts(self) -> None:
+        """Set ``counts`` to the growth of the counters in ``STATISTICS`` since ``begin``."""
+        pairs = zip(self._statistics(), self._counts_before, strict=True)
+        self.counts = [now - before for now, before in pairs]
+
+    def _statistics(self) -> list[int]:
+        fields = parse_info(self._admin.ask(b"INFO", b"persistence", b"stats"))
+        return [int(fields[name]) for name in STATISTICS]
+
+    def read_propagated(self, mark: Argv) -> None:
+        """Set ``propagated`` to the commands that were sent to replicas before ``mark``."""
+        self.propagated = self._stream.until(mark)
 
     def barrier(self) -> None:
         """Wait until the server has processed earlier requests, including those without a reply.
@@ -299,14 +346,14 @@ class Follower:
         at the latest, so it has been processed when the second is answered.
         """
         for _ in range(2):
-            self.control.ask(b"PING")
+            self._admin.ask(b"PING")
 
     def await_blocked(self, wire: Wire) -> bool:
         """Wait until CLIENT LIST shows the client as blocked; return False on timeout."""
         deadline = time.monotonic() + REPLY_TIMEOUT_S
         while time.monotonic() < deadline:
-            lines = self.control.ask(b"CLIENT", b"LIST", b"ID", b"%d" % wire.id)
-            if re.search(rb" flags=\w*b", lines if isinstance(lines, bytes) else lines[1]):
+            lines = self._admin.ask(b"CLIENT", b"LIST", b"ID", b"%d" % wire.id)
+            if re.search(rb" flags=\w*b", lines):
                 return True
         return False
 
@@ -314,6 +361,4 @@ class Follower:
         """Close the connections, kill the process and delete its folder."""
         for wire in self.wires:
             wire.close()
-        if self.stream is not None:
-            self.stream.close()
-        self.server.close()
+        self._resources.close()

@@ -1,4 +1,4 @@
-"""Reduces replies of COMMAND INFO and COMMAND DOCS, in RESP3, to the facts that are compared.
+"""Which commands Redis has, and which facts of their specs are compared.
 
 The prose of pyredis is its own, so a history counts only by its versions, and a complexity by its
 formulas. Subcommands are compared under their own names. Valkey's options are left out.
@@ -7,10 +7,13 @@ formulas. Subcommands are compared under their own names. Valkey's options are l
 from __future__ import annotations
 
 import re
+from functools import cache
+from pathlib import Path
 from typing import Any, Final
 
 from pyredis.protocol.specs.releases import NEWEST
 
+NAMES: Final = Path(__file__).with_name("redis-commands.txt")
 _INFO_FIELDS: Final = "name arity flags first last step categories tips key_specs".split()
 _FORMULA: Final = re.compile(rb"O\((?:[^()]|\([^()]*\))*\)")
 _NOT_COMPARED: Final = {
@@ -19,6 +22,28 @@ _NOT_COMPARED: Final = {
     "client|list": ("history",),  # see MISSING_FIELDS in omissions.py
     "xadd": ("history",),  # that of Redis omits IDMP, which its arguments date
 }
+
+
+def names() -> list[tuple[str, str]]:
+    """Return (name, version that introduced it) for all commands, by version and name."""
+    sections: dict[str, str] = {}
+    version = ""
+    for line in NAMES.read_text().splitlines():
+        if line.startswith(" "):
+            sections[version] = sections.get(version, "") + line
+        elif line and not line.startswith("#"):
+            version = line
+    return [
+        (" ".join(name.split()), version)
+        for version, section in sections.items()
+        for name in section.split(",")
+    ]
+
+
+@cache
+def in_reference() -> frozenset[str]:
+    """Return the names of the commands that the reference has."""
+    return frozenset(name for name, since in names() if since[0].isdigit() and NEWEST.has(since))
 
 
 def plain(reply: Any) -> Any:
@@ -34,7 +59,7 @@ def plain(reply: Any) -> Any:
 
 
 def info_facts(reply: Any) -> dict[str, Any]:
-    """Return the facts in the reply of COMMAND INFO for one command."""
+    """Return the facts in the reply of COMMAND INFO for one command, in RESP3."""
     info = dict(zip(_INFO_FIELDS, plain(reply)[0], strict=False))
     for spec in info["key_specs"]:
         spec.pop("notes", None)
@@ -42,7 +67,7 @@ def info_facts(reply: Any) -> dict[str, Any]:
 
 
 def docs_facts(reply: Any) -> dict[str, Any]:
-    """Return the facts in the reply of COMMAND DOCS for one command."""
+    """Return the facts in the reply of COMMAND DOCS for one command, in RESP3."""
     ((name, docs),) = plain(reply).items()
     docs["history"] = [since for since, _ in docs.get("history", ()) if NEWEST.has(since.decode())]
     docs["arguments"] = _arguments(docs)

@@ -205,6 +205,6 @@ def _channels(entry: Entry, argv: list[bytes]) -> list[bytes]:
     """Return the arguments that are routed like keys but are none: channels, or a cursor."""
     if entry.spec.name == "CLUSTERSCAN":
         return [] if argv[1] == b"0" else argv[1:2]
-    if entry.spec.name not in SHARDED:
-        return []
+    if entry.spec.name not in SHARDED or entry.spec.name == "SUNSUBSCRIBE":
+        return []  # a client may unsubscribe anywhere, also after the slot has moved
     return argv[1:2] if entry.spec.name == "SPUBLISH" else argv[1:]

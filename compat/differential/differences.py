@@ -15,6 +15,7 @@ from typing import Any, Final
 from compat.differential import vectorsets
 from compat.differential.undefined import name
 from compat.replies import is_error, items
+from compat.specs import docs_facts, info_facts
 from pyredis.commands.data.strings import COMPARISONS
 from pyredis.data.structures.lists import List
 
@@ -198,7 +199,13 @@ def _help(argv: list[bytes], expected: Any, got: Any) -> bool:
     return shapes and argv[-1].upper() == b"HELP"
 
 
+def _spec(argv: list[bytes], expected: Any, got: Any) -> bool:
+    facts = {b"COMMAND INFO": info_facts, b"COMMAND DOCS": docs_facts}.get(name(argv))
+    return facts is not None and len(argv) == 3 and facts(expected) == facts(got)
+
+
 ROWS: Final = (
+    Row("COMMAND DOCS and COMMAND INFO", "pyredis has its own prose, and Valkey's options", _spec),
     Row("HELP", "pyredis has its own help texts", _help),
     Row(
         "keys of requests with the word STREAMS or STORE where it is no option",

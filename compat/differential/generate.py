@@ -52,9 +52,9 @@ from compat.differential.values import (
     SOURCES,
     WORDS,
 )
-from pyredis.protocol.specs.families import FAMILIES
+from compat.specs import in_reference
 from pyredis.protocol.specs.registry import Entry
-from pyredis.protocol.specs.releases import NEWEST, VALKEY_ONLY
+from pyredis.protocol.specs.releases import NEWEST
 from pyredis.protocol.specs.synopsis import Argument, arguments
 
 Maker = Callable[[Random, Argv], None]
@@ -65,7 +65,6 @@ _POOLS: Final[dict[str, Mapping[str, Sequence[bytes]]]] = {
     "array": OF_ARRAYS,
 }
 """The values of arguments whose names have a meaning of their own in a group of commands."""
-_WITHOUT_REFERENCE: Final = [each.name for each in FAMILIES if each.stored_name.startswith("pyr-")]
 LENGTH: Final = (20, 90)
 _SOON_MS: Final = b"2"
 _SLEEP: Final = [b"DEBUG", b"SLEEP", b"0.004"]
@@ -112,10 +111,8 @@ class Generator:
                 continue
             if parent == "CLIENT" and spec.name not in _CLIENT_ALLOWED:
                 continue
-            if spec.group in (*skip, "vectorset", *_WITHOUT_REFERENCE):  # see vectorsets.py
-                continue
-            if spec.name in VALKEY_ONLY or not NEWEST.has(spec.since):
-                continue
+            if spec.group in (*skip, "vectorset") or spec.name not in in_reference():
+                continue  # vector sets have recipes
             if spec.name.split(" ")[-1] in _RARE:
                 self.weights[spec.name] = 0.1
             template = Template(entry, self.near)

@@ -17,30 +17,29 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
 
 from compat.differential import differences, propagation, undefined, vectorsets
-from compat.differential.recipes import CLEANUP, CLEANUP_WIRE, DEFAULTS, inside, survives_flush
-from compat.differential.sequences import CLIENTS_MAX, Argv, Step
-from compat.replies import is_error, parse_all
+from compat.differential.recipes import CLEANUP, DEFAULTS, inside, survives_flush
+from compat.differential.sequences import CLIENTS_MAX, Argv, Step, line
+from compat.replies import is_error, parse_all, show
 from compat.servers import (
     END_CHANNEL,
-    INFO,
     STATISTICS,
     Follower,
     Leader,
     NoReplyError,
     Wire,
-    read_statistics,
+    real_time_ms,
 )
 from pyredis.data.datatypes.registry import type_of
 from pyredis.protocol.resp import encode_command
 
 RESET: Final = [b"RESET"]
 _END: Final = [b"PUBLISH", END_CHANNEL, b""]
-_START_MARK: Final = [b"PUBLISH", b"__afresh", b""]  # a channel without subscribers
 _SLEEP: Final = [b"DEBUG", b"SLEEP"]
 _SCRIPT_AT: Final = re.compile(rb" script: [^ ,]+, on @user_\w+:\d+\.$")
 _CONTENT: Final[dict[bytes, Argv]] = {
@@ -91,6 +90,16 @@ class Difference(Exception):
         word = undefined.name(self.argv).decode("latin-1")
         return f"{self.where} {word}"
 
+    def __str__(self) -> str:
+        theirs, ours = (
+            each if isinstance(each, str) else show(each)[:2000]
+            for each in (self.expected, self.got)
+        )
+        return (
+            f"{self.where} of {line(self.argv)[:300]} (client {self.client + 1})\n"
+            f"#   {self.follower}: {theirs}\n#   leader: {ours}"
+        )
+
 
 class _EndSequence(Exception):
     """Raised to end a sequence after an explained difference that would cause further ones."""
@@ -99,15 +108,16 @@ class _EndSequence(Exception):
 class Judge:
     """Runs sequences on the in-process engine (leader) and compares server processes with it."""
 
-    def __init__(self, seed: int, followers: list[Follower]) -> None:
-        self.leader = Leader(seed)
+    def __init__(
+        self, seed: int, followers: list[Follower], time_ms: Callable[[], int] = real_time_ms
+    ) -> None:
+        self.leader = Leader(seed, time_ms)
         self.followers = followers
         self.waiting: list[Argv] = [[] for _ in range(CLIENTS_MAX)]  # the blocking command
         self.queues: list[list[Argv]] = [[] for _ in range(CLIENTS_MAX)]
         self.explained: Counter[str] = Counter()
         self.commands = 0
         self.checks = 0
-        self.limits: dict[str, str] = {}
         self.streams = True
 
     def reconnect(self) -> None:
@@ -115,14 +125,6 @@ class Judge:
         self.leader.connect()
         for follower in self.followers:
             follower.connect()
-            self._skip_propagated(follower)
-
-    @staticmethod
-    def _skip_propagated(follower: Follower) -> None:
-        """Skip the commands that were propagated so far."""
-        follower.control.ask(*_START_MARK)
-        if follower.stream is not None:
-            follower.stream.until(_START_MARK)
 
     def run(self, steps: list[Step], small: bool, streams: bool = True) -> None:
         """Run one sequence, starting from empty databases.
@@ -131,10 +133,9 @@ class Judge:
         too; otherwise the leader has no replication feed, like most servers. Raises Difference, or
         NoReplyError if a follower does not reply.
         """
-        self._clean(any(survives_flush(argv) for step in steps for argv in step.commands))
-        self.leader.feed(streams)
         self.streams = streams
-        before = self._prepare(SMALL if small else NORMAL)
+        is_dirty_after = any(survives_flush(argv) for step in steps for argv in step.commands)
+        before = self._begin(SMALL if small else NORMAL, is_dirty_after)
         try:
             for client, group in groupby(steps, key=lambda step: step.client):
                 self._turn(client, list(group))
@@ -145,52 +146,25 @@ class Judge:
         if any(session.closing for session in self.leader.clients):
             self.reconnect()
 
-    def _clean(self, is_dirty_after: bool) -> None:
-        """Reset the state that FLUSHALL does not: scripts, functions, users and settings."""
-        if self.leader.is_dirty:
-            for argv in CLEANUP:
-                reply = self.leader.ask(argv)
-            for user in parse_all(reply)[0]:
-                self.leader.ask([b"ACL", b"DELUSER", user])
-            self.leader.engine.config.set(list(DEFAULTS.items()))
-            self.limits = {}
+    def _begin(self, limits: dict[str, str], is_dirty_after: bool) -> list[int]:
+        """Undo the last sequence, and set the limits. Return the leader's counters."""
+        leader = self.leader
+        settings = limits | {"notify-keyspace-events": "KEAmnocSTIV"}
         for follower in self.followers:
-            if follower.is_dirty:
-                follower.control.send_bytes(CLEANUP_WIRE)
-                for _ in CLEANUP:
-                    users = follower.control.value()
-                for user in users:
-                    follower.control.ask(b"ACL", b"DELUSER", user)
-                settings = [word.encode() for pair in DEFAULTS.items() for word in pair]
-                follower.control.ask(b"CONFIG", b"SET", *settings)
-                follower.limits = {}
-                self._skip_propagated(follower)
-            follower.is_dirty = is_dirty_after
-        self.leader.is_dirty = is_dirty_after
-
-    def _prepare(self, limits: dict[str, str]) -> list[list[int]]:
-        """Set the limits and empty the databases. Return each server's initial statistics."""
-        for queue in self.queues:
-            queue.clear()
+            follower.begin(settings, is_dirty_after)
+        if leader.is_dirty:  # FLUSHALL does not reset scripts, functions, users and settings
+            *_, users = [leader.ask(argv) for argv in CLEANUP]
+            for user in parse_all(users)[0]:
+                leader.ask([b"ACL", b"DELUSER", user])
+            settings = DEFAULTS | settings
+        leader.is_dirty = is_dirty_after
+        leader.engine.config.set(list(settings.items()))
+        leader.feed(self.streams)
+        leader.follow_time()
+        leader.ask([b"FLUSHALL"])
+        self.queues = [[] for _ in self.queues]
         self.waiting = [[b"?"] for _ in self.waiting]
-        self.leader.follow_time()
-        settings = [*limits.items(), ("notify-keyspace-events", "KEAmnocSTIV")]
-        if limits is not self.limits:
-            self.limits = limits
-            self.leader.engine.config.set(settings)
-        words = [word.encode() for pair in settings for word in pair]
-        for follower in self.followers:
-            if limits is not follower.limits:
-                follower.limits = limits
-                follower.control.ask(b"CONFIG", b"SET", *words)
-        self.leader.ask([b"FLUSHALL"])
-        before = [self.leader.statistics()]
-        for follower in self.followers:
-            follower.control.send_bytes(encode_command([b"FLUSHALL"]) + encode_command(INFO))
-        for follower in self.followers:
-            follower.control.value()
-            before.append(read_statistics(follower.control.value()))
-        return before
+        return leader.statistics()
 
     # One client's turn
 
@@ -347,7 +321,7 @@ class Judge:
     def _finish(self, clients: set[int]) -> None:
         """Unblock and RESET all clients, so that any remaining output is compared."""
         leader = self.leader
-        for number in clients:
+        for number in sorted(clients):
             session = leader.clients[number]
             if session.closing:
                 self._check_closed(number)
@@ -379,10 +353,10 @@ class Judge:
             self._expect(follower, follower.control, number, [unblock], [chunk], chunk)
             self._expect(follower, wire, number, [self.waiting[number]], [answer], answer)
 
-    def _compare_state(self, before: list[list[int]], steps: list[Step]) -> None:
+    def _compare_state(self, before: list[int], steps: list[Step]) -> None:
         """Compare keyspace events, statistics, propagation, and all keys with their metadata."""
         leader = self.leader
-        statistics = leader.statistics()
+        counts = [now - then for now, then in zip(leader.statistics(), before, strict=True)]
         commands = self._dump()
         chunks = leader.run(leader.control, commands)
         self._check_consistency(0)
@@ -390,26 +364,25 @@ class Judge:
         leader.ask(_END)  # after reading the data, which can expire keys
         events = leader.take(leader.listener)
         propagated = self._propagated() if self.streams else []
-        data = b"".join(map(encode_command, [INFO, *commands, _END]))
+        data = b"".join(map(encode_command, [*commands, _END]))
         answer = b"".join(chunks)
         for follower in self.followers:
-            follower.control.send_bytes(data)
-        for follower, start in zip(self.followers, before[1:], strict=True):
+            follower.read_counts()
             wire = follower.control
-            info = read_statistics(wire.value())
+            wire.send_bytes(data)
             try:
                 same = follower.listener.match(events)
             except NoReplyError:
                 same = False
             if not same:
                 self._events(follower, parse_all(events))
-            self._statistics(follower, start, info, before[0], statistics, steps)
+            self._statistics(follower, counts, steps)
             if not wire.match(answer):
                 self._dataset(follower, commands, chunks, _words(steps))
             wire.value()  # the reply to the PUBLISH of the end marker
-            expected = follower.stream.until(_END) if follower.stream is not None else []
+            follower.read_propagated(_END)
             if self.streams:
-                self._stream(follower, expected, propagated, steps)
+                self._stream(follower, propagated, steps)
 
     def _propagated(self) -> list[propagation.Propagated]:
         """Return the commands that the in-process engine has propagated, without the end marker."""
@@ -419,14 +392,10 @@ class Judge:
         return propagated[:-1]
 
     def _stream(
-        self,
-        follower: Follower,
-        expected: list[propagation.Propagated],
-        got: list[propagation.Propagated],
-        steps: list[Step],
+        self, follower: Follower, got: list[propagation.Propagated], steps: list[Step]
     ) -> None:
         """Compare the commands that the servers have propagated to their replicas."""
-        found = propagation.difference(expected, got, b"SPOP" in _words(steps))
+        found = propagation.difference(follower.propagated, got, b"SPOP" in _words(steps))
         if found is not None:
             one, other = found
             argv = (other or one or got[0]).argv
@@ -446,19 +415,9 @@ class Judge:
             if one != other:
                 raise Difference(follower.name, 0, [_kind(other)], one, other, "event")
 
-    def _statistics(
-        self,
-        follower: Follower,
-        expected_from: list[int],
-        expected_to: list[int],
-        got_from: list[int],
-        got_to: list[int],
-        steps: list[Step],
-    ) -> None:
+    def _statistics(self, follower: Follower, counts: list[int], steps: list[Step]) -> None:
         hits = all(undefined.hits_counted(argv) for step in steps for argv in step.commands)
-        counts = zip(STATISTICS, expected_from, expected_to, got_from, got_to, strict=True)
-        for name, start, end, our_start, our_end in counts:
-            expected, got = end - start, our_end - our_start
+        for name, expected, got in zip(STATISTICS, follower.counts, counts, strict=True):
             if expected != got and (hits or "hits" not in name):
                 raise Difference(follower.name, 0, [name.encode()], expected, got, "statistics")
 
@@ -468,8 +427,8 @@ class Judge:
         for db in self.leader.engine.ks.dbs:
             if db.data or db.index == 0:
                 commands += [[b"SELECT", b"%d" % db.index], [b"DBSIZE"]]
-            for key, value in db.data.items():
-                kind = type_of(value).name
+            for key in sorted(db.data):
+                kind = type_of(db.data[key]).name
                 content = _CONTENT[kind]
                 commands += [
                     [b"TYPE", key],

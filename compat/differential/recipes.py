@@ -528,7 +528,6 @@ CLEANUP: Final[tuple[Argv, ...]] = (
     [b"ACL", b"LOG", b"RESET"],
     [b"ACL", b"USERS"],  # lists the users to delete
 )
-CLEANUP_WIRE: Final = b"".join(map(encode_command, CLEANUP))
 
 
 def survives_flush(argv: Argv) -> bool:

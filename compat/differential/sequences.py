@@ -20,6 +20,7 @@ from pyredis.protocol.quoting import quote, split_args
 
 Argv = list[bytes]
 CLIENTS_MAX = 3
+CORPUS = Path(__file__).parents[1] / "corpus"
 _PLAIN = re.compile(rb"[!-%(-~]+\Z")
 
 

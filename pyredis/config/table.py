@@ -361,7 +361,7 @@ class Settings:
     rdb_del_sync_files: bool = yes_no(False)
     rdb_key_save_delay: int = number(0, INT_MIN, hidden=True)
     key_load_delay: int = number(0, INT_MIN, hidden=True)
-    loading_process_events_interval_bytes: int = number(2 * _MB, 1024, hidden=True)
+    loading_process_events_interval_bytes: int = number(_MB // 2, 1024, hidden=True)
     stop_writes_on_bgsave_error: bool = yes_no(True)
     sanitize_dump_payload: str = choice("no", "no yes clients", debug=True)
 
@@ -380,7 +380,7 @@ class Settings:
     aof_load_corrupt_tail_max_size: int = number(0, 0, LONG_MAX)
     aof_use_rdb_preamble: bool = yes_no(True)
     aof_timestamp_enabled: bool = yes_no(False)
-    aof_disable_auto_gc: bool = yes_no(False)
+    aof_disable_auto_gc: bool = yes_no(False, hidden=True)
 
     # -- replication
     replicaof: PrimaryAddress | None = special(

@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 
 from compat.differential.generate import Template
+from compat.specs import in_reference
 from pyredis.cluster.server.commands import command_table
 from pyredis.local import HOST
 from tests.cluster.groups import nodes, settle
 from tests.cluster.test_routes import ONE, OTHER, start
-from tests.sentinel.groups import OURS, REDIS
+from tests.sentinel.groups import DATA, OURS, REDIS
 
 ENTRIES = {entry.spec.name: entry for entry in command_table().all()}
 
@@ -23,8 +24,10 @@ def redirection(reply: Any) -> str:
     return str(reply) if "MOVED " in str(reply) or "CROSSSLOT " in str(reply) else ""
 
 
-@pytest.mark.needs("redis-server")
-def test_a_node_without_slots_redirects_as_redis_does(tmp_path: Path) -> None:
+def test_a_node_without_slots_redirects_as_redis_does(
+    tmp_path: Path, reference_server: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(DATA, REDIS, (reference_server,))
     rng, different = Random(1), {}
     with nodes(tmp_path, [REDIS, REDIS, OURS], "cluster-node-timeout 20000") as group:
         owner, real, ours = group
@@ -33,10 +36,12 @@ def test_a_node_without_slots_redirects_as_redis_does(tmp_path: Path) -> None:
             one("CLUSTER", "MEET", HOST, other.port)
         settle(group)
         for name, entry in ENTRIES.items():
-            if not entry.spec.keys or entry.spec.since > "7.0.0":
+            if not entry.spec.keys or name not in in_reference():
                 continue
             template = Template(entry, [b"a", b"{a}b"])
             for argv in (template.draw(rng) for _ in range(20)):
+                if name == "SUNSUBSCRIBE":
+                    del argv[2:]  # each channel gets a reply
                 reply = real(*argv)
                 expected, found = redirection(reply), redirection(ours(*argv))
                 if expected != found and "syntax error" not in str(

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.support import RealRedis, Twin, new_client
 
 
@@ -15,9 +13,8 @@ def test_disabled_module_command_matches_redis(twin: Twin) -> None:
         twin("MODULE", *request.split())
 
 
-@pytest.mark.needs("redis-server")
-def test_enabled_module_command_matches_redis() -> None:
-    real = RealRedis("--enable-module-command", "yes")
+def test_enabled_module_command_matches_redis(reference_server: str) -> None:
+    real = RealRedis("--enable-module-command", "yes", program=reference_server)
     try:
         ours = new_client()
         ours.engine.config.enable_module_command = "yes"

@@ -92,9 +92,7 @@ def test_set_counts_as_one_access_with_any_options(client: EngineClient, options
     assert client("OBJECT", "FREQ", "k") == 6
 
 
-@pytest.mark.slow
-@pytest.mark.usefixtures("redis_server")
-def test_every_command_counts_as_many_accesses_as_in_redis() -> None:
+def test_every_command_counts_as_many_accesses_as_in_redis(reference_server: str) -> None:
     def accesses(call: Callable[..., Any], case: Case, key: bytes) -> int | None:
         """Return the growth of the key's counter, or None if a command fails or deletes the key."""
         for request in expand([*case.fill, *case.before], [key], 1):
@@ -106,7 +104,7 @@ def test_every_command_counts_as_many_accesses_as_in_redis() -> None:
         return None if has_failed or None in (before, after) else int(after - before)
 
     cases = [case for case in STANDALONE if "$k" in " ".join(case.timed)]
-    with closing(RealRedis()) as server:
+    with closing(RealRedis(program=reference_server)) as server:
         real, ours = server.client(), new_client()
         for call in (real, ours):
             call("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu")

@@ -23,6 +23,7 @@ from bench.sections.throughput import (
     throughput_line,
 )
 from bench.servers import Target, parse_status
+from compat.specs import in_reference
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.releases import RELEASES
@@ -174,7 +175,9 @@ def test_every_command_has_a_case_or_a_reason() -> None:
     excused = {name for names in commands.NOT_MEASURED.values() for name in names.split(", ")}
     specs = [entry.spec for entry in command_table().all() if not entry.children]
     wanted = {spec.name for spec in specs if RELEASES["7.4"].has_command(spec.name, spec.since)}
-    assert measured ^ excused == wanted
+    wanted &= in_reference()
+    hint = "each command needs either a line in CASES or a reason in NOT_MEASURED"
+    assert measured ^ excused == wanted, f"{hint}, in bench/cpu/commands.py"
     titles = [case.title for case in cases]
     assert len(set(titles)) == len(titles)
     assert set(sweep.REASONS) <= set(titles)

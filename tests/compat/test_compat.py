@@ -12,12 +12,11 @@ from typing import Any
 
 import pytest
 
-from compat.__main__ import CORPUS
 from compat.differential import differences, undefined
 from compat.differential.generate import Generator
 from compat.differential.judge import Difference, Judge
 from compat.differential.recipes import CALL, SEVERAL, inside
-from compat.differential.sequences import Step, corpus, read, text
+from compat.differential.sequences import CORPUS, Step, corpus, read, text
 from compat.differential.shrink import shrink
 from compat.replies import parse_all
 from compat.servers import Follower
@@ -130,7 +129,7 @@ def test_comparison_rules_allow_undefined_behavior() -> None:
     assert differences.explain(asked, [[b"k", []]], flagged)
     assert not differences.explain(asked, [[b"other", []]], flagged)
     assert not differences.explain(asked, flagged, [[b"k", []]])
-    assert len(differences.ROWS) <= 5
+    assert len(differences.ROWS) <= 6
 
 
 def test_commands_called_by_a_script_are_recognized() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from compat import command_matrix, programs, suites
+from compat import command_matrix, programs, specs, suites
 from compat.suites import Verdict
 from pyredis.commands.table import command_table
 
@@ -46,22 +46,27 @@ def test_verdict_table_counts_the_results() -> None:
 
 
 def test_command_names_are_unique() -> None:
-    names = command_matrix.names()
+    names = specs.names()
     assert len(names) == len(set(names)) == len({name for name, _ in names})
     assert ("CLIENT NO-TOUCH", "7.2") in names
     assert ("GET", "7.0") in names
 
 
-def test_every_pyredis_command_exists_in_redis_or_valkey() -> None:
-    names = {name for name, _ in command_matrix.names()}
-    assert {entry.spec.name for entry in command_table().all()} <= names
+def test_every_command_is_listed_with_its_origin() -> None:
+    listed = {name for name, _ in specs.names()}
+    missing = sorted({entry.spec.name for entry in command_table().all()} - listed)
+    assert not missing, (
+        f"Add {', '.join(missing)} to compat/redis-commands.txt: under the release of Redis that "
+        'has it, or else under "Valkey" or "Other".'
+    )
 
 
 def test_new_commands_have_the_version_of_their_spec() -> None:
     since = {entry.spec.name: entry.spec.since for entry in command_table().all()}
-    for name, version in command_matrix.names():
-        if name in since and version not in ("7.0", "Valkey"):
-            assert since[name].startswith(f"{version}.")
+    for name, version in specs.names():
+        if name in since and version not in ("7.0", "Valkey", "Other"):
+            hint = f'compat/redis-commands.txt has {name} in {version}: write since="{version}.0"'
+            assert since[name].startswith(f"{version}."), hint
 
 
 def test_the_matrix_gives_the_state_of_each_command() -> None:

@@ -227,9 +227,9 @@ def test_names_defaults_and_ranges_match_redis(real_redis: RealRedis) -> None:
             assert config.show(name) == decode(value), name
         if BY_NAME[name].change is not Mutability.PROTECTED:
             same_refusal(redis, config, name)
-    added = {name for name, _ in config.get(["*"])} - {raw.decode() for raw in values}
+    added = {name for name in BY_NAME if not redis("CONFIG", "GET", name)}
     listed = set(" ".join(NOT_IN_REDIS.values()).split())
-    assert added == listed, f"add {added - listed} to NOT_IN_REDIS in compat/omissions.py"
+    assert added == listed, f"Add {added - listed} to NOT_IN_REDIS in compat/omissions.py."
     redis.close()
 
 

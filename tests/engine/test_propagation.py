@@ -10,8 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from compat.__main__ import CORPUS
-from compat.differential.judge import NORMAL, Judge
+from compat.differential.judge import Judge
 from compat.differential.propagation import (
     NO_DATABASE,
     FeedTap,
@@ -19,7 +18,7 @@ from compat.differential.propagation import (
     difference,
     propagated,
 )
-from compat.differential.sequences import Step, read
+from compat.differential.sequences import CORPUS, Step, read
 from compat.servers import Follower
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient
@@ -37,7 +36,6 @@ def judge(reference_server: str) -> Iterator[Judge]:
 @pytest.mark.parametrize("steps", SEQUENCES, ids=lambda steps: steps[0].commands[0][0].decode())
 def test_stream_matches_redis(judge: Judge, steps: list[Step]) -> None:
     judge.run(steps, small=False)
-    assert judge.limits is NORMAL
 
 
 def test_example_sequence_produces_the_expected_stream(client: EngineClient) -> None:

@@ -105,8 +105,8 @@ def test_readers_blocked_on_a_replica_are_served_by_the_stream() -> None:
 
 
 @pytest.fixture(scope="module")
-def disconnected_redis(redis_server: str) -> Iterator[RealRedis]:
-    server = RealRedis("--replicaof", "127.0.0.1 1")
+def disconnected_redis(reference_server: str) -> Iterator[RealRedis]:
+    server = RealRedis("--replicaof", "127.0.0.1 1", program=reference_server)
     yield server
     server.close()
 

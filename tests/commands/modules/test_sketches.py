@@ -18,10 +18,10 @@ def ask(client: EngineClient, line: str) -> Any:
     return client(*line.split())
 
 
-@pytest.mark.slow
+@pytest.mark.parametrize("items", [2000, pytest.param(10_000, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("measure", accuracy.MEASUREMENTS)
-def test_the_error_bounds_hold(measure: Any) -> None:
-    assert [each for each in measure(new_client(), Random(1), 10_000) if not each.holds] == []
+def test_the_error_bounds_hold(measure: Any, items: int) -> None:
+    assert [each for each in measure(new_client(), Random(1), items) if not each.holds] == []
 
 
 def test_the_hash_never_changes() -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from compat.replies import parse
 from compat.servers import Wire
-from compat.specs import docs_facts, info_facts
+from compat.specs import docs_facts, in_reference, info_facts
 from pyredis.commands.table import command_table
 from tests.support import RealRedis, new_client
 
@@ -34,7 +34,11 @@ def test_spec_matches_redis(name: str, reference: Wire) -> None:
     client("HELLO", 3)
     assert ENTRIES[name].spec.summary.endswith("."), "the docstring must begin with a sentence"
     if reference.ask(b"COMMAND", b"INFO", name.encode()) == [None]:
-        return  # compat/redis-commands.txt says where it comes from
+        hint = (
+            'move the name to "Other" in compat/redis-commands.txt, or to the release that has it'
+        )
+        assert ENTRIES[name].spec.name not in in_reference(), hint
+        return
     for word, facts in (("INFO", info_facts), ("DOCS", docs_facts)):
         ours = parse(client.raw(f"COMMAND {word} {name}\r\n".encode()))[0]
         assert facts(ours) == facts(reference.ask(b"COMMAND", word.encode(), name.encode()))

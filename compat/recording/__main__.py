@@ -1,0 +1,47 @@
+"""``python -m compat.recording``: record the answers of Redis 8.8 again, for ``make test``.
+
+python -m compat.recording                    the corpus, the specs, and the recorded sequences
+python -m compat.recording --explore 3000     choose anew, among these and 3000 random sequences
+
+A sequence on which pyredis differs from Redis is printed. If it is new, it is left out.
+Otherwise the recording stays as it is, and the exit status is 1.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+from compat.recording import reach
+
+
+def main() -> int:
+    """Run the command-line interface and return the exit status."""
+    parser = argparse.ArgumentParser("python -m compat.recording", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("--explore", type=int, metavar="COUNT", help="how many random sequences")
+    parser.add_argument("--seed", type=int, default=1)
+    options = parser.parse_args()
+    if options.explore is not None:
+        reach.install()
+    from compat.recording import cases, tape  # these import the product
+    from pyredis.tools.console import exit_on_signals
+
+    exit_on_signals()
+    chosen = known = [each.case for each in tape.load()["chosen"]]
+    if options.explore is not None:
+        chosen = cases.explore(known, options.explore, options.seed)
+    fixed = list(cases.fixed())
+    tapes = {"fixed": list(tape.record(fixed)), "chosen": list(tape.record(chosen))}
+    recorded = [each.case for each in tapes["chosen"]]
+    if len(tapes["fixed"]) < len(fixed) or any(
+        case not in recorded and case in known for case in chosen
+    ):
+        return 1
+    tape.save(tapes)
+    print(f"{tape.FILE} is written: {tape.FILE.stat().st_size:,} bytes")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
