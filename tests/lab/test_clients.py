@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from pyredis.lab.clients.lock import LockUser, count_overlaps
 from pyredis.lab.clients.workload import FAMILIES, Picker, Workload
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
@@ -92,3 +93,13 @@ def test_busy_option_limits_the_operations() -> None:
     client = simulation.clients["w"]
     assert 30 <= client.operations <= 40
     assert len(client.acknowledged) == client.attempted
+
+
+def test_a_lock_is_held_from_the_reply_until_a_millisecond_before_its_ttl() -> None:
+    first, second = LockUser("lock", "a", 3000), LockUser("lock", "b", 999)
+    assert first.request(100) == [[b"SET", b"lock", b"a", b"NX", b"PX", b"3"]]
+    assert second.request(0)[0][-1] == b"1"
+    assert (first.on_granted(2100), first.on_granted(2099)) == (0, 2100)
+    assert first.held == [(2099, 2100)]
+    second.held = [(0, 2099), (2100, 3000), (2000, 2100)]
+    assert count_overlaps([first, second]) == 1

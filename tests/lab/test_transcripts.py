@@ -19,6 +19,7 @@ input for the last command, and one with ``|`` is output. All other lines are co
     observe FILE       runs the scenario. The input is "at TIME", or a condition to evaluate.
     shrink FILE        minimizes the scenario as if it failed while it has each part of the input
     sandbox            answers requests. "@FILE" stands for the text of a file.
+    take FILE LINE...  presents a lesson as on a terminal, and types these lines at its prompts
     document FILE      prints the block that each line of input adds to a lesson, or the error
 """
 
@@ -41,6 +42,7 @@ import pytest
 
 from pyredis.lab import cli
 from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.cli.presenter import Presenter
 from pyredis.lab.course.document import CourseError, parse_document
 from pyredis.lab.exercises import grading
 from pyredis.lab.exercises.model import (
@@ -222,6 +224,19 @@ def sandbox() -> Reader:
     return ask
 
 
+def take(name: str, *typed: str) -> None:
+    left = list(typed)
+
+    def type_next(prompt: str) -> str:
+        line = "" if prompt.startswith("[") else left.pop(0)
+        print(prompt + line)
+        return line
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("builtins.input", type_next)
+        Presenter(parse_document(read(name), name), name, 1, is_interactive=True).present()
+
+
 def document(name: str) -> Reader:
     def add(line: str) -> None:
         try:
@@ -248,6 +263,7 @@ COMMANDS: dict[str, Callable[..., Reader | None]] = {
         observe,
         shrink,
         sandbox,
+        take,
         document,
     )
 }
