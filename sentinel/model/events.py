@@ -72,7 +72,7 @@ class ReplicaAdded(GroupEvent):
 
 
 class SdownReason(Enum):
-    """Why a member is SDOWN. These are the five conditions of ``rules/detection.py``, in order."""
+    """Why a member is SDOWN. These are the four conditions of ``rules/detection.py``, in order."""
 
     NO_VALID_REPLY = auto()
     REPORTS_REPLICA_ROLE = auto()
