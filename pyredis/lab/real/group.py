@@ -107,10 +107,15 @@ class Group(ABC):
             self.hub.report("status", name, change="up")
 
     def await_starts(self) -> None:
-        """Wait until the new processes answer or have ended. Raises StartError if one hangs."""
+        """Wait until the new processes answer or have ended.
+
+        Those that hang are killed, so that no later call waits for them, and StartError is raised.
+        """
         deadline_s = self.loop.time() + START_S
         while starting := [e for e in self.processes.values() if e.state is State.STARTING]:
             if self.loop.time() > deadline_s:
+                for process in starting:
+                    self.kill(process.name)
                 raise starting[0].start_error()
             self.sleep(_START_POLL_S)
             for process in starting:
