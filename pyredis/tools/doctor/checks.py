@@ -322,13 +322,21 @@ def present_faults(deployment: Deployment) -> Iterator[Finding]:
     if views := deployment.views:
         yield from _ownership(views)
         yield from _disagreements(views)
+    risk = "Unless a reshard is running, the slot stays split, and multi-key commands fail."
+    for slot, error in deployment.uncounted_slots.items():  # no repair is safe without the counts
+        yield Finding(
+            "cut-migration",
+            f"Slot {slot} is open, and its keys could not be counted. {error.rstrip('.')}.",
+            risk,
+            "Check again, as a user who may run CLUSTER COUNTKEYSINSLOT.",
+        )
     for (slot, stage, steps), keys in deployment.open_slots:
         counts = "".join(f" Keys at {address}: {count}." for address, count in keys.items())
         repair = f"Run 'pyredis cluster check {views[0].myself.address} --repair', or these steps:"
         yield Finding(
             "cut-migration",
             f"Slot {slot} is open: {STAGES[stage]}.{counts}",
-            "Unless a reshard is running, the slot stays split, and multi-key commands fail.",
+            risk,
             "\n".join([repair, *map(str, steps)]) if steps else "Check again once that is over.",
         )
 

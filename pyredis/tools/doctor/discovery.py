@@ -94,7 +94,10 @@ class Discovery:
                     shard.nodes.append(server)
         found.groups += shards.values()
         for slot in opened([*primaries.values()]):
-            found.open_slots.append(self._open_slot(slot, primaries))
+            try:
+                found.open_slots.append(self._open_slot(slot, primaries))
+            except ClientError as error:
+                found.uncounted_slots[slot] = str(error)
 
     def _open_slot(self, slot: int, primaries: dict[Server, View]) -> OpenSlot:
         counts = {

@@ -62,6 +62,7 @@ class Deployment:
     is_cluster: bool = False
     views: list[View] = field(default_factory=list)  # of the cluster's nodes that have answered
     open_slots: list[OpenSlot] = field(default_factory=list)
+    uncounted_slots: dict[int, str] = field(default_factory=dict)  # the error, by open slot
     unreachable: dict[str, str] = field(default_factory=dict)  # the error, by address
     not_checked: list[str] = field(default_factory=list)  # a sentence for each refused query
 
