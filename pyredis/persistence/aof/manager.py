@@ -54,6 +54,7 @@ class AofManager:
         self.state = OFF
         self.files = AofFiles(engine)
         self.feed = AofFeed(engine, saver.child, self._on_write_lost, self.update_gate)
+        self._checked_offset = 0  # the synced offset that WAITAOF clients were last checked for
         self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
@@ -329,11 +330,12 @@ class AofManager:
 
     def end_batch(self) -> None:
         """Flush the AOF before a batch's replies are sent, and recheck WAITAOF clients."""
-        feed = self.feed
-        offset = feed.synced_offset
         self.flush()
-        if feed.synced_offset != offset and self.engine.waiters.for_disk:
-            self.engine.unblocker.retry_waiting(for_disk_only=True)
+        # The batch itself may have synced the file, too, as the start of a rewrite does.
+        if self.feed.synced_offset != self._checked_offset:
+            self._checked_offset = self.feed.synced_offset
+            if self.engine.waiters.for_disk:
+                self.engine.unblocker.retry_waiting(for_disk_only=True)
 
     def flush(self) -> None:
         """Flush the AOF buffer. Under appendfsync always, an exception also stops the server."""
