@@ -23,7 +23,6 @@ Source: redis.io, "Replication"; Redis' ``replicationSetMaster``, ``replicationU
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.base.interfaces.machine import Address, Tick
@@ -114,6 +113,7 @@ class Replication(StateMachineComponent):
         self._last_content_error = ""  # the content error of the last snapshot
         self._getack_is_urgent = False  # send GETACK even during a client pause
         self._ack_requested = False  # the primary has sent GETACK
+        self._writable_ms = 0  # until when the startup guard rejects writes
         self.primary.is_failing_over = lambda: self.failover.active
         self.guard = StartupGuard(
             engine.config,
@@ -195,8 +195,8 @@ class Replication(StateMachineComponent):
         """
         self.guard.started(self.saver.disk)
         if self.guard.is_active and self.address is None:
-            gate = partial(self._delay_write, self.engine.monotonic_ms + WRITE_DELAY_MS)
-            self.engine.set_gate(GateOrder.GUARD, gate, True)
+            self._writable_ms = self.engine.monotonic_ms + WRITE_DELAY_MS
+            self.engine.set_gate(GateOrder.GUARD, self._delay_write, True)
         if self.address is None:
             self.divergence.clear()  # an operator has restarted a diverged replica as a primary
         self.own_writes.reset()
@@ -205,13 +205,12 @@ class Replication(StateMachineComponent):
             self.perform(self.replica.follow(self.engine.monotonic_ms, *self.address))
 
     def _delay_write(
-        self, end_ms: int, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+        self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Error | None:
-        """Reject writes until ``end_ms`` on a primary that restarted empty; then remove
-        this check.
-        """
-        if engine.monotonic_ms >= end_ms or self.address is not None or not self.guard.is_active:
-            engine.set_gate(GateOrder.GUARD, read_only, False)
+        """Reject the first writes on a primary that restarted empty; then remove this check."""
+        is_over = engine.monotonic_ms >= self._writable_ms
+        if is_over or self.address is not None or not self.guard.is_active:
+            engine.set_gate(GateOrder.GUARD, self._delay_write, False)
         elif "write" in flags_of(engine, session, entry, argv):
             return Error(WRITE_REFUSAL)
         return None

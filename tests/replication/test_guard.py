@@ -5,9 +5,10 @@ from __future__ import annotations
 import errno
 
 from pyredis.config.config import Config
-from pyredis.replication.guard import MARKER, REFUSAL, StartupGuard
+from pyredis.replication.guard import MARKER, REFUSAL, WRITE_REFUSAL, StartupGuard
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support.disks import safe_bytes
+from tests.support.group import Group
 
 
 class Primary:
@@ -112,3 +113,21 @@ def test_unwritable_marker_file_is_logged() -> None:
     without.started(None)
     without.on_replica_attached()
     assert without.may_full_sync() == REFUSAL
+
+
+def test_writes_wait_five_seconds_and_then_cost_no_further_check() -> None:
+    group = Group()
+    primary = group.add("primary", startup_guard="yes")
+    primary("SET", "k", 1)
+    group.add("replica").follow(primary)
+    group.wait_for_links()
+    group.refusing.add(primary.name)
+    gates = primary.client.session.gates
+    primary.kill()
+    primary.boot()
+    group.wait(4999)
+    assert primary("GET", "k") is None
+    assert primary("SET", "k", 1) == WRITE_REFUSAL.encode()
+    group.wait(1)
+    assert primary("SET", "k", 1) == b"OK"
+    assert primary.client.session.gates == gates
