@@ -196,6 +196,8 @@ def outage_without(cluster: Cluster, lost: Collection[KnownNode]) -> str | None:
 
 def _losses(cluster: Cluster) -> list[str]:
     """List the single nodes and hosts whose loss would cause an outage."""
+    if not cluster.table.owned:
+        return []
     groups = {name(node): [node] for node in cluster.nodes.values()}
     hosts: dict[str, list[KnownNode]] = {}
     for node in cluster.nodes.values():

@@ -288,10 +288,6 @@ class Saver:
             return
         log("warning", "Error trying to save the DB, can't exit.")
         self.engine.host.notify_supervisor("STATUS=Error trying to save the DB, can't exit.\n")
-        log(
-            "warning",
-            "Errors trying to shut down the server. Check the logs for more information.",
-        )
         raise Error("ERR Errors trying to SHUTDOWN. Check logs.")
 
     def drop_temporary(self) -> None:

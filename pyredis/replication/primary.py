@@ -224,6 +224,7 @@ class Primary:
         assert self.backlog is not None
         data = self.backlog.since(offset)
         self.partial_syncs += 1
+        self.sent_bytes += len(data)
         name = b" " + self.history.replid.encode() if "psync2" in replica.capabilities else b""
         replica.session.out += (b"+CONTINUE%b\r\n" % name, data)
         self._attach(replica, Phase.ONLINE)
@@ -437,6 +438,7 @@ class Primary:
         replica.acked_ms = self.engine.monotonic_ms
         self._set_phase(replica, Phase.ONLINE)
         session.out += replica.buffered
+        self.sent_bytes += replica.buffered_bytes
         replica.buffered, replica.buffered_bytes = [], 0
         self.engine.queue_output(session)
         self.check_min_replicas()

@@ -228,6 +228,8 @@ class AclEnforcer:
         """Record a denial in the ACL log and return its error message."""
         assert session.user is not None
         what = entry.name.encode() if denial.at == 0 else argv[denial.at]
+        if not session.in_script:  # the client is described with this request, which never runs
+            self._engine.ctx.argv = argv
         self._record(session, denial.reason, context, what, session.user)
         return denial_text(session.user, denial, entry, argv)
 
