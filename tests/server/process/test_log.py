@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -58,3 +60,26 @@ def test_the_formats_of_valkey(tmp_path: Path, format_: str, timestamps: str, pa
     log("warning", 'a "b"\n')
     pattern = pattern.replace("TEXT", re.escape(r'"a \"b\"\n"'))
     assert re.fullmatch(pattern + "\n", (tmp_path / "log").read_text())
+
+
+def test_times_and_levels_are_shown_as_configured(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(time, "time_ns", lambda: 1_700_000_001_007_999_999)
+    monkeypatch.setattr(time, "time", lambda: 1_700_000_001.9)
+    monkeypatch.setattr(time, "localtime", time.gmtime)
+    log = Log("verbose", str(tmp_path / "log"))
+    log("debug", "hidden")
+    for timestamps in ("legacy", "iso8601", "milliseconds"):
+        log.timestamp_format = timestamps
+        log("verbose", "text")
+    for level, format_ in (("warning", "legacy"), ("nothing", "legacy"), ("debug", "logfmt")):
+        log.level, log.format = level, format_
+        log.from_signal("text")
+    assert (tmp_path / "log").read_text().splitlines() == [
+        f"{os.getpid()}:M 14 Nov 2023 22:13:21.007 - text",
+        f"{os.getpid()}:M 2023-11-14T22:13:21.007+00:00 - text",
+        f"{os.getpid()}:M 1700000001007 - text",
+        f"{os.getpid()}:signal-handler (1700000001) text",
+        f'pid={os.getpid()} role=primary timestamp="1700000001007" level=warning message="text"',
+    ]
