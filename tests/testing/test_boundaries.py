@@ -187,6 +187,15 @@ def test_waiting_client_sleeps_until_the_next_timer() -> None:
         assert [*sleeps_s, runtime.idle_s()] == pytest.approx([0.1, 0.05, 0.02, 0.1], abs=0.0015)
 
 
+def test_timeout_of_a_socket_passes_in_real_time(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    readings_ms = iter([0, 2999, 3000, 9999])
+    monkeypatch.setattr("pyredis.testing.runtime.real_ns", lambda: next(readings_ms) * 10**6)
+    assert not Wire(server).wait_readable(3)
+    assert list(readings_ms) == [9999]
+
+
 # Records
 
 

@@ -107,6 +107,22 @@ def test_advance_is_exact_although_it_skips(monkeypatch: pytest.MonkeyPatch) -> 
         assert simulated_ms == [83_000, 80_000, 3000]
 
 
+def test_settle_gives_up_after_two_simulated_minutes(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        node.kill()
+    start = cluster.time.now()
+    check_sentence(cluster.settle, "The group has not settled in 120 seconds: no replica has")
+    assert cluster.time.now() - start == timedelta(minutes=2)
+
+
+def test_sentinels_resolve_only_local_names(group: SentinelGroup) -> None:
+    sentinel = group.sentinels[0].client()
+    sentinel.execute_command("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
+    assert sentinel.sentinel_monitor("local", "localhost", 1, 1)
+    with pytest.raises(redis.ResponseError, match="Invalid IP address or hostname"):
+        sentinel.sentinel_monitor("remote", "elsewhere", 1, 1)
+
+
 def test_names_roles_and_addresses(group: SentinelGroup) -> None:
     assert [(node.name, node.role) for node in group.nodes] == [
         ("node1", "primary"),
@@ -172,6 +188,8 @@ def test_nodes_log_in_as_the_given_user() -> None:
 def test_slots_are_divided_evenly(cluster: Cluster) -> None:
     names = [cluster.primary_of(slot).name for slot in (0, 8191, 8192, 16383)]
     assert names == ["node1", "node1", "node2", "node2"]
+    epochs = [node.client().cluster("INFO")["cluster_my_epoch"] for node in cluster.nodes]
+    assert epochs == ["1", "2"]
     assert (cluster.slot_of(b"key"), cluster.slot_of("{key}a")) == (12539, 12539)
     for wrong in (-1, True):
         check_sentence(lambda wrong=wrong: cluster.slot_of(wrong), f"{wrong} is neither a key nor")

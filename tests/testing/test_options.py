@@ -118,6 +118,11 @@ def test_fake_server_cannot_replicate() -> None:
     assert any("Network is unreachable" in line for line in server.started_node().log)
 
 
+def test_defaults_of_a_fake_client() -> None:
+    connection = FakeRedis().connection_pool.make_connection()
+    assert (connection.socket_timeout, connection.retry.get_retries()) == (None, 0)
+
+
 def test_options_of_from_url() -> None:
     single = FakeRedis.from_url("redis://options/2", single_connection_client=True)
     assert (single.connection.db, single.auto_close_connection_pool) == (2, True)

@@ -60,6 +60,22 @@ def test_each_stage_has_the_right_repair_steps() -> None:
     assert steps([view(A, 0), both[1]], b=1) == ["unowned", "b NODE b"]
 
 
+def test_stray_keys_return_and_every_open_end_is_closed() -> None:
+    importing, migrating = view(B, 0, importing={0: C}), view(B, 0, migrating={0: C})
+    for holder in (importing, migrating):
+        assert steps([view(A, 1), holder], b=1) == ["stray", "b moves to a", "b STABLE"]
+    assert steps([view(A, 1), migrating]) == ["closed", "b STABLE"]
+    assert steps([view(A, 1, importing={0: B}), view(B, 0)]) == ["opened", "a STABLE"]
+    assert steps([view(A, 1, migrating={0: B}), view(B, 0)], b=1) == [
+        *("moved", "b IMPORTING a", "b NODE b", "a NODE b")
+    ]
+    assert steps([view(A, 0), importing]) == ["unowned", "b NODE b"]
+    assert steps([view(A, 0), importing], a=1) == ["unowned", "a NODE a", "b STABLE"]
+    assert steps([view(A, 0), importing], a=2, b=1) == [
+        *("unowned", "a NODE a", "b moves to a", "b STABLE")
+    ]
+
+
 def test_nothing_is_repaired_while_an_unreachable_node_may_hold_keys() -> None:
     source, target = view(A, 1, migrating={0: B}), view(B, 0, importing={0: A})
     source.lines[B], target.lines[A] = target.myself, source.myself
