@@ -47,7 +47,7 @@ class Actions:
     def serve_forever(self) -> NoReturn:
         """Carry out the actions that other threads ask for."""
         while True:
-            self._operator.wait(POLL_S)
+            self._group.sleep(POLL_S)
             while not self._queue.empty():
                 function, result = self._queue.get()
                 try:
