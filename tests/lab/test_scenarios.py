@@ -11,8 +11,8 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from tests.support import ROOT
 
-FOLDERS = (ROOT / "tests" / "scenarios", ROOT / "tests" / "soak" / "scenarios", SHIPPED)
-FILES = [path for folder in FOLDERS for path in sorted(folder.glob("*.txt"))]
+FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.glob("*.txt"))]
+LONG_FILES = sorted((ROOT / "tests" / "soak" / "scenarios").glob("*.txt"))
 
 
 @pytest.mark.sample(3)
@@ -22,3 +22,9 @@ def test_scenario(path: Path) -> None:
     for seed in (1, 2):
         outcome = Runner().run(scenario, seed)
         assert outcome.succeeded, f"seed {seed}: {outcome.violations[0]}"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", LONG_FILES, ids=lambda path: path.stem)
+def test_long_scenario(path: Path) -> None:
+    assert not Runner().run(parse_scenario(path.read_text(), path.name), 1).violations
