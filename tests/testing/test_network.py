@@ -115,14 +115,6 @@ def test_settle_gives_up_after_two_simulated_minutes(cluster: Cluster) -> None:
     assert cluster.time.now() - start == timedelta(minutes=2)
 
 
-def test_sentinels_resolve_only_local_names(group: SentinelGroup) -> None:
-    sentinel = group.sentinels[0].client()
-    sentinel.execute_command("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
-    assert sentinel.sentinel_monitor("local", "localhost", 1, 1)
-    with pytest.raises(redis.ResponseError, match="Invalid IP address or hostname"):
-        sentinel.sentinel_monitor("remote", "elsewhere", 1, 1)
-
-
 def test_names_roles_and_addresses(group: SentinelGroup) -> None:
     assert [(node.name, node.role) for node in group.nodes] == [
         ("node1", "primary"),

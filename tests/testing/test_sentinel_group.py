@@ -229,3 +229,12 @@ def test_an_async_client_follows_a_failover(tls: bool) -> None:
             return await client.get("key")
 
     assert asyncio.run(main()) == b"value"
+
+
+def test_sentinels_resolve_only_local_names() -> None:
+    with SentinelGroup(replicas=0, sentinels=1) as group:
+        sentinel = group.sentinels[0].client()
+        sentinel.execute_command("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
+        assert sentinel.sentinel_monitor("local", "localhost", 1, 1)
+        with pytest.raises(redis.ResponseError, match="Invalid IP address or hostname"):
+            sentinel.sentinel_monitor("remote", "elsewhere", 1, 1)
