@@ -12,6 +12,7 @@ from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.module_data import module_name
 from pyredis.tools.cli import main
 from pyredis.tools.console import Progress, format_size, format_table, printable
+from pyredis.tools.files.rdb_survey import ENCODINGS, first_release
 from tests.support import RealRedis
 from tests.support.samples import VALUES
 
@@ -102,6 +103,12 @@ def test_damage_is_reported_as_by_redis(
         ["redis-check-rdb", tmp_path / "dump.rdb"], capture_output=True, check=False
     )
     assert reference.returncode == 1
+
+
+def test_every_type_number_and_version_has_a_name() -> None:
+    assert list(ENCODINGS) == [number for number in range(29) if number != 8]  # 8 was never used
+    known = [version for version in range(200) if first_release(version) != "?"]
+    assert known == [*range(1, 16), 80, 81, 82]
 
 
 def test_missing_file_is_reported(capsys: pytest.CaptureFixture[str]) -> None:

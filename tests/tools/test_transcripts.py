@@ -121,7 +121,7 @@ def test_why(shell: Shell) -> None:
 
 @pytest.fixture
 def backup_names(shell: Shell) -> dict[str, Any]:
-    """The names that the transcripts of ``pyredis backup`` use."""
+    """The names in the transcripts of ``pyredis backup``."""
 
     def edit(backup: str, **changes: Any) -> None:
         listing = json.loads(shell.read(f"{backup}/backup.json"))
