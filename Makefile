@@ -86,8 +86,9 @@ test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves o
 	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) $(ARGS)
 
-rewrite: $(VENV)/.dev  ## record the lab's output in tests/lab/transcripts; review it with git diff
+rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/lab/test_transcripts.py
+	$(BIN)/python -m tests.test_reports
 
 style: $(VENV)/.dev  ## check style, types and import contracts
 	$(BIN)/ruff check $(SOURCES) setup.py

@@ -190,7 +190,7 @@ def played(text: str) -> str:
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
 def test_servers_report_what_the_story_shows(path: Path) -> None:
     text = path.read_text()
-    assert played(text).splitlines() == text.splitlines()
+    assert played(text).splitlines() == text.splitlines(), "if this is intended, run make rewrite"
 
 
 if __name__ == "__main__":

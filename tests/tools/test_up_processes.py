@@ -320,6 +320,20 @@ def test_actions_affect_replication(capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("background")
+def test_a_node_that_shutdown_cannot_reach_still_saves(capsys: pytest.CaptureFixture[str]) -> None:
+    for command, expected in [
+        (f"up -d --port {new_port()}", "..."),
+        ("up node-1: CONFIG SET shutdown-on-sigterm save", "OK"),
+        ("up node-1: SET k 1", "OK"),
+        (f"up node-1: CONFIG SET port {new_port()}", "OK"),
+        ("up restart node-1", "node-1 is running"),
+        ("up node-1: GET k", "1"),
+    ]:
+        prints(capsys, command, expected)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("background")
 def test_failure_to_start_in_the_background_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -316,8 +316,8 @@ def present_faults(deployment: Deployment) -> Iterator[Finding]:
             "wrong-address",
             f"{address} belongs to the deployment, but was not examined. {error.rstrip('.')}.",
             "It is down, or clients are sent to an address that they cannot use.",
-            "Start it, or correct the address that it announces. If it has another password, pass "
-            "that with --sentinel-pass.",
+            "Start it, or correct the address that it announces. If it is a Sentinel with another "
+            "password, pass that to pyredis doctor with --sentinel-pass.",
         )
     if views := deployment.views:
         yield from _ownership(views)

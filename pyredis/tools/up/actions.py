@@ -138,8 +138,7 @@ class Actions:
         operator.apply(verb, name)
         while operator.procedures:
             operator.wait(POLL_S)
-        if operator.wait_for(lambda: name if process.is_up and process.is_stopping else "", STOP_S):
-            operator.apply("kill", name)
+        self._await_exit(process)
         if self._failures:
             raise ToolError(self._failures[0])
         if verb == "switch":
@@ -149,6 +148,18 @@ class Actions:
             operator.wait(0)  # a restart continues there
             self._await(process.is_ready, START_S, f"{name} is ready")
         return _DONE.get(verb, "running")
+
+    def _await_exit(self, process: Member) -> None:
+        """Wait until a node that was sent SHUTDOWN has exited. Raises ToolError if it is killed."""
+
+        def obstacle() -> str:
+            return process.name if process.is_up and process.is_stopping else ""
+
+        if self._operator.wait_for(obstacle, STOP_S):
+            process.terminate()  # SHUTDOWN may not have arrived, as after a change of the port
+            if self._operator.wait_for(obstacle, STOP_S):
+                self._operator.apply("kill", process.name)
+                raise ToolError(f"{process.name} did not shut down, and was killed without saving.")
 
     def _is_promoted(self, process: Member) -> bool:
         """Return whether the display and the next action take a node for a primary."""
