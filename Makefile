@@ -87,8 +87,7 @@ test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves o
 	$(BIN)/python $(PYTEST) $(ARGS)
 
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
-	REWRITE=1 $(BIN)/python $(PYTEST) tests/lab/test_transcripts.py
-	$(BIN)/python -m tests.test_reports
+	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py
 
 style: $(VENV)/.dev  ## check style, types and import contracts
 	$(BIN)/ruff check $(SOURCES) setup.py

@@ -12,7 +12,7 @@ The indented lines are the rest of the output: long replies, late replies, and l
 times. Of a reply that consists of fields, only the changes since the last such reply are shown, and
 ``-name`` is a field that has gone. IDs are numbered as they appear.
 
-After an intended change, ``python -m tests.test_reports`` rewrites the output in the files. Check
+After an intended change, ``make rewrite`` rewrites the output in the files. Check
 every line of the difference: it is what operators and their tools will see.
 """
 
@@ -39,6 +39,7 @@ from pyredis.protocol.quoting import split_args
 from pyredis.sentinel.server.metrics import SentinelMetrics
 from pyredis.server.metrics.endpoint import exposition
 from pyredis.server.metrics.info import node_samples
+from tests.support.transcripts import compare
 
 STORIES = sorted(Path(__file__).with_name("reports").glob("*.txt"))
 COMMON = "network delay 1ms..1ms\nend 24h\n"
@@ -189,10 +190,4 @@ def played(text: str) -> str:
 
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
 def test_servers_report_what_the_story_shows(path: Path) -> None:
-    text = path.read_text()
-    assert played(text).splitlines() == text.splitlines(), "if this is intended, run make rewrite"
-
-
-if __name__ == "__main__":
-    for story_path in STORIES:
-        story_path.write_text(played(story_path.read_text()))
+    compare(path, played(path.read_text("utf-8")))

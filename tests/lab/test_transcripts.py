@@ -25,10 +25,8 @@ input for the last command, and one with ``|`` is output. All other lines are co
 
 from __future__ import annotations
 
-import difflib
 import io
 import json
-import os
 import re
 import shlex
 from collections import defaultdict
@@ -64,6 +62,7 @@ from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.course import with_course
 from tests.lab.exercises.answers import ANSWERS
 from tests.support import ROOT
+from tests.support.transcripts import compare
 
 TRANSCRIPTS = sorted(Path(__file__).with_name("transcripts").glob("*.txt"))
 Reader = Callable[[str], None]
@@ -300,10 +299,5 @@ def test_transcript(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.chdir(tmp_path)
     for name in ("FORCE_COLOR", "TTY_COMPATIBLE"):
         monkeypatch.delenv(name, raising=False)
-    recorded = path.read_text("utf-8").splitlines()
-    printed = list(play(recorded))
-    if os.environ.get("REWRITE"):
-        path.write_bytes("\n".join([*printed, ""]).encode())
-    elif printed != recorded:
-        diff = "\n".join(difflib.unified_diff(recorded, printed, path.name, "now", lineterm=""))
-        pytest.fail(f"{diff}\nIf this change is intended, run 'make rewrite'.", pytrace=False)
+    printed = play(path.read_text("utf-8").splitlines())
+    compare(path, "\n".join([*printed, ""]))

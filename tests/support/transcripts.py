@@ -11,6 +11,7 @@
 
 from __future__ import annotations
 
+import difflib
 import os
 import re
 import signal
@@ -27,6 +28,16 @@ from pyredis.local import free_cluster_port
 PATIENCE_S = 40
 _NUMBER = re.compile(r"[0-9a-f]{8,}|\d+(?:\.\d+)?")
 _PORT = re.compile(r"\b(70\d\d|9121)\b")
+
+
+def compare(path: Path, actual: str) -> None:
+    """Assert that a file has this text; or, under ``make rewrite``, write it there."""
+    if os.environ.get("REWRITE"):
+        path.write_text(actual, "utf-8")
+    expected = path.read_text("utf-8")
+    names = str(path), "this run"
+    difference = difflib.unified_diff(expected.splitlines(True), actual.splitlines(True), *names)
+    assert actual == expected, "".join(difference) + "\nIf this is intended, run: make rewrite"
 
 
 def code_blocks(text: str) -> Iterator[tuple[str, str]]:

@@ -11,8 +11,8 @@ All other lines are the result:
 
     | standard output     ! standard error     ? exit status, unless 0     > a traced event
 
-Time starts at ``START_S``, and passes only when a tool sleeps. If the result differs, the failure
-names a file with the new transcript. Read the difference, and copy that file if it is right.
+Time starts at ``START_S``, and passes only when a tool sleeps. After an intended change,
+``make rewrite`` records the new results.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ import pytest
 from pyredis.base.system import files, signals
 from pyredis.protocol.client import blocking
 from pyredis.tools import cli
+from tests.support.transcripts import compare
 from tests.tools.peers import Peers
 
 TRANSCRIPTS = Path(__file__).parent / "transcripts"
@@ -77,7 +78,6 @@ class Shell:
         self.clock = Time()
         self.patch = monkeypatch.setattr
         self.peers = Peers(self.event, blocking._connect)
-        self._folder = folder
         self._traced: tuple[str, ...] = ()
         self._hidden: tuple[str, ...] = ()
         self._result: list[list[Any]] = []  # the mark of a stream, and consecutive bytes on it
@@ -102,8 +102,7 @@ class Shell:
         for line in expected.splitlines():
             if not line.startswith(("|", "!", "?", ">")):
                 actual += f"{line}\n{self._run(line, names)}"
-        (path := self._folder / f"{name}.txt").write_text(actual, "utf-8")
-        assert actual == expected, f"the new transcript is {path}"
+        compare(TRANSCRIPTS / f"{name}.txt", actual)
 
     # For transcripts
 
