@@ -21,6 +21,31 @@ from tests.support import ROOT
 PACKAGES = [ROOT / name for name in ("pyredis", "sentinel", "cluster")]
 FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 
+# Lines of Python. A commit that raises a number says why. Save lines by removing concepts, never
+# comments or blank lines.
+BUDGETS = {
+    "base": 2_100,
+    "protocol": 4_200,
+    "config": 2_000,
+    "data": 10_500,
+    "engine": 7_000,
+    "persistence": 5_000,
+    "scripting": 2_000,
+    "replication": 3_900,
+    "node": 1_600,
+    "commands": 23_000,
+    "server": 5_000,
+    "sentinel": 8_000,
+    "cluster": 8_100,
+    "local": 1_100,
+    "lab": 24_800,
+    "testing": 5_300,
+    "caching": 1_400,
+    "tools": 8_400,
+}
+TOTAL_BUDGET = 127_000
+MAX_UNUSED_BUDGET = 200
+
 MAX_FUNCTION_LINES = 80
 LONG_FUNCTIONS = {
     "pyredis/engine/hotpath.py": {"serve"},  # each further call would slow every request down
@@ -123,6 +148,20 @@ def long_functions(tree: ast.AST) -> set[str]:
 def test_long_functions_are_found() -> None:
     text = "def fits():\n" + " pass\n" * 79 + "def too_long():\n" + " pass\n" * 80
     assert long_functions(ast.parse(text)) == {"too_long"}
+
+
+@pytest.mark.parametrize("package", [each for layer in layers.layers() for each in layer])
+def test_package_keeps_its_budget(package: str) -> None:
+    paths = layers.folder_of(package).rglob("*.py")
+    lines, budget = sum(path.read_text("utf-8").count("\n") for path in paths), BUDGETS[package]
+    advice = f"{package} has {lines} lines: {{}} its number in BUDGETS, in tests/test_tidy.py"
+    assert lines <= budget, advice.format("remove something, or raise")
+    assert lines >= budget - MAX_UNUSED_BUDGET, advice.format("lower")
+
+
+def test_the_packages_together_keep_the_budget() -> None:
+    assert len(BUDGETS) <= 18
+    assert sum(BUDGETS.values()) <= TOTAL_BUDGET, "see the non-goals in ARCHITECTURE.md"
 
 
 def test_the_picture_of_the_packages_is_current() -> None:
