@@ -207,7 +207,7 @@ def test_server_restarts_after_a_failure_followed_by_a_crash(by_power_cut: bool)
             if by_power_cut:
                 disk.power_cut(random.Random(fails_in * 100 + cut_in))
             disk.fails_in = -1
-            found = again(server, table=table, aof_load_corrupt_tail_max_size="1mb")
+            found = again(server, table=table, aof_load_corrupt_tail_max_size=1 << 20)
             assert found("LRANGE", "a", 0, -1)[: len(answered)] == answered
 
 

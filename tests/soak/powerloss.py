@@ -63,7 +63,7 @@ class Run:
             "appendfsync": self.policy,
             "aof_use_rdb_preamble": self.rng.choice(("yes", "yes", "no")),
             "aof_timestamp_enabled": self.rng.choice(("yes", "no")),
-            "aof_load_corrupt_tail_max_size": "1gb",
+            "aof_load_corrupt_tail_max_size": 1 << 30,
             "auto_aof_rewrite_min_size": self.rng.choice((200, "64mb")),
             "no_appendfsync_on_rewrite": "no",
             "hz": 10,

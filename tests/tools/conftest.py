@@ -8,9 +8,7 @@ from pathlib import Path
 
 import pytest
 
-pytest.register_assert_rewrite("tests.tools.shell")
-
-from tests.tools.shell import Shell  # noqa: E402
+from tests.tools.shell import Shell
 
 
 @pytest.fixture
