@@ -37,16 +37,24 @@ echo "pyredis needs Python 3.11 or newer; $(PYTHON) is $$found." \
 exit 1
 endef
 
-$(VENV)/.run: pyproject.toml
+$(VENV)/.created: pyproject.toml
 	@python=$$($(FIND_PYTHON)) || exit 1; \
 	echo "Setting up $(VENV) with $$python. This happens once and takes ten seconds or more."; \
 	$$python -m venv --clear $(VENV)
+	@touch $@
+
+$(VENV)/.run: $(VENV)/.created
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[client]'
 	@touch $@
 
-$(VENV)/.dev: $(VENV)/.run
+# Tests import a small part of these packages, so it is not worth compiling all of them.
+$(VENV)/.dev: $(VENV)/.created
 	@echo "Installing what tests need. This happens once and takes half a minute or more."
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev]'
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -e '.[dev]'
+	@touch $(VENV)/.run $@
+
+$(VENV)/.style: $(VENV)/.dev
+	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[style]'
 	@touch $@
 
 $(VENV)/.frameworks: $(VENV)/.dev
@@ -89,7 +97,7 @@ test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves o
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py
 
-style: $(VENV)/.dev  ## check style, types and import contracts
+style: $(VENV)/.style  ## check style, types and import contracts
 	$(BIN)/ruff check $(SOURCES) setup.py
 	$(BIN)/ruff format --check $(SOURCES) setup.py
 	$(BIN)/mypy

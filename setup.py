@@ -90,7 +90,7 @@ else:
     extras = tomllib.loads(Path("pyproject.toml").read_text())["project"]["optional-dependencies"]
     setup(
         packages=PACKAGES,
-        setup_requires=[each for each in extras["dev"] if each.startswith("mypy==")],
+        setup_requires=[each for each in extras["style"] if each.startswith("mypy==")],
         distclass=CompiledDistribution,
         cmdclass={"build": CompilingBuild},
     )

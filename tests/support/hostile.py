@@ -35,7 +35,7 @@ INPUT_MAX_BYTES: Final = 64 * 1024
 
 _ALSO: Final = ("SORT", "SORT_RO", "KEYS")
 _EXTENDED: Final = ("BITOP", "XREADGROUP", "RESTORE", "GEOSEARCH", "GEOSEARCHSTORE")
-"""Old commands with new input that their history does not mention: payloads, and BYPOLYGON."""
+"""Old commands with new input that their history does not mention, such as BYPOLYGON."""
 _PROGRAMS: Final = "EVAL EVAL_RO EVALSHA EVALSHA_RO SCRIPT FUNCTION FCALL FCALL_RO".split()
 """Programs may take as long as they like."""
 _SCRIPT: Final = b"return 1"
