@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from pyredis.base.quorum import majority
@@ -294,9 +295,11 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
     """Handle SENTINEL CONFIG SET: apply all name-value pairs, or none if one is invalid."""
     reject_control_characters("CONFIG SET", words)
     new: dict[str, object] = {}
-    for name, text in zip(words[::2], words[1::2], strict=True):
+    for name, text in zip_longest(words[::2], words[1::2]):
         if name.lower() not in SETTINGS:
             raise Error(f"ERR Invalid argument '{name}' to SENTINEL CONFIG SET")
+        if text is None:
+            raise Error(f"ERR Missing argument '{name}' value")
         attribute, parse = SETTINGS[name.lower()]
         value = parse(text)
         if value is None:

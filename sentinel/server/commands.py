@@ -410,7 +410,7 @@ def flushconfig(ctx: SentinelContext) -> Reply:
 
 @command(
     "SENTINEL CONFIG",
-    arity=-3,
+    arity=-4,
     flags="admin",
     since="6.2.0",
     complexity="O(1)",
@@ -421,10 +421,13 @@ def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
     """Returns or changes Sentinel's global settings."""
     service, machine, now_ms = _unpack(ctx)
     arguments = list(map(decode, words))
-    if action.upper() == b"GET" and arguments:
+    if action.upper() == b"GET":
         return admin.get_settings(machine, arguments)
-    if action.upper() != b"SET" or not arguments or len(arguments) % 2:
-        raise Error("ERR Only SENTINEL CONFIG GET <option> / SET <option> <value> are supported.")
+    if action.upper() != b"SET" or len(arguments) < 2:
+        raise Error(
+            "ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / "
+            "SET <param> <value> [<param> <value> ...] are supported."
+        )
     admin.set_settings(machine, now_ms, arguments)
     ctx.config.set([("loglevel", machine.settings.loglevel)])
     return _saved(service)

@@ -52,9 +52,9 @@ def loading(client: WireClient) -> dict[str, str]:
     return {name: value for name, value in lines.items() if "load" in name}
 
 
-def both(folder: Path) -> Iterator[tuple[RealRedis | Node, WireClient]]:
+def both(folder: Path, program: str = "") -> Iterator[tuple[RealRedis | Node, WireClient]]:
     """Yield redis-server and pyredis in turn, each while it is loading its data."""
-    with real(folder, *SLOWLY) as theirs:
+    with real(folder, *SLOWLY, program=program) as theirs:
         yield theirs, theirs.client()
     with running(folder, *SLOWLY, wait=False) as ours:
         ours.wait_for("Server initialized")
@@ -74,10 +74,9 @@ def replies(client: WireClient) -> dict[str, Any]:
     return {f"{at} {text}": client(*text.split(" ")) for at, text in enumerate(COMMANDS)}
 
 
-@pytest.mark.needs("redis-server")
-def test_replies_while_loading_match_redis(folder: Path) -> None:
+def test_replies_while_loading_match_redis(folder: Path, reference_server: str) -> None:
     results = []
-    for _, client in both(folder):
+    for _, client in both(folder, reference_server):
         loading(client)
         results.append(replies(client))
     assert results[0]["0 PING"] == LOADING

@@ -76,9 +76,12 @@ def new_process(
 
 
 @contextlib.contextmanager
-def redis_sentinel(path: Path, port: int) -> Iterator[WireClient]:
-    """Yield a client of a Redis Sentinel that runs with exactly this file."""
-    command = [*local.REDIS_SENTINEL, str(path)]
+def redis_sentinel(path: Path, port: int, server: str = "") -> Iterator[WireClient]:
+    """Yield a client of a Redis Sentinel that runs with exactly this file.
+
+    ``server`` is the path of a redis-server to use in place of the system's Sentinel.
+    """
+    command = [server, str(path), "--sentinel"] if server else [*local.REDIS_SENTINEL, str(path)]
     with local.Process(command, Target(HOST, port), cwd=path.parent), WireClient(port) as client:
         yield client
 

@@ -77,12 +77,12 @@ def client() -> EngineClient:
 
 
 @pytest.fixture
-def both(tmp_path: Path) -> Iterator[Twin]:
+def both(tmp_path: Path, reference_server: str) -> Iterator[Twin]:
     """Send each command to both redis-sentinel and pyredis."""
     port = free_port()
     path = tmp_path / "sentinel.conf"
     path.write_text(f"port {port}\nsentinel myid {ID}\nsentinel monitor {NAME} 127.0.0.1 1 2\n")
-    with redis_sentinel(path, port) as real:
+    with redis_sentinel(path, port, reference_server) as real:
         yield Twin(real, new_sentinel()[0])
 
 
@@ -99,6 +99,7 @@ REQUESTS = """
     SENTINEL FAILOVER x | SENTINEL FAILOVER mymaster
     SENTINEL CONFIG | SENTINEL CONFIG GET | SENTINEL CONFIG GET *-* | SENTINEL CONFIG GET announce-*
     SENTINEL CONFIG SET x | SENTINEL CONFIG SET x y | SENTINEL CONFIG FOO x
+    SENTINEL CONFIG SET announce-port 1 announce-ip | SENTINEL CONFIG SET a 1 b
     SENTINEL CONFIG SET announce-port x | SENTINEL CONFIG SET announce-port 70000
     SENTINEL CONFIG SET announce-port 5 | SENTINEL CONFIG SET resolve-hostnames maybe
     SENTINEL CONFIG SET announce-ip 1.2.3.4 | SENTINEL CONFIG SET sentinel-pass p
@@ -184,7 +185,7 @@ def test_info_has_the_sections_of_a_sentinel(both: Twin) -> None:
     for modes in ("crash-after-election", "crash-after-promotion x", "x", "help"):
         both("SENTINEL", "SIMULATE-FAILURE", *modes.split())
         real, ours = [side("INFO", "sentinel").split(b"\r\n") for side in (both.real, both.ours)]
-        assert [line for line in ours if not line.startswith(b"sentinel_total_tilt")] == real
+        assert ours == real
 
 
 @pytest.mark.needs("redis-sentinel")

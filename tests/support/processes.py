@@ -29,8 +29,10 @@ def running(
 
 
 @contextlib.contextmanager
-def real(folder: Path, *options: str, within: Sequence[str] = ()) -> Iterator[RealRedis]:
-    server = RealRedis("--dir", str(folder), *options, within=within)
+def real(
+    folder: Path, *options: str, program: str = "", within: Sequence[str] = ()
+) -> Iterator[RealRedis]:
+    server = RealRedis("--dir", str(folder), *options, program=program, within=within)
     try:
         yield server
     finally:
