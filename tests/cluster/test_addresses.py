@@ -8,6 +8,7 @@ from pyredis.lab.world.network import SimNetwork
 from tests.cluster.test_lab import run
 
 
+@pytest.mark.slow
 def test_a_replica_does_not_sync_from_another_node_at_its_primarys_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -59,7 +59,7 @@ def chaos(seed: int, faults: int = 15) -> World:
     return world
 
 
-@pytest.mark.sample(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_views_converge_after_random_faults(seed: int) -> None:
     world = chaos(seed)

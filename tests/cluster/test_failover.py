@@ -118,6 +118,7 @@ def test_the_replica_with_the_largest_offset_wins() -> None:
     assert best.is_primary
 
 
+@pytest.mark.slow
 def test_a_shard_survives_until_its_last_replica() -> None:
     world = formed(replicas=4, cluster_allow_replica_migration=False)
     for _ in range(4):

@@ -212,6 +212,7 @@ def test_writes_move_with_their_slot() -> None:
     run(text)
 
 
+@pytest.mark.slow
 def test_a_takeover_gives_each_side_of_a_partition_a_majority() -> None:
     text = """
         config *: cluster-require-full-coverage no

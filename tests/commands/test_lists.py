@@ -118,6 +118,7 @@ class ListModel(RuleBasedStateMachine):
         assert len(self.list) == len(self.twin)
 
 
+@pytest.mark.slow
 def test_the_type_behaves_like_a_plain_list(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "LONG", 50)
     monkeypatch.setattr(module, "RECOUNT", 25)

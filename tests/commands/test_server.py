@@ -69,6 +69,7 @@ def test_shutdown_fails_if_the_save_fails(client: EngineClient) -> None:
     assert client.engine.exit_status is None
 
 
+@pytest.mark.slow
 def test_shutdown_ends_a_real_process() -> None:
     node = Node()
     try:

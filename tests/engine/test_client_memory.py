@@ -126,6 +126,7 @@ def names(word: str = "") -> list[str]:
     return [part for number in range(4000) for part in (word, f"{number:05}") if part]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "requests",
     [

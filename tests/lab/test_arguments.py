@@ -66,6 +66,7 @@ def test_values(name: str, valid: str, value: object, invalid: list[str]) -> Non
             getattr(arguments, name)(text)
 
 
+@pytest.mark.slow
 def test_serve_runs_simulations_in_a_child_until_it_is_interrupted(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -215,6 +215,7 @@ def test_no_server_outlives_a_lab_that_ends_during_a_restart(number: int, tmp_pa
     assert not list(tmp_path.glob("pyredis-lab-*"))
 
 
+@pytest.mark.slow
 def test_failures_are_printed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "s.txt"
     path.write_text("nodes a\nexpect at 100ms a: GET k == v\nend 5s\n")

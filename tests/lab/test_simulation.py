@@ -51,6 +51,7 @@ def here() -> str:
     return str([Simulation(random_scenario(n), n).run().trace_hash for n in (3, 4, 5)])
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_run() -> None:
     assert here() == here()
     assert len(set(here().split(","))) == 3

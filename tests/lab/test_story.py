@@ -73,7 +73,7 @@ def phases(story: Story) -> dict[str, int]:
     return {each["name"]: each["until"] - each["from"] for each in found}
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("path", sorted(SHIPPED.glob("*.txt")), ids=lambda path: path.stem)
 def test_recording_changes_no_trace(path: Path) -> None:
     scenario = parse_scenario(path.read_text())

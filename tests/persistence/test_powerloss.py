@@ -11,7 +11,7 @@ from tests.soak import powerloss
 CHUNK = 50
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, 4 * CHUNK, CHUNK))
 def test_durable_writes_survive_power_losses(first: int) -> None:
     starts, _ = powerloss.run(range(first, first + CHUNK))

@@ -32,6 +32,7 @@ def begin_slow_save(client: WireClient) -> None:
 # Restarts
 
 
+@pytest.mark.slow
 def test_data_survive_a_restart(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         client = node.client()
@@ -188,6 +189,7 @@ def _is_gone(process_id: int) -> bool:
         return True
 
 
+@pytest.mark.slow
 def test_full_disk_keeps_the_previous_file(tmp_path: Path) -> None:
     """A file size limit simulates the full disk."""
     with running(tmp_path, "--save", "1000 1000000", "--rdbcompression", "no") as node:

@@ -88,6 +88,7 @@ def _cut(data: bytes, rng: random.Random) -> list[bytes]:
     return [data[a:b] for a, b in zip([0, *cuts], [*cuts, len(data)], strict=True)]
 
 
+@pytest.mark.slow
 @given(requests, st.randoms(use_true_random=False))
 @settings(max_examples=50)
 def test_replies_do_not_depend_on_fragmentation(

@@ -231,6 +231,7 @@ def test_a_leader_that_crashes_is_replaced(when: str) -> None:
     assert world.run(3000, world.has_converged)
 
 
+@pytest.mark.slow
 def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     """If the two remaining Sentinels both stand for election at once, a new election
     follows soon.
@@ -246,6 +247,7 @@ def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.M
     assert splits > 2, "too few split votes to test the retry"
 
 
+@pytest.mark.slow
 def test_one_failure_causes_one_failover() -> None:
     """SDOWN reports about the old primary do not count against the new one."""
     for seed in range(5):

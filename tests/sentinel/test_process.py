@@ -79,6 +79,7 @@ def test_the_path_of_a_script_is_relative_to_dir(option: str, tmp_path: Path) ->
         load_config([str(path)], SentinelProcess)
 
 
+@pytest.mark.slow
 def test_startup_requires_a_writable_configuration_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -117,6 +118,7 @@ def sentinel(tmp_path: Path) -> Iterator[Process]:
     process.close()
 
 
+@pytest.mark.slow
 def test_startup_and_shutdown(sentinel: Process) -> None:
     sentinel.command = [*OURS_COMMANDS["--sentinel"], str(sentinel.config_path), "--sentinel"]
     sentinel.start()

@@ -187,6 +187,7 @@ end 12s
     play(steps, sentinels="s")
 
 
+@pytest.mark.slow
 def test_the_time_that_a_primary_loads_is_not_held_against_its_replicas() -> None:
     steps = """
 config sentinels: sentinel master-reboot-down-after-period m 5000

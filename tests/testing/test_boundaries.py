@@ -299,6 +299,7 @@ def test_memory_stream_behaves_like_the_streams_of_asyncio(server: Server) -> No
     asyncio.run(main())
 
 
+@pytest.mark.slow
 def test_replica_follows_over_tcp_and_notices_the_end_of_its_primary() -> None:
     def until_link_is(status: str) -> None:
         def has_status() -> bool:

@@ -159,6 +159,7 @@ def test_a_single_node_is_a_cluster() -> None:
         assert cluster.client().set("key", "value")
 
 
+@pytest.mark.slow
 def test_an_async_client_follows_a_failover() -> None:
     async def main() -> bytes:
         async with Cluster(password="secret") as cluster:

@@ -60,6 +60,7 @@ def server() -> Iterator[Server]:
         yield server
 
 
+@pytest.mark.slow
 def test_each_test_gets_fresh_state_with_the_options_of_its_markers(
     run_pytest_here: RunPytest,
 ) -> None:
@@ -71,6 +72,7 @@ def test_installing_the_package_registers_the_plugin() -> None:
     assert entry_points(group="pytest11")["pyredis"].load().__name__ == "pyredis.testing.plugin"
 
 
+@pytest.mark.slow
 def test_fixtures_cause_no_warning(run_pytest: RunPytest) -> None:
     assert " 9 passed in " in run_pytest(ISOLATED).stdout
 
@@ -119,6 +121,7 @@ def test_failures_show_the_last_commands_and_bad_options_one_sentence(
     assert "UsageError" not in output
 
 
+@pytest.mark.slow
 def test_url_of_a_server_with_keys_is_refused_unless_flush_is_given(
     run_pytest_here: RunPytest, server: Server
 ) -> None:

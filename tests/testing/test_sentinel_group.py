@@ -107,6 +107,7 @@ def test_min_replicas_to_write_stops_a_primary_that_is_cut_off() -> None:
             client.set("key", 2)
 
 
+@pytest.mark.slow
 def test_a_minority_of_sentinels_cannot_fail_over() -> None:
     with SentinelGroup(quorum=1, down_after_milliseconds=1000) as group:
         for node in (*group.sentinels[1:], group.primary):

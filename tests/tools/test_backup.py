@@ -480,6 +480,7 @@ def test_last_aof_file_is_copied_up_to_its_last_valid_command(real: RealRedis, s
     assert done.returncode == 0
 
 
+@pytest.mark.slow
 def test_backup_works_over_tls(
     store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

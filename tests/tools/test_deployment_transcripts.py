@@ -120,6 +120,7 @@ def test_up(shell: Shell) -> None:
     shell.play("up", **modules, show=show, request=request, os=os, Path=Path)
 
 
+@pytest.mark.slow
 def test_up_with_processes(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     def print_status(home: Path) -> None:
         first, *_, last = control.request(home, "status", 100, False).strip().splitlines()

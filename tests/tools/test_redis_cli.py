@@ -118,6 +118,7 @@ def test_last_argument_can_come_from_stdin(shared_node: Node) -> None:
     assert shared_node.client()("GET", "bytes") == value
 
 
+@pytest.mark.slow
 def test_node_can_be_addressed_in_several_ways(shared_node: Node, tmp_path: Path) -> None:
     uri = f"redis://127.0.0.1:{shared_node.port}/7"
     assert run(OURS, "-u", uri, "CLIENT", "INFO")[1].count(b" db=7 ") == 1

@@ -218,6 +218,7 @@ def test_unexpected_death_of_a_node_is_reported(start: Start) -> None:
     assert group.process.poll() is None
 
 
+@pytest.mark.slow
 def test_no_process_survives_when_up_is_killed(start: Start) -> None:
     group = start()
     assert group.end(signal.SIGKILL) == -signal.SIGKILL

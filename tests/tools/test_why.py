@@ -16,6 +16,7 @@ from tests.cluster.groups import knows, my_id, nodes, place
 from tests.sentinel.groups import OURS, SENTINELS, new_process, until
 
 
+@pytest.mark.slow
 def test_why_queries_all_cluster_nodes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with nodes(tmp_path, [OURS, OURS]) as (one, other):
         one("CLUSTER", "MEET", HOST, other.port)

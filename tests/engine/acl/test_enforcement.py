@@ -376,6 +376,7 @@ def test_aclfile_and_user_directives_are_mutually_exclusive() -> None:
         node.guard.start(MemoryFiles(b""))
 
 
+@pytest.mark.slow
 def test_server_process_enforces_its_acl_file() -> None:
     with tempfile.TemporaryDirectory() as folder:
         path = os.path.join(folder, "redis.conf")

@@ -328,7 +328,7 @@ print((node.memory.used_bytes() - counted) / (private() - before))
 """
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["strings", "hashes", "zsets", "streams", "sets", "lists"])
 def test_accounted_memory_tracks_process_growth(kind: str) -> None:
     done = subprocess.run(

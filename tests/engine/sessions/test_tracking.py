@@ -461,6 +461,7 @@ def test_tracking_options_match_redis(peer: NewPeer, protocol: int, lines: str) 
         one.received()
 
 
+@pytest.mark.slow
 def test_many_prefixes_are_checked_quickly(client: EngineClient) -> None:
     """CLIENT TRACKING checks many prefixes for overlaps without comparing every pair."""
     names = [b"%05d" % number for number in range(20_000)]

@@ -299,6 +299,7 @@ def test_the_unix_socket_gets_its_group(tmp_path: Path) -> None:
         listen_unix(str(tmp_path / "s"), 0, 1, "no such group")
 
 
+@pytest.mark.slow
 def test_unusable_unix_socket_path_stops_the_server(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     for name, reason in (
@@ -332,6 +333,7 @@ def test_server_binds_several_addresses_and_changes_its_port() -> None:
             WireClient(node.port)
 
 
+@pytest.mark.slow
 def test_port_in_use_stops_the_server() -> None:
     with running() as first:
         second = Node("--port", str(first.port), wait=False)

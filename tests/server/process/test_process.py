@@ -40,6 +40,7 @@ def run(*arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.slow
 def test_version_and_help_are_printed() -> None:
     version = run("--version")
     assert version.returncode == 0
@@ -49,11 +50,13 @@ def test_version_and_help_are_printed() -> None:
     assert "Usage: pyredis-server" in usage.stdout
 
 
+@pytest.mark.slow
 def test_only_the_first_argument_can_be_a_flag() -> None:
     assert run("-v", "and", "more").returncode == 0
     assert run("--port", "0", "--version").returncode == 1
 
 
+@pytest.mark.slow
 def test_startup_text_is_logged_once() -> None:
     """The startup message appears once: as a log line, or as a banner if the logo is enabled."""
     for logo, first in (("no", "Running mode=standalone, port="), ("yes", "Running in standalone")):
