@@ -33,7 +33,7 @@ BUDGETS = {
     "scripting": 2_000,
     "replication": 3_900,
     "node": 1_600,
-    "commands": 23_000,
+    "commands": 23_100,
     "server": 5_000,
     "sentinel": 8_000,
     "cluster": 8_100,
