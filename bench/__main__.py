@@ -9,14 +9,14 @@ from pathlib import Path
 
 from bench import report
 from bench.cpu import measure, replay, sweep
-from bench.sections import aof, datasets, eviction, idle, long_commands, startup, throughput
+from bench.sections import aof, datasets, eviction, idle, long_commands, pauses, startup, throughput
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
 from pyredis.base.compiling import build_name
 from pyredis.protocol.client.blocking import ResponseError
 
 SECTIONS = (
     *("programs", "cpu", "settings", "commands", "throughput", "memory", "datasets"),
-    *("aof", "eviction", "long", "idle", "startup"),
+    *("aof", "eviction", "long", "pauses", "idle", "startup"),
 )
 
 
@@ -70,10 +70,13 @@ def tables(
         yield eviction.table(targets, scale, core)
     if "long" in wanted:
         yield long_commands.table(targets, options.rounds, scale, core)
+    if "pauses" in wanted:
+        yield pauses.table(targets, 200_000 if options.quick else 1_000_000, core)
     if "idle" in wanted:
         yield idle.table(3.0 if options.quick else 10.0)
     if "startup" in wanted:
         yield startup.table(targets, 3 if options.quick else 7, core)
+        yield startup.cpu_table(targets[1], 3 if options.quick else 7, core)
 
 
 def main() -> int:

@@ -5,6 +5,7 @@
 The check compares COMMAND LIST, the option tokens in COMMAND DOCS, CONFIG GET *, and the classes of
 keyspace events. It fails if something is missing that is not listed here, and if something listed
 here is not missing. Some commands exist here only in cluster mode, so a cluster node's count.
+``tests/compat/test_behavior.py`` checks the lists of fields, DEBUG subcommands and Lua globals.
 """
 
 from __future__ import annotations
@@ -64,22 +65,27 @@ LISTED: Final = frozenset(name for names in REASONS.values() for name in names.s
 
 MISSING_FIELDS: Final = frozenset(
     """
-    omem-shared omem-unshared io-thread tot-net-in tot-net-out tot-cmds read-events
-    avg-pipeline-len-sum avg-pipeline-len-cnt
-
-    replica.fullsync.buffer clients.normal.shared clients.normal.unshared
-
-    active_clients used_memory_peak_time mem_replica_full_sync_buffer mem_clients_normal_shared
-    mem_clients_normal_unshared mem_cluster_slot_migration_output_buffer
-    mem_cluster_slot_migration_input_buffer mem_cluster_slot_migration_input_buffer_peak
-    rdb_saves_consecutive_failures expired_subkeys_active expired_keys_active
-    io_threaded_total_prefetch_batches io_threaded_total_prefetch_entries
-    eventloop_cycles_with_clients_processing total_client_processing_events avg_pipeline_length_sum
-    avg_pipeline_length_cnt avg_pipeline_length slowlog_commands_count slowlog_commands_time_ms_max
-    slowlog_commands_time_ms_sum Threads io_thread_0 Hotkeys Keysizes db0_distrib_strings_sizes
+    allocator_allocated_lua allocator_active_lua allocator_resident_lua allocator_frag_bytes_lua
+    slave0:io-thread=
     """.split()
 )
-"""The statistics that Redis 8 added to CLIENT LIST, MEMORY STATS and INFO, and pyredis lacks."""
+"""The fields of INFO that describe jemalloc's arena for Lua, and the I/O thread of a replica."""
+
+MISSING_DEBUG: Final = {
+    "They concern jemalloc or a data structure of the C implementation.": (
+        "LEAK MALLCTL MALLCTL-STR SDSLEN QUICKLIST CLIENT-EVICTION REPLY-COPY-AVOIDANCE"
+    ),
+    "CPython decides when a dict is resized.": "DICT-RESIZING",
+    "They serve native modules.": "ENABLE-KEYMETA-RUNTIME-REGISTRATION MARK-INTERNAL-CLIENT",
+    "There is no atomic slot migration.": "ASM-FAILPOINT ASM-TRIM-METHOD",
+    "It stops the process at the steps of a full sync over two connections.": "REPL-PAUSE",
+}
+"""For each reason, the subcommands of DEBUG."""
+
+MISSING_GLOBALS: Final = frozenset(
+    "__redis__err__handler __server__err__handler cmsgpack._COPYRIGHT cmsgpack._DESCRIPTION".split()
+)
+"""In Lua: the server's own error handler, and two texts that describe a C library."""
 
 NOT_IN_REDIS: Final = {
     "Redis 8.10": "cluster-bus-port-protected-mode",
@@ -93,8 +99,8 @@ NOT_IN_REDIS: Final = {
         log-timestamp-format primaryauth primaryuser tls-auto-reload-interval unixsocketgroup
     """,
     "pyredis": """
-        announced-version auto-failover-on-shutdown metrics-bind metrics-port rdb-version
-        startup-guard
+        announced-version aof-position-enabled auto-failover-on-shutdown cluster-secret ha-data-wait
+        ha-extensions metrics-bind metrics-port rdb-version startup-guard
     """,
 }
 """The directives that Redis 8.8 does not have, by where they come from."""
@@ -114,7 +120,7 @@ def missing(wire: Wire) -> set[str]:
 
     client("HELLO", "3")
     entries = command_table().all(with_families=True)
-    ours = {entry.name.lower(): set(_own_tokens(arguments(entry.spec))) for entry in entries}
+    ours = {entry.name.lower(): set(own_tokens(arguments(entry.spec))) for entry in entries}
     found = {name.decode().lower() for name in client("COMMAND", "LIST")} - ours.keys()
     found |= client("CONFIG", "GET", "*").keys() - BY_NAME.keys()
     for command, docs in client("COMMAND", "DOCS").items():
@@ -132,10 +138,11 @@ def missing(wire: Wire) -> set[str]:
     return found
 
 
-def _own_tokens(tree: Iterable[Argument]) -> Iterator[str]:
+def own_tokens(tree: Iterable[Argument]) -> Iterator[str]:
+    """Yield the token of each argument in one of our synopses, or "" if it has none."""
     for argument in tree:
         yield argument.token or ""
-        yield from _own_tokens(argument.children)
+        yield from own_tokens(argument.children)
 
 
 def _tokens(tree: Iterable[dict[str, Any]]) -> Iterator[str]:

@@ -19,7 +19,6 @@ _FORMULA: Final = re.compile(rb"O\((?:[^()]|\([^()]*\))*\)")
 _NOT_COMPARED: Final = {
     "bgsave": ("arguments", "history"),  # Valkey's CANCEL turns the argument into a choice
     "cluster|replicate": ("arguments", "arity"),  # and so does its NO ONE
-    "client|list": ("history",),  # see MISSING_FIELDS in omissions.py
     "xadd": ("history",),  # that of Redis omits IDMP, which its arguments date
 }
 

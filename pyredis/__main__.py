@@ -15,6 +15,7 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
 
 if TYPE_CHECKING:
@@ -32,16 +33,20 @@ def main(arguments: Sequence[str] | None = None) -> int:
         from pyredis.sentinel.__main__ import main as run_sentinel
 
         return run_sentinel(words)
-    from pyredis.server.data_node import DataServer
-    from pyredis.server.launch import launch
+    with importing(freeze=True):
+        from pyredis.commands.table import command_catalog
+        from pyredis.server.data_node import DataServer
+        from pyredis.server.launch import launch
 
+        command_catalog()
     return launch(words, DataServer, _program)
 
 
 def _program(config: Config) -> type[Program]:
     """Return the server class that the configuration selects: cluster node or standalone."""
     if config.cluster_enabled:
-        from pyredis.cluster.server.process import ClusterServer
+        with importing(freeze=True):
+            from pyredis.cluster.server.process import ClusterServer
 
         return ClusterServer
     from pyredis.server.data_node import DataServer

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import closing
 
 import pytest
 
@@ -11,9 +12,9 @@ from pyredis.protocol.specs.families import FAMILIES
 from pyredis.protocol.specs.releases import RELEASES
 from tests.cluster.test_lost_slots import serving
 from tests.commands.modules.examples import EXAMPLES
-from tests.soak.costs import compare_servers
+from tests.soak.costs import Scale, Side, compare_servers
 from tests.support import EngineClient, new_client
-from tests.support.hostile import case, populate, targets
+from tests.support.hostile import Input, case, populate, targets
 
 SEED = 1
 LIMIT_S = 1.5
@@ -79,9 +80,17 @@ def test_every_new_command_gets_past_its_checks() -> None:
     assert not missing
 
 
+@pytest.mark.slow
+def test_a_request_that_is_read_in_many_batches_is_awaited() -> None:
+    argv = [b"SADD", b"new", *(b"%d" % number for number in range(90_000))]
+    with closing(Side("ours", Scale(is_large=True))) as side:
+        assert side.run(Input(argv, 1, "SADD", True, 2)).is_executed
+        assert side.other("SCARD", "new") == 90_000
+
+
 @pytest.mark.needs("redis-server")
 def test_both_servers_are_measured() -> None:
-    found = compare_servers(targets(), SEED, iter(range(12)))
+    found = compare_servers(targets(), SEED, iter(range(12)), Scale())
     assert len(found) == 12
     # The CPU clock of another process may not have advanced yet after a short request.
     for times_s in [each.real_s for each in found], [each.ours_s for each in found]:

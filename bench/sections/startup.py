@@ -1,17 +1,27 @@
-"""Measures the time from starting a server process to its first PONG.
+"""Measures starts: of a server process to its first PONG, and of the first command of a test.
 
 A tight loop on the other core connects and sends PING until it is answered, so the figure includes
 interpreter startup, imports, opening the listener and one reply. The first start of each server is
 not counted, because it fills the page cache and compiles modules.
+
+CPU time is given as a multiple of what a user already waits for, such as importing redis-py. Both
+are measured in turns, so the ratio says the same on a slow or a busy machine.
 """
 
+import os
+import subprocess
+import sys
 import time
+from collections.abc import Callable
+from functools import partial
+from importlib.util import find_spec
 from statistics import median
 
 from bench.report import Bound, Line, Table
-from bench.servers import Server, Target
+from bench.servers import Server, Target, pinned
 
 CEILING_MS = Bound("<=", 300.0)
+FIRST_COMMAND = "import {} as library; library.FakeRedis().set('key', 1)"
 
 
 def first_pong_ms(target: Target, core: int) -> float:
@@ -34,3 +44,49 @@ def table(targets: tuple[Target, Target], rounds: int, core: int) -> Table:
         "ours max ms": max(ours),
     }
     return Table("Start to first PONG", [Line("PING", figures, CEILING_MS, judged="ours ms")])
+
+
+def first_pong_cpu_s(target: Target, core: int) -> float:
+    """Start a server, and return the CPU time that it has used when it answers PING."""
+    with Server(target, core) as server:
+        return server.cpu_s()
+
+
+def python_cpu_s(core: int, *arguments: str) -> float:
+    """Run Python with these arguments, and return its CPU time."""
+    environment = os.environ | {"PYTHONDONTWRITEBYTECODE": ""}
+    with pinned(core):
+        child = subprocess.Popen(
+            [sys.executable, *arguments], env=environment, stdout=subprocess.DEVNULL
+        )
+    _, child.returncode, usage = os.wait4(child.pid, 0)
+    if child.returncode:
+        raise subprocess.CalledProcessError(child.returncode, arguments)
+    return usage.ru_utime + usage.ru_stime
+
+
+def cpu_table(ours: Target, rounds: int, core: int) -> Table:
+    """Return the CPU time of each kind of start. That of a test needs fakeredis to compare with."""
+
+    def python(*arguments: str) -> Callable[[], float]:
+        return partial(python_cpu_s, core, *arguments)
+
+    def line(name: str, *starts: Callable[[], float], ceiling: float | None = None) -> Line:
+        rows = [[start() * 1000 for start in starts] for _ in range(1 + rounds)][1:]
+        figures = {
+            "ours ms": median(row[0] for row in rows),
+            "unit ms": median(row[1] for row in rows),
+            "ratio": median(row[0] / row[1] for row in rows),
+        }
+        return Line(name, figures, None if ceiling is None else Bound("<=", ceiling))
+
+    client, server = python("-c", "import redis"), partial(first_pong_cpu_s, ours, core)
+    lab = python("-m", "pyredis.tools.cli", "lab", "run", "first-steps")
+    lines = [
+        line("first PONG / import redis", server, client, ceiling=0.9),
+        line("lab run first-steps / import redis", lab, client),
+    ]
+    if find_spec("fakeredis") is not None:
+        tests = (python("-c", FIRST_COMMAND.format(x)) for x in ("pyredis.testing", "fakeredis"))
+        lines.append(line("import and first command / fakeredis", *tests, ceiling=1.25))
+    return Table("CPU time of a start", lines)

@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from functools import cache
 from types import ModuleType
 
+from pyredis.base.starting import importing
 from pyredis.config.config import encode
-from pyredis.protocol.specs.registry import Table
+from pyredis.protocol.specs.registry import Catalog, Table, catalog_of
 
 _MODULES = {
     "connection": "connection clients tracking pubsub transactions acl",
@@ -21,19 +22,26 @@ _MODULES = {
 }
 
 
-def module_names() -> list[str]:
-    """Return the dotted names of the modules that define a data node's commands."""
-    return [
+def module_names(*folders: str) -> tuple[str, ...]:
+    """Return the dotted names of a data node's command modules in these folders, or in all."""
+    return tuple(
         f"pyredis.commands.{folder}.{name}"
-        for folder, names in _MODULES.items()
-        for name in names.split()
-    ]
+        for folder in folders or _MODULES
+        for name in _MODULES[folder].split()
+    )
 
 
 @cache
-def command_modules() -> tuple[ModuleType, ...]:
-    """Import and return the modules that define a data node's commands."""
-    return tuple(importlib.import_module(name) for name in module_names())
+def command_modules(*folders: str) -> tuple[ModuleType, ...]:
+    """Import and return a data node's command modules in these folders, or in all."""
+    with importing():
+        return tuple(importlib.import_module(name) for name in module_names(*folders))
+
+
+@cache
+def command_catalog() -> Catalog:
+    """Return the catalog of a data node. Most programs use only a few of the data commands."""
+    return catalog_of(*command_modules("connection", "server"), later=module_names("data"))
 
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
@@ -41,7 +49,7 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
 
     ``renamed`` has the (old, new) pairs of ``rename-command``; an invalid pair raises ValueError.
     """
-    table = Table.of(*command_modules())
+    table = Table(command_catalog())
     for old, new in renamed:
         table.rename(encode(old), encode(new))
     return table

@@ -62,6 +62,11 @@ _VARIABLES = {"listen-addr", "port", "tls-port", "config-file"}
 _VARIABLES_EMPTY = {"title", "server-mode", "unixsocket"}  # these may expand to nothing
 
 
+def cluster_secret(value: str) -> str | None:
+    """Reject a secret that is short enough to be guessed from one recorded handshake."""
+    return "The secret must have at least 16 characters" if 0 < len(value) < 16 else None
+
+
 def title_template(value: str) -> str | None:
     """Validate proc-title-template: only known `{variables}`, and not blank when expanded.
 

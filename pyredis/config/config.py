@@ -24,7 +24,7 @@ from pyredis.config.kinds import (
     encode,
 )
 from pyredis.config.table import BY_NAME, TABLE, Directive, Mutability, Settings, config_docs
-from pyredis.protocol.glob import compile_glob
+from pyredis.protocol.glob import compile_search
 from pyredis.protocol.quoting import split_args
 
 __all__ = [
@@ -96,7 +96,6 @@ class Config(Settings):
         self.users: list[tuple[str, ...]] = []  # name, rules ...
         self.modules: list[tuple[str, ...]] = []  # path, arguments ...
         self.renamed_commands: list[tuple[str, str]] = []  # old, new; "" removes
-        self.module_configs: dict[str, tuple[str, ...]] = {}  # "module.name": words
         self.sentinel_lines: list[SentinelLine] = []
         self.resolve_dir = resolve_dir
         self._warn = warn
@@ -125,16 +124,18 @@ class Config(Settings):
         spelling. Hidden directives are found only that way.
         """
         found: dict[str, tuple[str, str]] = {}
+        search = None
         for pattern in patterns:
             if not ("*" in pattern or "?" in pattern or "[" in pattern):
                 name = pattern.lower()
                 if name in BY_NAME and name not in found:
                     found[name] = pattern, self.show(name)
                 continue
-            matches = compile_glob(encode(pattern), nocase=True)
-            for name, row in BY_NAME.items():
-                if not row.hidden and name not in found and matches(name.encode()):
-                    found[name] = name, self.show(name)
+            search = search or compile_search(
+                [name.encode() for name, row in BY_NAME.items() if not row.hidden]
+            )
+            for name in map(decode, search(encode(pattern))):
+                found.setdefault(name, (name, self.show(name)))
         return list(found.values())
 
     def load(self, name: str, words: Sequence[str], first: bool = True) -> None:

@@ -35,7 +35,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from pyredis.base.system.files import (
     copy_mode,
@@ -47,7 +47,7 @@ from pyredis.base.system.files import (
     with_slashes,
 )
 from pyredis.config.config import Config, LineError, SentinelLine
-from pyredis.config.kinds import ConfigError, decode, encode, quoted
+from pyredis.config.kinds import ConfigError, as_words, decode, encode, quoted
 from pyredis.config.table import BY_NAME, TABLE
 from pyredis.protocol.quoting import split_args
 
@@ -94,8 +94,7 @@ class Files(Protocol):
     def replace(self, path: str, content: bytes) -> None: ...
 
 
-@dataclass(frozen=True, slots=True)
-class CommandLine:
+class CommandLine(NamedTuple):
     """The parsed command-line arguments of a server process."""
 
     path: str | None = None
@@ -289,10 +288,6 @@ class Loader:
             self.config.modules.append(words)
         elif name == "sentinel":
             self._take_sentinel(words, number, line)
-        elif "." in name:
-            if not words:
-                raise ConfigError("Module config specified without value")
-            self.config.module_configs[name] = words
         else:
             raise ConfigError("Bad directive or wrong number of arguments")
         if self._depth and name != "include":
@@ -439,7 +434,7 @@ def rewrite(
     given = {"loadmodule": _module_lines(config), **(owned or {})}
     if config.aclfile:
         given["user"] = []
-    known = frozenset(BY_NAME) | _NEVER_REWRITTEN | frozenset(config.module_configs)
+    known = frozenset(BY_NAME) | _NEVER_REWRITTEN
     state = _Rewriter(lines, known | frozenset(given), is_sentinel)
     inherited: set[str] = set()
     if present is not None and takes_over:
@@ -469,7 +464,7 @@ def rewrite(
 
 
 def _module_lines(config: Config) -> list[str]:
-    return [" ".join(["loadmodule", *words]) for words in config.modules]
+    return [as_words("loadmodule", *words) for words in config.modules]
 
 
 def rewrite_file(

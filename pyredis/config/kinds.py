@@ -49,6 +49,11 @@ def quoted(text: str) -> str:
     return quote(encode(text)).decode("ascii")
 
 
+def as_words(*words: str) -> str:
+    """Join words for a configuration file, and quote those that it would not read back."""
+    return " ".join(each if re.fullmatch(r"[!#-&(-~]+", each) else quoted(each) for each in words)
+
+
 def _wrap(number: int, bits: int) -> int:
     """Truncate `number` to a two's complement integer of `bits` bits."""
     half = 1 << (bits - 1)
@@ -493,7 +498,7 @@ class Addresses(Kind[tuple[str, ...]]):
     def lines(self, name: str, value: tuple[str, ...], default: tuple[str, ...]) -> list[Line]:
         if value == default:
             return []
-        return [(f"{name} {self.show(value) or quoted('')}", True)]
+        return [(as_words(name, *value or [""]), True)]
 
 
 class PrimaryAddress(NamedTuple):
@@ -523,9 +528,9 @@ class ReplicaOf(Kind[PrimaryAddress | None]):
     def lines(
         self, name: str, value: PrimaryAddress | None, default: PrimaryAddress | None
     ) -> list[Line]:
-        return [] if value is None else [(f"{name} {self.show(value)}", True)]
+        return [] if value is None else [(as_words(name, *map(str, value)), True)]
 
     def overriding(
         self, name: str, value: PrimaryAddress | None, default: PrimaryAddress | None
     ) -> list[str]:
-        return [f"{name} {self.show(value) or 'no one'}"]
+        return [as_words(name, *map(str, value or ("no", "one")))]

@@ -12,12 +12,12 @@ effect differs from Redis, or there is none, the directive's `note` says so.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
 from enum import Enum
 from types import MappingProxyType
-from typing import Any, TypedDict, Unpack
+from typing import Any, NamedTuple, TypedDict, Unpack
 
 from pyredis.config import checks as check
+from pyredis.config.ha_extensions import ALL, Extensions
 from pyredis.config.kinds import (
     INT_MAX,
     INT_MIN,
@@ -73,8 +73,7 @@ class DirectiveOptions(TypedDict, total=False):
     note: str
 
 
-@dataclass(frozen=True, slots=True)
-class Directive:
+class Directive(NamedTuple):
     """The definition of one configuration directive: value type, default, names and flags."""
 
     kind: Kind[Any]
@@ -380,6 +379,7 @@ class Settings:
     aof_load_corrupt_tail_max_size: int = number(0, 0, LONG_MAX)
     aof_use_rdb_preamble: bool = yes_no(True)
     aof_timestamp_enabled: bool = yes_no(False)
+    aof_position_enabled: bool = yes_no(False)  # pyredis only: see persistence/aof/position.py
     aof_disable_auto_gc: bool = yes_no(False, hidden=True)
 
     # -- replication
@@ -418,6 +418,8 @@ class Settings:
     repl_disable_tcp_nodelay: bool = yes_no(False)
     repl_backlog_size: int = size(_MB, 1, clamp=(16 * _KB, LONG_MAX))
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
+    ha_extensions: frozenset[str] = _row(Extensions(), ALL, {})  # pyredis only
+    ha_data_wait: int = number(-1, -1)  # pyredis only, in ms: see replication/copies.py
     startup_guard: bool = yes_no(False)  # pyredis only: see replication/guard.py
     auto_failover_on_shutdown: bool = yes_no(False)  # from Valkey: see node/shutdown_failover.py
     import_mode: bool = yes_no(False)  # from Valkey: see CLIENT IMPORT-SOURCE
@@ -434,14 +436,23 @@ class Settings:
     cluster_enabled: bool = yes_no(False, change=AT_START)
     cluster_config_file: str = text("nodes.conf", change=AT_START)
     cluster_node_timeout: int = number(15000, 0, LONG_MAX)
+    cluster_ping_interval: int = number(0, 0, LONG_MAX, hidden=True)  # 0: half the node timeout
     cluster_manual_failover_timeout: int = number(5000, 1)  # from Valkey, like the next
     cluster_blacklist_ttl: int = number(60, 0, UINT_MAX)
     cluster_config_save_behavior: str = choice(
         "best-effort",
         "sync best-effort",
-        note="From Valkey, whose default is sync: to exit if nodes.conf cannot be written.",
+        note="From Valkey, whose default is sync: to exit if nodes.conf cannot be written. "
+        "Without the extension `full-disk` the node always exits.",
     )
     cluster_port: int = tcp_port(change=AT_START)
+    cluster_secret: str = special(  # pyredis only: see cluster/server/secret.py
+        Text(unset_by_empty=True, check=check.cluster_secret),
+        "",
+        change=AT_START,
+        sensitive=True,
+        note="Keeps strangers off the cluster bus. The same on all nodes, so none can be Redis.",
+    )
     cluster_bus_port_protected_mode: bool = yes_no(False, change=AT_START)
     cluster_replica_validity_factor: int = number(10, aliases=("cluster-slave-validity-factor",))
     cluster_replica_no_failover: bool = yes_no(False, aliases=("cluster-slave-no-failover",))
@@ -499,7 +510,7 @@ def _rows() -> tuple[Directive, ...]:
     for attribute, row in list(vars(Settings).items()):
         if isinstance(row, Directive):
             name = row.name or attribute.replace("_", "-")
-            rows.append(replace(row, attribute=attribute, name=name))
+            rows.append(row._replace(attribute=attribute, name=name))
             delattr(Settings, attribute)
     return tuple(rows)
 

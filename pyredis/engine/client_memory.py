@@ -2,14 +2,16 @@
 
 A client's size (buffers, arguments, queued commands, subscriptions) is measured after it has been
 active, and about once per second in any case; a running total is kept. This happens only while
-``maxmemory`` or ``maxmemory-clients`` is set. A large request counts toward its client until it has
-run. Output that was sent at the end of a batch no longer counts.
+``maxmemory`` or ``maxmemory-clients`` is set. Subscriptions, watched keys and tracked prefixes
+count from the command that adds them, and an open transaction after each input. A large request
+counts toward its client until it has run. Output that was sent at the end of a batch no longer
+counts.
 
-``maxmemory-clients`` limits the total, in bytes or as a percentage of maxmemory. Above the limit,
-clients are disconnected, largest first, until the total is below it. Sizes are compared in
-power-of-two buckets from 32 kB to 8 GB; within a bucket, the client that entered it first is
-evicted first. Clients with CLIENT NO-EVICT ON count but are never evicted. Replication links are
-neither counted nor evicted.
+``maxmemory-clients`` limits the total, in bytes or as a percentage of maxmemory. Replies then count
+at once, too. After a command that has reached the limit, clients are disconnected, largest first,
+until the total is below it. Sizes are compared in power-of-two buckets from 32 kB to 8 GB; within a
+bucket, the client that entered it first is evicted first. Clients with CLIENT NO-EVICT ON count but
+are never evicted. Replication links are neither counted nor evicted.
 
 Source: Redis' redis.conf, "maxmemory-clients"; the bounds are those of Redis.
 """
@@ -81,6 +83,17 @@ class ClientMemory:
             del self.sizes[session]
         self.sizes[session] = size
         self.total += size - before
+        self._engine.ks.allocated(size - before)
+        if session.out:
+            self.stale[session] = None  # the output will not count once it has been sent
+
+    def update(self, session: Session) -> None:
+        """Count at once a change of what a client holds, such as its subscriptions."""
+        if self.on:
+            self.measure(session)
+            self.stale[session] = None  # its reply is still to come
+            if 0 < self.limit_bytes <= self.total:
+                self._engine.ks.request_memory_check()
 
     def measure_all(self) -> int:
         """Measure all clients and return their total size in bytes. O(clients)."""
@@ -108,8 +121,7 @@ class ClientMemory:
         if size >= LARGE_REQUEST_BYTES:
             self.measure(session, size)
             self.stale[session] = None
-            if self.total >= self.limit_bytes:
-                self._evict()
+            self.enforce()
         return not session.closing
 
     def measure_stale(self) -> None:
@@ -122,6 +134,10 @@ class ClientMemory:
         """Measure recently active clients, and evict clients if the limit is reached."""
         if self.stale:
             self.measure_stale()
+        self.enforce()
+
+    def enforce(self) -> None:
+        """Evict clients if the limit is reached. No handler may be running."""
         if 0 < self.limit_bytes <= self.total:
             self._evict()
 
@@ -146,7 +162,8 @@ class ClientMemory:
             line = client_line(session, engine.monotonic_ms).decode("utf-8", "replace")
             engine.log("notice", f"Evicting client: {line}")
             engine.stats.evicted_clients += 1
-            engine.kill(session)
+            engine.close(session, "now")  # even the current client: its replies are the problem
+            engine.disconnect(session)
             self.forget(session)
             if self.total < self.limit_bytes:
                 return

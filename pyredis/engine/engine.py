@@ -23,7 +23,7 @@ from pyredis.base.defects import Defects
 from pyredis.base.interfaces.machine import Address
 from pyredis.data.keyspace.database import Database
 from pyredis.data.keyspace.expiry import ActiveExpire, Kind
-from pyredis.data.keyspace.keyspace import Keyspace
+from pyredis.data.keyspace.keyspace import NO_LIMIT, Keyspace
 from pyredis.data.keyspace.lazyfree import LazyFree
 from pyredis.data.keyspace.own_writes import OwnWrites
 from pyredis.data.keyspace.unit import EVENT_CLASS, MODULE_CLASS, UNWATCHED, Subkeys, ignored_events
@@ -133,7 +133,7 @@ class Engine(Hooks):
         self.arguments: list[str] = []
         self.ctx = Context(self, config, self.ks, rng)
         self.slow_ns = self.slowlog_ns = 10_000_000  # slow_ns also covers the latency monitor
-        self.limits_normal_output = False  # normal clients have an output buffer limit
+        self.limits_normal_output = False  # the output of normal clients counts toward a limit
         self.with_output: list[Session] = []
         self.running: Session | None = None
         self.deferred: list[tuple[Session, bytes]] = []
@@ -213,7 +213,7 @@ class Engine(Hooks):
             ks.set_time(now_ms, monotonic_ms)
             for job in self.on_batch_start:
                 self.run(job)
-        if self.client_memory.limit_bytes:
+        if self.client_memory.stale or self.client_memory.limit_bytes:
             self.run(self.client_memory.begin_batch)  # sent output no longer counts
         if self.unblocker.preempted:
             self.run(self.unblocker.resume_time_slices)
@@ -263,7 +263,8 @@ class Engine(Hooks):
     def deadline_ms(self) -> int | None:
         """Return the monotonic time by which a batch must run even without input, or None."""
         blocked, serving = self.waiters.blocked, self.unblocker
-        if serving.resumed or serving.preempted or (blocked and self.lazyfree.awaited):
+        is_due = blocked and (self.lazyfree.awaited or serving.pause_lifted)
+        if serving.resumed or serving.preempted or is_due:
             return self.ks.monotonic_ms
         first_ms = self.pause.end_ms() if self.pause.reasons else None
         deadlines = self.deadlines.callbacks
@@ -336,9 +337,18 @@ class Engine(Hooks):
             self.close_unit()
             if self.deferred:
                 self.flush_deferred()
-            ledger = session.db.ledger
-            if ledger is not None and ledger.bytes > ledger.hard:
-                self.on_memory_limit()
+            if self.ks.unmeasured or self.ks.headroom_bytes < 0:
+                self.check_memory()
+
+    def check_memory(self) -> None:
+        """Measure the values that have changed, and enforce the memory limits if necessary."""
+        ks = self.ks
+        while ks.unmeasured:
+            ks.unmeasured.pop().measure_changed()
+        if ks.headroom_bytes < 0:
+            ks.headroom_bytes = NO_LIMIT  # until the evictor has computed it again
+            self.client_memory.enforce()
+            self.on_memory_limit()
 
     def close_unit(self) -> None:
         """Finish a command, transaction or script: notify, propagate, and serve blocked clients.
@@ -441,7 +451,9 @@ class Engine(Hooks):
         self.latency.add(event, spent_ns, self.now_ms)
         limit = self.config.slowlog_max_len
         if spent_ns >= self.slowlog_ns and limit > 0 and "skip_slowlog" not in entry.spec.flags:
-            self.logs.slow.add(session, argv, spent_ns // 1000, limit)
+            spent_us, (count, sum_us, max_us) = spent_ns // 1000, entry.slow
+            self.logs.slow.add(session, argv, spent_us, limit)
+            entry.slow = count + 1, sum_us + spent_us, max(max_us, spent_us)
 
     def observe_calls(self, callback: Callable[[Call], None], wanted: bool) -> None:
         """Add or remove a callback for every completed call; see ``calls.py`` for the cost."""
@@ -477,7 +489,7 @@ class Engine(Hooks):
         self.ks.may_expire = self.role == "master" and not (
             self.pause.pauses_writes or self.loading or self.config.import_mode
         )
-        self.ks.work_pending = True
+        self.ks.request_memory_check()  # eviction depends on the same states
 
     def update_observers(self) -> None:
         """Recompute whether anything, such as WATCH or a replica, needs changes to be recorded."""
@@ -520,10 +532,13 @@ class Engine(Hooks):
     def discard(self, session: Session) -> None:
         """Leave MULTI without executing, and forget the watched keys."""
         was_open = session.multi is not None
+        was_counted = session.multi_sizes[0] > 0 or len(session.watching) > 0
         session.end_transaction()
         session.dirty_exec = ""
         if session.watching:
             self.watches.unwatch(session)
+        if was_counted:
+            self.client_memory.update(session)
         if session.gates is MULTI_GATES:
             session.gates = ()
         elif was_open:

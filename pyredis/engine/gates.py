@@ -54,7 +54,7 @@ MASTERDOWN: Final = (
 LOADING: Final = "LOADING Redis is loading the dataset in memory"
 
 POSTPONED: Final = Block((), 0, NO_REPLY)
-"""Returned instead of a reply to postpone the request until the pause ends."""
+"""Returned instead of a reply to postpone the request until a pause ends or eviction catches up."""
 
 
 def require_auth(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
@@ -190,7 +190,6 @@ MULTI_GATES: Final[tuple[Gate, ...]] = (forbid_in_multi, queue_in_multi)
 class GateOrder(IntEnum):
     """The order of the server-wide checks (gates) that a command must pass before it runs."""
 
-    INJECTED = -1  # a test has asked for a fault
     REDIRECT = 0  # another node serves the key
     MEMORY = 1  # maxmemory is exceeded
     SNAPSHOT = 2  # saving has failed
@@ -357,7 +356,7 @@ def request_error(entry: Entry | None, argv: list[bytes]) -> Error | None:
     """
     if entry is None:
         return _unknown_command(argv)
-    if entry.children and len(argv) > 1:
+    if entry.subcommands and len(argv) > 1:
         shown = _truncated(argv[1], _SHOWN_BYTES)
         container = entry.spec.name.encode()
         return Error(b"ERR unknown subcommand '%b'. Try %b HELP." % (shown, container))

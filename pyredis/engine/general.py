@@ -83,11 +83,15 @@ def drain(engine: Engine, session: Session) -> None:
             return
         if argv is None:
             break
+        session.requests += 1
+        engine.stats.requests += 1
         if engine.client_memory.limit_bytes and not engine.client_memory.may_run(session, argv):
             return
         execute(engine, session, argv)
         if engine.clock_ns() > turn_end_ns and reader.busy and not session.trusted:
             engine.unblocker.end_time_slice(session)
+    if session.multi:
+        engine.client_memory.update(session)
     session.held = reader.busy
     if session.held:
         session.wanted_bytes = reader.wanted_bytes
@@ -189,6 +193,7 @@ def call(
     if is_blocked and unit.depth:
         reply, is_blocked = reply.timeout_reply(), False
     if not is_blocked:
+        session.calls += 1
         entry.latency[spent_ns.bit_length()] += 1
         entry.duration_ns += spent_ns
         if spent_ns > engine.slow_ns:

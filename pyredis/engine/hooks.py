@@ -111,9 +111,7 @@ class Hooks:
         self.on_primary_error: Callable[[Session, str, Error], None] | None = None
         self.feeds: list[Feed] = []  # consumers of propagated commands: the AOF and the replicas
         self.flags_of: Callable[[Entry, list[bytes]], frozenset[str]] = _flags_of
-        self.on_memory_limit: Job = lambda: (
-            None
-        )  # called when a command exceeds the hard memory limit
+        self.on_memory_limit: Job = lambda: None  # called when a command has used up the headroom
         self.poll_clients: Callable[[], None] = lambda: None  # set by the shell, for busy scripts
         self.enable_nagle: Callable[[Session], None] = lambda session: None  # set by the shell
         # Raises OSError. With ``everything``, settings that have their default are written too.

@@ -89,11 +89,12 @@ class HotKeys:
         ks: Keyspace,
         host: Host,
         observe: Callable[[Callable[[Call], None], bool], None],
+        clock_ns: Callable[[], int],
         options: Options,
         slot_of: Callable[[bytes], int] | None,
     ) -> None:
         self._ks, self._host, self._observe = ks, host, observe
-        self._slot_of = slot_of
+        self._clock_ns, self._slot_of = clock_ns, slot_of
         self.options = options
         self.by_cpu, self.by_net = HeavyHitters(), HeavyHitters()
         self.overall, self.selected, self.sampled = Usage(), Usage(), Usage()
@@ -101,8 +102,9 @@ class HotKeys:
         self.started_unix_ms = ks.now_ms
         self._started_ms, self._started_cpu = ks.monotonic_ms, host.cpu()
         self.is_active = True
+        self.own_ns = 0  # the time that tracking itself has taken
         self.duration_ms = self.user_ms = self.system_ms = 0
-        observe(self._record, True)
+        observe(self._timed_record, True)
 
     def update(self) -> None:
         """Bring the duration and the CPU times up to date; stop if the duration is over."""
@@ -119,10 +121,15 @@ class HotKeys:
     def stop(self) -> None:
         """Stop tracking, and keep the results."""
         self.is_active = False
-        self._observe(self._record, False)
+        self._observe(self._timed_record, False)
 
     def _is_over(self) -> bool:
         return 0 < 1000 * self.options.duration_s <= self._ks.monotonic_ms - self._started_ms
+
+    def _timed_record(self, call: Call) -> None:
+        start_ns = self._clock_ns()
+        self._record(call)
+        self.own_ns += self._clock_ns() - start_ns
 
     def _record(self, call: Call) -> None:
         if self._is_over():

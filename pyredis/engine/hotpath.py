@@ -69,9 +69,13 @@ def serve(
     ks, ctx, clock_ns = engine.ks, engine.ctx, engine.clock_ns
     entries, unit = engine.table.plain, ks.unit
     end_ns = 0  # of a pipeline's time slice
+    served = parsed = 0
     for session, data in inputs:
         try:
             session.last_ms = ks.monotonic_ms
+            session.received_bytes += len(data)
+            session.inputs += 1
+            served += 1
             is_pipeline = is_metered = False
             if (
                 session.held
@@ -89,12 +93,15 @@ def serve(
                 requests, rest = parse_short(data)
             if ks.work_pending and not session.is_special:
                 engine.close_unit()  # earlier effects must not be attributed to the first command
+                engine.check_memory()
 
             if len(requests) != 1:
                 is_pipeline = True
                 end_ns = clock_ns() + TIME_SLICE_NS
                 if not (requests or plain_only) and _is_one_word(session, rest):
                     requests, rest = [[rest[:-2]]], b""
+            session.requests += len(requests)
+            parsed += len(requests)
             start_ns = clock_ns()
             for argv in requests:
                 if is_pipeline and (
@@ -102,7 +109,7 @@ def serve(
                 ):
                     if not (session.closing or session.blocked is not None or session.trusted):
                         engine.unblocker.end_time_slice(session)
-                    rest = _unparsed(requests, argv, rest)
+                    rest = _unparsed(engine, session, requests, argv) + rest
                     break
 
                 # Look the command up, and check it.
@@ -122,7 +129,7 @@ def serve(
                         entry = engine.table.plain_subcommand(argv)
                     if entry is None:
                         if plain_only or not _execute(engine, session, argv):
-                            rest = _unparsed(requests, argv, rest)
+                            rest = _unparsed(engine, session, requests, argv) + rest
                             break
                         start_ns = clock_ns()
                         continue
@@ -196,6 +203,7 @@ def serve(
                     continue
                 now_ns = clock_ns()
                 spent_ns, start_ns = now_ns - start_ns, now_ns
+                session.calls += 1
                 entry.duration_ns += spent_ns
                 entry.latency[spent_ns.bit_length()] += 1
                 if spent_ns > engine.slow_ns:
@@ -219,6 +227,8 @@ def serve(
                     start_ns = clock_ns()
 
             engine.running = None
+            if session.multi:
+                engine.client_memory.update(session)
             if engine.limits_normal_output and not session.closing:
                 check_output(engine, session)  # many short replies count, too
             if rest:
@@ -230,6 +240,11 @@ def serve(
                 engine.with_output.append(session)
         except Exception:
             failed(session)
+    if served:
+        stats = engine.stats
+        stats.inputs += served
+        stats.requests += parsed
+        stats.cycles_with_input += 1
     return b""
 
 
@@ -257,10 +272,12 @@ def _prepare(engine: Engine, session: Session, data: bytes) -> bytes:
     return b""
 
 
-def _unparsed(requests: Requests, first: list[bytes], rest: bytes) -> bytes:
-    """Return the input from the request ``first`` on."""
+def _unparsed(engine: Engine, session: Session, requests: Requests, first: list[bytes]) -> bytes:
+    """Return the requests from ``first`` on as input for the full parser, which will count them."""
     start = next(at for at, argv in enumerate(requests) if argv is first)
-    return b"".join([*map(encode_command, requests[start:]), rest])
+    session.requests -= len(requests) - start
+    engine.stats.requests -= len(requests) - start
+    return b"".join(map(encode_command, requests[start:]))
 
 
 def _is_one_word(session: Session, data: bytes) -> bool:

@@ -65,6 +65,8 @@ def check_output(engine: Engine, session: Session) -> None:
     """Close a client whose unsent replies exceed the limits of its class."""
     if session.trusted:
         return  # the primary or the AOF: replies are discarded, and every command must run
+    if engine.client_memory.limit_bytes:
+        engine.client_memory.update(session)
     kind = session.kind
     if kind == "normal" and session.authenticated and not engine.limits_normal_output:
         return
@@ -78,7 +80,7 @@ def check_output(engine: Engine, session: Session) -> None:
         hard = max(hard, engine.config.repl_backlog_size)
     left = session.unsent_bytes  # of earlier batches
     held = left + session.output_bytes()
-    if (replica := session.replica) is not None and replica.receives_snapshot:
+    if (replica := session.replica) is not None and replica.is_buffering:
         # As in Redis, the snapshot does not count: one large value would prevent every full sync.
         held = left = replica.buffered_bytes
     too_long = False

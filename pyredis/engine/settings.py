@@ -31,7 +31,7 @@ def apply_settings(engine: Engine) -> None:
         engine.update_observers()
 
     def touch() -> None:
-        """Select LRU, LRM or LFU tracking. A switch from or to LFU resets all access data."""
+        """Select LRU, LRM or LFU tracking."""
         ks = engine.ks
         ks.lfu_chances = lfu_chances(config.lfu_log_factor)
         ks.lfu_decay_time = config.lfu_decay_time
@@ -39,9 +39,7 @@ def apply_settings(engine: Engine) -> None:
         by_time = TOUCH_LRM if "lrm" in config.maxmemory_policy else TOUCH_LRU
         ks.touch_mode = ks.default_touch_mode = TOUCH_LFU if lfu else by_time
         if lfu != ks.lfu:
-            ks.lfu = lfu
-            for db in ks.dbs:
-                db.reset_access_data()
+            ks.lfu, ks.lru_since = lfu, ks.lru_clock
 
     def sizes() -> None:
         lowest = config.commandlog_request_larger_than, config.commandlog_reply_larger_than
@@ -54,10 +52,11 @@ def apply_settings(engine: Engine) -> None:
         engine.tracking.keys_max = config.tracking_table_max_keys
 
     def output() -> None:
-        engine.limits_normal_output = any(config.client_output_buffer_limit.normal)
+        limits = *config.client_output_buffer_limit.normal, config.maxmemory_clients
+        engine.limits_normal_output = any(limits)
 
     for names, apply in (
-        (("client-output-buffer-limit",), output),
+        (("client-output-buffer-limit", "maxmemory-clients"), output),
         (("slowlog-log-slower-than", "latency-monitor-threshold"), slow),
         (("commandlog-request-larger-than", "commandlog-reply-larger-than"), sizes),
         (("notify-keyspace-events",), notify),

@@ -33,6 +33,8 @@ class Stats:
         self.output_bytes = 0
         self.reads = 0
         self.writes = 0
+        self.inputs = self.requests = 0  # the sums of these counters of all sessions
+        self.cycles_with_input = 0
         self.errors.clear()
         self.total_errors = 0
         self.unexpected_errors = 0

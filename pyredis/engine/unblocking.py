@@ -141,6 +141,7 @@ class Unblocker:
         failed: dict[tuple[Database, bytes], None] = {}
         self.busy = True
         try:
+            engine.check_memory()  # each of the commands that follow may need memory, too
             while ks.ready:
                 ready = list(ks.ready)
                 ks.ready.clear()
@@ -196,6 +197,7 @@ class Unblocker:
             engine.close_unit()
             if engine.deferred:
                 engine.flush_deferred()
+            engine.check_memory()
         engine.running = None
         if session.tracker is not None:
             engine.tracking.after_command(session, state.entry)
@@ -210,6 +212,7 @@ class Unblocker:
         if state is None or session.postponed:
             return False
         engine.waiters.release(session)
+        session.calls += 1
         state.entry.latency[0] += 1
         if error:
             problem = Error(error)

@@ -1,6 +1,6 @@
 """The INFO command: server information in sections of ``field:value`` lines.
 
-Field names and their order are those of Redis 7.4, so that monitoring tools work. Each node holds
+Field names and their order are those of Redis 8.8, so that monitoring tools work. Each node holds
 its own set of sections, and a component may add one. A field for an unsupported feature has the
 value that it has in a server that does not use the feature.
 
@@ -15,6 +15,11 @@ Fields specific to a C implementation get the closest meaning:
     mem_allocator          "pymalloc", the interpreter's allocator
     active_defrag_*        always 0: objects cannot be moved
     io_threaded_*          always 0: there are no I/O threads
+    io_thread_0            the only thread
+    *_shared, *_unshared   always 0: a reply is a copy, and never refers to a stored value
+    *full_sync_buffer*     always 0: during a full sync the primary buffers the stream
+    *slot_migration*       always 0: there is no atomic slot migration
+    avg_pipeline_length    the mean number of requests in a read
     allocator_muzzy        always 0: the allocator does not report released pages
     mem_overhead_db_hashtable_rehashing   always 0: a dict is resized in one step
     reply_buffer_*         always 0: output is a list of chunks and is never resized
@@ -42,12 +47,14 @@ if TYPE_CHECKING:
     from pyredis.node.node import DataNode, Node
     from pyredis.protocol.specs.registry import Entry
     from pyredis.protocol.specs.releases import Release
+    from pyredis.replication.replica import Replica
     from pyredis.scripting.manager import Scripting
 
 Text = Iterable[str]
 """The lines of a section, in pieces. One f-string for many fields is the cheapest way to format."""
 
 _LRU_CLOCK_MAX: Final = (1 << 24) - 1
+_ACTIVE_MS: Final = 512  # a client counts as active for so long after its input
 _BIT: Final = ("0", "1")  # by truth value
 _UNITS: Final = "KMGTP"
 _UNSAFE: Final = str.maketrans("#:\n\r", "____")
@@ -123,9 +130,11 @@ def _server(node: Node) -> Text:
 def _clients(node: Node) -> Text:
     engine = node.engine
     kinds = []  # of the clients that may be replicas or subscribers
-    input_max = output_max = 0
-    running = engine.running
+    input_max = output_max = active = 0
+    running, recent_ms = engine.running, engine.monotonic_ms - _ACTIVE_MS
     for each in engine.sessions.values():
+        if each.last_ms > recent_ms and each.inputs:
+            active += 1
         if each.names_bytes or each.replica is not None:
             kinds.append(each.kind)
         if each.held or each is running:
@@ -154,6 +163,7 @@ def _clients(node: Node) -> Text:
         f"pubsub_clients:{kinds.count('pubsub')}\r\n"
         f"watching_clients:{len(engine.watches.sessions)}\r\n"
         f"clients_in_timeout_table:{with_timeout}\r\n"
+        f"active_clients:{active}\r\n"
         f"total_watched_keys:{watched}\r\n"
         f"total_blocking_keys:{waiters.key_count if waiters.blocked else 0}\r\n"
         f"total_blocking_keys_on_nokey:{len(on_removal)}\r\n"
@@ -164,7 +174,7 @@ def _memory(node: DataNode) -> Text:
     engine, view = node.engine, Overview(node)
     config = engine.config
     return (
-        _memory_used(view, engine.host.memory_total_bytes),
+        _memory_used(view, node.memory.peak_time_s, engine.host.memory_total_bytes),
         _memory_of_scripts(view, node.scripting),
         f"maxmemory:{config.maxmemory}\r\n"
         f"maxmemory_human:{human_bytes(config.maxmemory)}\r\n"
@@ -180,8 +190,14 @@ def _memory(node: DataNode) -> Text:
         f"mem_not_counted_for_evict:{view.not_counted}\r\n"
         f"mem_replication_backlog:{view.backlog}\r\n"
         f"mem_total_replication_buffers:{view.backlog + node.replication.primary.buffer_bytes}\r\n"
+        "mem_replica_full_sync_buffer:0\r\n"
         f"mem_clients_slaves:{view.replicas}\r\n"
         f"mem_clients_normal:{view.clients}\r\n"
+        "mem_clients_normal_shared:0\r\n"
+        "mem_clients_normal_unshared:0\r\n"
+        "mem_cluster_slot_migration_output_buffer:0\r\n"
+        "mem_cluster_slot_migration_input_buffer:0\r\n"
+        "mem_cluster_slot_migration_input_buffer_peak:0\r\n"
         f"mem_cluster_links:{sum(node.bus_buffers())}\r\n"
         f"mem_aof_buffer:{view.aof_buffer}\r\n"
         "mem_allocator:pymalloc\r\n"
@@ -192,7 +208,7 @@ def _memory(node: DataNode) -> Text:
     )
 
 
-def _memory_used(view: Overview, total: int) -> str:
+def _memory_used(view: Overview, peak_time_s: int, total: int) -> str:
     used = str(view.used)
     return (
         f"used_memory:{used}\r\n"
@@ -201,6 +217,7 @@ def _memory_used(view: Overview, total: int) -> str:
         f"used_memory_rss_human:{human_bytes(view.resident)}\r\n"
         f"used_memory_peak:{view.peak}\r\n"
         f"used_memory_peak_human:{human_bytes(view.peak)}\r\n"
+        f"used_memory_peak_time:{peak_time_s}\r\n"
         f"used_memory_peak_perc:{_decimal(100 * view.used, view.peak)}%\r\n"
         f"used_memory_overhead:{view.overhead}\r\n"
         f"used_memory_startup:{view.startup}\r\n"
@@ -257,6 +274,7 @@ def _persistence(node: DataNode) -> Text:
         f"rdb_last_bgsave_time_sec:{saver.last_duration_s}\r\n"
         f"rdb_current_bgsave_time_sec:{node.child.duration_s if saver.in_progress else -1}\r\n"
         f"rdb_saves:{saver.saves}\r\n"
+        f"rdb_saves_consecutive_failures:{saver.failures}\r\n"
         f"rdb_last_cow_size:{saver.last_cow_bytes}\r\n"
         f"rdb_last_load_keys_expired:{last_load.keys_expired}\r\n"
         f"rdb_last_load_keys_loaded:{last_load.keys_loaded}\r\n"
@@ -293,14 +311,23 @@ def _persistence(node: DataNode) -> Text:
         )
 
 
+def _threads(node: Node) -> Text:
+    clients, stats = len(node.engine.sessions), node.engine.stats
+    yield f"io_thread_0:clients={clients},reads={stats.reads},writes={stats.writes}\r\n"
+
+
 def _stats(node: Node) -> Text:
     engine = node.engine
     stats, pubsub = engine.stats, engine.pubsub
     counters = defaultdict(int, node.info_counters())  # 0 if the node lacks the component
     calls = commands_ns = 0
+    slow = [(0, 0, 0)]
     for entry in engine.table.counted():
         calls += sum(entry.latency)
         commands_ns += entry.duration_ns
+        if entry.slow[0]:
+            slow.append(entry.slow)
+    slow_counts, slow_sums_us, slow_maxima_us = zip(*slow, strict=True)
     yield from (
         _traffic(node, counters, calls),
         f"sync_full:{counters['sync_full']}\r\n"
@@ -332,11 +359,16 @@ def _stats(node: Node) -> Text:
         f"total_writes_processed:{stats.writes}\r\n"
         "io_threaded_reads_processed:0\r\n"
         "io_threaded_writes_processed:0\r\n"
+        "io_threaded_total_prefetch_batches:0\r\n"
+        "io_threaded_total_prefetch_entries:0\r\n"
         f"client_query_buffer_limit_disconnections:{stats.query_limit_disconnections}\r\n"
         f"client_output_buffer_limit_disconnections:{stats.output_limit_disconnections}\r\n"
         "reply_buffer_shrinks:0\r\n"
         "reply_buffer_expands:0\r\n",
         _event_loop(node, commands_ns),
+        f"slowlog_commands_count:{sum(slow_counts)}\r\n"
+        f"slowlog_commands_time_ms_max:{_decimal(max(slow_maxima_us), 1000)}\r\n"
+        f"slowlog_commands_time_ms_sum:{_decimal(sum(slow_sums_us), 1000)}\r\n"
         f"acl_access_denied_auth:{stats.denied['auth']}\r\n"
         f"acl_access_denied_cmd:{stats.denied['command']}\r\n"
         f"acl_access_denied_key:{stats.denied['key']}\r\n"
@@ -371,7 +403,9 @@ def _removals(engine: Engine, counters: Mapping[str, int]) -> str:
     stats = engine.stats
     return (
         f"expired_subkeys:{engine.ks.expired_fields}\r\n"
+        f"expired_subkeys_active:{engine.expire.expired_fields}\r\n"
         f"expired_keys:{engine.ks.expired}\r\n"
+        f"expired_keys_active:{engine.expire.expired_keys}\r\n"
         f"expired_stale_perc:{_decimal(engine.expire.stale_percent)}\r\n"
         f"expired_time_cap_reached_count:{engine.expire.time_cap_reached}\r\n"
         f"expire_cycle_cpu_milliseconds:{engine.expire.spent_ns // 1000000}\r\n"
@@ -392,6 +426,11 @@ def _event_loop(node: Node, commands_ns: int) -> str:
         f"eventloop_duration_cmd_sum:{commands_ns // 1000}\r\n"
         f"instantaneous_eventloop_cycles_per_sec:{int(metrics.cycles.per_second)}\r\n"
         f"instantaneous_eventloop_duration_usec:{int(cycle_us)}\r\n"
+        f"eventloop_cycles_with_clients_processing:{stats.cycles_with_input}\r\n"
+        f"total_client_processing_events:{stats.inputs}\r\n"
+        f"avg_pipeline_length_sum:{stats.requests}\r\n"
+        f"avg_pipeline_length_cnt:{stats.inputs}\r\n"
+        f"avg_pipeline_length:{_decimal(stats.requests, stats.inputs)}\r\n"
     )
 
 
@@ -412,6 +451,10 @@ def _replication(node: DataNode) -> Text:
             f"master_sync_in_progress:{_BIT[replica.syncing]}\r\n"
             f"slave_read_repl_offset:{history.offset + role.unapplied_bytes}\r\n"
             f"slave_repl_offset:{history.offset}\r\n"
+            "replica_full_sync_buffer_size:0\r\n"
+            "replica_full_sync_buffer_peak:0\r\n"
+            f"master_current_sync_attempts:{replica.attempts}\r\n"
+            f"master_total_sync_attempts:{replica.attempts_total}\r\n"
         )
         if replica.syncing:
             transfer = replica.transfer
@@ -423,19 +466,18 @@ def _replication(node: DataNode) -> Text:
                 f"master_sync_perc:{percent(read, total):.2f}\r\n"
                 f"master_sync_last_io_seconds_ago:{silent_s}\r\n"
             )
-        if not role.link_up:
-            since_ms = replica.down_since_ms
-            down_s = -1 if since_ms is None else (monotonic_ms - since_ms) // 1000
-            yield f"master_link_down_since_seconds:{down_s}\r\n"
+        yield from _link_times(replica, role.link_up, monotonic_ms)
         if role.divergence.is_detected:
             yield "replica_diverged:1\r\n"  # Differs from Redis: see replication/divergence.py
         yield (
-            f"slave_priority:{role.priority}\r\n"
+            f"slave_priority:{engine.config.replica_priority}\r\n"
             f"slave_read_only:{_BIT[engine.config.replica_read_only]}\r\n"
             f"replica_announced:{_BIT[engine.config.replica_announced]}\r\n"
         )
     elif role.guard.is_active:
         yield "startup_guard:holding\r\n"  # Differs from Redis: see replication/guard.py
+    if position := node.aof.feed.position:
+        yield f"aof_position:{position}\r\n"  # Differs from Redis: see persistence/aof/position.py
     yield f"connected_slaves:{len(primary.replicas)}\r\n"
     if engine.config.min_replicas_to_write and engine.config.min_replicas_max_lag:
         yield f"min_slaves_good_slaves:{primary.good_replicas}\r\n"
@@ -458,6 +500,27 @@ def _replication(node: DataNode) -> Text:
         f"repl_backlog_first_byte_offset:{backlog.first if backlog is not None else 0}\r\n"
         f"repl_backlog_histlen:{backlog.length if backlog is not None else 0}\r\n"
     )
+
+
+def _link_times(replica: Replica, is_up: bool, now_ms: int) -> Text:
+    """Yield for how long a replica's link has been up or down, and down in all."""
+    down_ms = 0
+    if is_up:
+        yield f"master_link_up_since_seconds:{(now_ms - replica.up_since_ms) // 1000}\r\n"
+        yield "master_client_io_thread:0\r\n"
+    elif replica.down_since_ms is None:
+        yield "master_link_down_since_seconds:-1\r\n"
+    else:
+        down_ms = now_ms - replica.down_since_ms
+        yield f"master_link_down_since_seconds:{down_ms // 1000}\r\n"
+    yield f"total_disconnect_time_sec:{(replica.down_total_ms + down_ms) // 1000}\r\n"
+
+
+def _hot_keys(node: Node) -> Text:
+    if (hot_keys := node.engine.hot_keys) is not None:
+        hot_keys.update()
+        yield f"hotkeys-tracking-active:{_BIT[hot_keys.is_active]}\r\n"
+        yield f"hotkeys-cmd-cpu-time:{hot_keys.own_ns // 1_000_000}\r\n"
 
 
 def _cpu(node: Node) -> Text:
@@ -483,8 +546,15 @@ def _commandstats(node: Node) -> Text:
         yield (
             f"cmdstat_{entry.name}:calls={calls},usec={spent_us},"
             f"usec_per_call={_decimal(spent_us, calls)},rejected_calls={entry.rejected},"
-            f"failed_calls={entry.failed}\r\n"
+            f"failed_calls={entry.failed}"
         )
+        count, sum_us, max_us = entry.slow
+        if count:
+            yield (
+                f",slowlog_count={count},slowlog_time_ms_sum={_decimal(sum_us, 1000)},"
+                f"slowlog_time_ms_max={_decimal(max_us, 1000)}"
+            )
+        yield "\r\n"
 
 
 def _errorstats(node: Node) -> Text:
@@ -572,8 +642,8 @@ class Section(NamedTuple):
 
 
 _ORDER: Final = (
-    "server clients memory persistence stats replication cpu modules commandstats errorstats "
-    "latencystats cluster keyspace keysizes debug"
+    "server clients memory persistence threads stats replication cpu hotkeys modules commandstats "
+    "errorstats latencystats cluster keyspace keysizes debug"
 ).split()
 _GROUPS: Final = ("default", "all", "everything", "module_list")
 _DEFAULT: Final = frozenset(("default",))
@@ -594,6 +664,8 @@ COMMON_SECTIONS: Final = {
 DATA_SECTIONS: Final = COMMON_SECTIONS | {
     "memory": Section("Memory", _memory),
     "persistence": Section("Persistence", _persistence),
+    "threads": Section("Threads", _threads),
+    "hotkeys": Section("Hotkeys", _hot_keys),
     "replication": Section("Replication", _replication),
     "modules": Section("Modules", _modules),
     "cluster": Section("Cluster", _cluster),

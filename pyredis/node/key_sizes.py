@@ -15,9 +15,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from pyredis.data.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import BY_CLASS, type_of
 
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Value
     from pyredis.node.node import DataNode
 
 _COLLECTIONS: Final = {b"list": "lists", b"set": "sets", b"zset": "zsets", b"hash": "hashes"}
@@ -33,12 +34,22 @@ def key_sizes(node: DataNode) -> Iterator[str]:
     with_memory = node.engine.config.key_memory_histograms
     for db in node.engine.ks.dbs:
         histograms: defaultdict[str, Counter[int]] = defaultdict(Counter)
-        for key, value in db.data.items():
+        by_class: defaultdict[type, list[Value]] = defaultdict(list)
+        strings = [0] * 64
+        for value in db.data.values():
+            if type(value) is bytes:  # the most common class is visited only once
+                strings[len(value).bit_length()] += 1
+            else:
+                by_class[type(value)].append(value)
+        histograms[_LENGTHS[b"string"]] += Counter(dict(enumerate(strings)))
+        for kind, values in by_class.items():  # so that the loops over the values run in C
+            record = BY_CLASS[kind]
+            if record.name in _LENGTHS:
+                for size, count in Counter(map(record.length, values)).items():
+                    histograms[_LENGTHS[record.name]][size.bit_length()] += count
+        for key, value in db.data.items() if with_memory else ():
             record = type_of(value)
-            if record.name not in _LENGTHS:
-                continue
-            histograms[_LENGTHS[record.name]][record.length(value).bit_length()] += 1
-            if with_memory and record.name in _MEMORY:
+            if record.name in _MEMORY:
                 size_bytes = len(key) + record.memory_bytes(value, _SAMPLES)
                 histograms[_MEMORY[record.name]][size_bytes.bit_length()] += 1
         for name in (*_LENGTHS.values(), *_MEMORY.values()):

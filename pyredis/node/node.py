@@ -70,6 +70,10 @@ class Node:
         """Handle DEBUG CLUSTERLINK KILL. Raises Error unless cluster mode is enabled."""
         raise Error("ERR Debug option only available for cluster mode enabled setup!")
 
+    def internal_secret(self) -> bytes:
+        """Return the secret that the nodes of a cluster share. Raises Error without a cluster."""
+        raise Error("ERR Internal secret is missing")
+
     def streamed_bytes(self) -> tuple[int, int]:
         """Return the number of replication bytes received and sent."""
         return 0, 0

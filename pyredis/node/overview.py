@@ -30,9 +30,7 @@ class Overview:
         self.aof_buffer = node.aof.feed.buffered_bytes
         self.eval_vm, self.function_vm = scripting.eval_vm_bytes, scripting.function_vm_bytes
         self.eval_scripts, self.functions = scripting.scripts_bytes, scripting.functions_bytes
-        scripts = self.eval_vm + self.function_vm + self.eval_scripts + self.functions
-        buffers = self.clients + self.replicas + self.backlog + self.aof_buffer
-        self.overhead = self.startup + buffers + scripts + self.tables_bytes
+        self.overhead = reading.overhead
         self.dataset = max(0, self.used - self.overhead)  # key names and values
         self.dataset_percent = percent(self.dataset, self.used - self.startup)
 

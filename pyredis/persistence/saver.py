@@ -95,6 +95,7 @@ class Saver:
         self.last_save_s = engine.now_ms // 1000  # the data counts as saved at startup
         self._saved_ms = self._tried_ms = engine.monotonic_ms
         self.last_ok = True
+        self.failures = 0  # since the last success
         self.last_duration_s = -1
         self.last_cow_bytes = 0
         self._covered = 0  # the value of ks.dirty that the last successful save covers
@@ -122,8 +123,8 @@ class Saver:
         return self._functions()
 
     def reset_stats(self) -> None:
-        """Reset the save counter (CONFIG RESETSTAT)."""
-        self.saves = 0
+        """Reset the save counters (CONFIG RESETSTAT)."""
+        self.saves = self.failures = 0
 
     @property
     def changes(self) -> int:
@@ -452,6 +453,7 @@ class Saver:
 
     def _set_status(self, ok: bool) -> None:
         self.last_ok = ok
+        self.failures = 0 if ok else self.failures + 1
         self._apply_gate()
 
     def _apply_gate(self) -> None:

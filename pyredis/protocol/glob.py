@@ -36,8 +36,8 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, lru_cache
 from itertools import groupby
 from typing import Final
 
@@ -45,6 +45,7 @@ Kind = int
 """The set of bytes that a pattern element accepts, as a 256-bit mask."""
 
 _ANY: Final[Kind] = (1 << 256) - 1
+_CAPITALS: Final[Kind] = (1 << 26) - 1 << ord("A")
 _STAR, _QUESTION, _OPEN, _CLOSE, _ESCAPE, _CARET, _DASH = b"*?[]\\^-"
 _STARS_MAX: Final = 1000
 _SHORT: Final = 100  # patterns up to this many bytes are cached
@@ -72,8 +73,8 @@ def _lower(byte: int) -> int:
 def _range(low: int, high: int, nocase: bool) -> Kind:
     if not nocase:
         return (1 << high + 1) - (1 << low)
-    low, high = _lower(low), _lower(high)
-    return sum(1 << byte for byte in range(256) if low <= _lower(byte) <= high)
+    folded = max(0, (1 << _lower(high) + 1) - (1 << _lower(low))) & ~_CAPITALS
+    return folded | folded >> 32 & _CAPITALS
 
 
 def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[Kind, int]:
@@ -358,6 +359,38 @@ def compile_union(patterns: Iterable[bytes]) -> Callable[[bytes], object]:
     if not others:
         return fullmatch
     return lambda text: fullmatch(text) or any(matches(text) for matches in others)
+
+
+def compile_search(names: Sequence[bytes]) -> Callable[[bytes], list[bytes]]:
+    """Return a function that finds the names that a pattern matches, ignoring case. O(pattern).
+
+    This is for many patterns: it returns each name only once. The names must be short, not empty,
+    and without NUL. Bit i of the state means that the pattern so far matches up to byte i of the
+    joined names, so each step advances all of them.
+    """
+    text = b"\0".join([*names, b""])
+
+    @cache
+    def places_of(kind: Kind) -> int:
+        return int(text.translate(f"{kind:0256b}"[::-1].encode())[::-1] or b"0", 2)
+
+    ends, inner = places_of(1), places_of(_ANY - 1)
+    starts = inner & ~(inner << 1)
+
+    def search(pattern: bytes) -> list[bytes]:
+        nonlocal ends
+        state = starts
+        for kind in _elements(pattern, True):
+            if kind is None:  # the carry of this sum runs to the end of each name
+                state |= (inner + (state & inner)) ^ inner
+            elif not (state := (state & places_of(kind & ~1)) << 1):
+                break
+        state &= ends
+        ends ^= state
+        found = re.finditer("1", f"{state:b}"[::-1]) if state else ()
+        return [text[text.rfind(0, 0, each.start()) + 1 : each.start()] for each in found]
+
+    return search
 
 
 _remembered_glob = lru_cache(maxsize=128)(_Glob)

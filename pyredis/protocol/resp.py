@@ -24,8 +24,7 @@ client selected with HELLO:
     Attributed           the reply alone             |n, then the reply
 
 The encoding depends on the type of a value, never on its content: a stored ``b"OK"`` is a bulk
-string. ``NO_REPLY`` sends nothing, and ``Replies`` sends several top-level replies, as SUBSCRIBE
-does.
+string. ``NO_REPLY`` sends nothing, and ``Replies`` sends several top-level replies.
 
 :class:`RequestReader` is the complete, incremental request parser. The engine has a faster parser
 for the common case (see ``hotpath.py``) and falls back to this one, so only this one detects
@@ -120,6 +119,13 @@ class Replies(list[Any]):
 @mypyc_attr(native_class=False)
 class Wire(list[bytes]):
     """An already encoded reply, as a list of chunks. EXEC encodes each result as it goes."""
+
+    __slots__ = ()
+
+
+@mypyc_attr(native_class=False)
+class Pushes(list[bytes]):
+    """Already encoded push messages, such as the confirmations of SUBSCRIBE."""
 
     __slots__ = ()
 
@@ -229,6 +235,7 @@ _SCORE_PIECES: Final[tuple[dict[float, bytes], dict[float, bytes]]] = {}, {}  # 
 _SCORES_MAX: Final = 2048
 _PAGE_MAX: Final = 128
 _MAP_HEADS: Final = tuple(b"%%%d\r\n" % n for n in range(_PAGE_MAX + 1))
+_LARGE_BYTES: Final = 4096  # a reply refers to a string of this size, instead of copying it
 _RUN_MIN: Final = 8  # from this many strings on, joining them is faster than encoding each
 _CHUNK_ITEMS: Final = 1024  # items of an aggregate that are encoded at once
 
@@ -256,7 +263,7 @@ def encode_into(out: list[bytes], value: Any, resp3: bool) -> None:
         size = len(value)
         if size < SMALL and kind is bytes:
             out.append(value.join(BULK_FRAMES[size]))
-        elif size < 4096:
+        elif size < _LARGE_BYTES:
             out.append(b"$%d\r\n%b\r\n" % (size, value))
         else:
             # Large values are not copied into one piece. A bytearray may change later.
@@ -272,7 +279,7 @@ def encode_into(out: list[bytes], value: Any, resp3: bool) -> None:
         out.append(b",%b\r\n" % text if resp3 else BULK_HEADS[len(text)] + text + CRLF)
     elif kind is Scored:
         _encode_scored(out, value.entries, resp3)
-    elif kind is Wire:
+    elif kind is Wire or kind is Pushes:
         out.extend(value)
     elif kind is dict:
         _encode_map(out, value, resp3)
@@ -330,7 +337,7 @@ def encode_items(out: list[bytes], items: list[Any] | tuple[Any, ...], resp3: bo
                 out.append(_joined_strings(items))
                 return
             except TypeError:
-                pass  # not only strings after all
+                pass  # not only short strings after all
     for item in items:
         kind = type(item)
         if kind is bytes and len(item) < SMALL:
@@ -389,14 +396,16 @@ def _encode_map(out: list[bytes], pairs: dict[Any, Any], resp3: bool) -> None:
 
 
 def _joined_strings(items: list[Any] | tuple[Any, ...]) -> bytes:
-    """Return one or more bulk strings, encoded. Raises TypeError if an item is not a string."""
+    """Return one or more bulk strings, encoded. Raises TypeError for a large or other item."""
     size = len(items[0])
-    if size == len(items[-1]) and list(map(len, items)).count(size) == len(items):
+    if _LARGE_BYTES > size == len(items[-1]) and list(map(len, items)).count(size) == len(items):
         line = b"\r\n$%d\r\n" % size  # all have the same header
         return b"".join((line[2:], line.join(items), CRLF))
     pieces: list[Any] = []
     for item in items:
         size = len(item)
+        if size >= _LARGE_BYTES:
+            raise TypeError("a large string")
         pieces.append(_NEXT_HEADS[size] if size < SMALL else b"\r\n$%d\r\n" % size)
         pieces.append(item)
     pieces[0] = pieces[0][2:]

@@ -64,7 +64,7 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
         if not argv or len(argv) != count:
             return None, BAD_ARGUMENTS if count else NO_ARGUMENTS
         entry = engine.table.find_shown(argv)
-        if entry is None or (entry.children and len(argv) > 1):
+        if entry is None or (entry.subcommands and len(argv) > 1):
             return None, _UNKNOWN
         if not entry.arity_min <= len(argv) <= entry.arity_max:
             return None, b"ERR Wrong number of args for redis.acl_check_cmd()"
@@ -82,9 +82,13 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
     def double_text(number: int | float) -> bytes:
         return format_double(float(number))
 
-    def version() -> tuple[bytes, int]:
-        announced = engine.release.redis_version
-        return announced.encode(), version_number(announced)
+    def version() -> tuple[bytes | int, ...]:
+        """Return the version of Redis as text and as a number; then that of Valkey, if any."""
+        release = engine.release
+        found = release.redis_version.encode(), version_number(release.redis_version)
+        if release.product == "valkey":
+            return *found, release.version.encode(), version_number(release.version)
+        return found
 
     api: dict[str, Callable[..., Any]] = {
         "sha1hex": sha1hex,

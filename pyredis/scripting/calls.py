@@ -61,7 +61,7 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
         entry = engine.table.find_shown((name,))
         if entry is None:
             return None
-        if entry.children or "noscript" in entry.spec.flags:
+        if entry.subcommands or "noscript" in entry.spec.flags:
             return lambda *args: checked_call((name, *args))
         return inline_call(name, entry)
 
@@ -100,6 +100,7 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
                     reply = error.caught()
                 end_ns = clock_ns()
                 spent_ns = end_ns - start_ns
+                session.calls += 1
                 entry.latency[spent_ns.bit_length()] += 1
                 entry.duration_ns += spent_ns
                 if spent_ns > engine.slow_ns:
@@ -155,7 +156,7 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
             return Error(BAD_ARGUMENTS if words else NO_ARGUMENTS)
         argv = list(texts)
         entry = engine.table.find_shown(argv)
-        if entry is None or (entry.children and len(argv) > 1):
+        if entry is None or (entry.subcommands and len(argv) > 1):
             return rejected(None, Error(_UNKNOWN))
         if not entry.arity_min <= len(argv) <= entry.arity_max:
             return rejected(entry, Error(_ARITY))

@@ -247,6 +247,7 @@ class Scripting:
         finally:
             unit.depth -= 1
             self.run = None
+            caller.calls, session.calls = caller.calls + session.calls, 0
             self.deadline_ns = _NEVER
             ctx.session, ctx.db, ctx.argv = caller, caller.db, argv
             # The script itself is not propagated, its effects are.

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from pyredis.base.version import REDIS_VERSION
@@ -157,7 +157,7 @@ def load_config(
         "loadmodule": _refuse_module,
     }
     loader = Loader(config, files, "pyredis", REDIS_VERSION, hooks)
-    path = loader.load(replace(line, sentinel=kind.mode == "sentinel"), stdin)
+    path = loader.load(line._replace(sentinel=kind.mode == "sentinel"), stdin)
     try:
         check(config)
     except LineError as error:

@@ -43,6 +43,8 @@ class DataServer(Program):
         """Announce readiness and start the node, once the dataset is loaded."""
         for kind in self.server.listener_kinds():
             self.log("notice", f"Ready to accept connections {kind}")
+        if self.node.acl.open:
+            self.log("warning", _warning_without_password(self.config))
         super().ready()
         self.server.batch(self.node.start)
 
@@ -56,14 +58,27 @@ class DataServer(Program):
         self.oom_score.apply(OomScore.PRIMARY if is_primary else OomScore.REPLICA)
 
 
+def _warning_without_password(config: Config) -> str:
+    """Return Redis' warning about who may connect to a server that needs no password."""
+    warning = "WARNING: Redis does not require authentication"
+    if config.protected_mode:
+        clients = "any local client"
+    elif any(address.lstrip("-") in ("*", "0.0.0.0", "::", "::*") for address in config.bind):
+        warning += " and is not protected by network restrictions"
+        clients = "any IP address on any network interface"
+    else:
+        clients = "any IP address on the configured network interface"
+    return f"{warning}. Redis will accept connections from {clients}."
+
+
 def _tame_garbage_collector() -> None:
     """Tune the cyclic garbage collector so that it does not stall clients.
 
     Values contain no reference cycles, so reference counting frees them. A full collection would
     walk every container in the dataset. Objects created at startup are therefore frozen, and the
-    oldest generation is practically never collected. The middle generation is kept small, because
-    clients and each fork wait for its collection.
+    oldest generation is practically never collected. The other generations are kept small, because
+    clients and each fork wait for their collection.
     """
     gc.collect()
     gc.freeze()
-    gc.set_threshold(50_000, 4, 1_000_000)
+    gc.set_threshold(5_000, 2, 1 << 30)

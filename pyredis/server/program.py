@@ -130,7 +130,9 @@ class Program:
         """Serve until shutdown, and return the exit status. ``name`` is for the process title."""
         self.oom_score.apply(OomScore.PRIMARY)
         self._show_title(name)
-        if not (self._open() and self._open_metrics()):
+        # Opening the metrics port runs the event loop, which must not yet serve clients: they would
+        # find a server that is empty, and not loading.
+        if not (self._open_metrics() and self._open()):
             return 1
         self.prepare()
         # ``begin`` runs once the loop has started, after the signal handlers are installed.

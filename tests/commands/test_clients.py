@@ -6,14 +6,15 @@ from typing import Any
 
 import pytest
 
-from compat.omissions import MISSING_FIELDS
 from pyredis.base.interfaces.machine import Address
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, NullArray, ReplyError, Twin
 
 FIELDS = (
     "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem "
-    "multi-mem rbs rbp obl oll omem tot-mem events cmd user redir resp lib-name lib-ver"
+    "multi-mem rbs rbp obl oll omem omem-shared omem-unshared tot-mem events cmd user redir resp "
+    "lib-name lib-ver io-thread tot-net-in tot-net-out tot-cmds read-events avg-pipeline-len-sum "
+    "avg-pipeline-len-cnt"
 )
 
 
@@ -101,7 +102,7 @@ def test_list_has_the_fields_of_redis_in_their_order(twin: Twin) -> None:
         assert " ".join(field.split("=")[0] for field in reply.decode().split()) == FIELDS
         assert reply.endswith(b"\n")
     real = [field.split("=")[0] for field in twin.real("CLIENT", "INFO").decode().split()]
-    assert [name for name in real if name not in MISSING_FIELDS] == FIELDS.split()
+    assert real == FIELDS.split()
 
 
 def test_client_list_describes_a_plain_client(client: EngineClient) -> None:

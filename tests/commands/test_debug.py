@@ -67,6 +67,12 @@ def test_debug_errors_match_redis(twin: Twin) -> None:
         "LISTPACK nokey",
         "HTSTATS x",
         "HTSTATS 99",
+        "HTSTATS 9 full",
+        "STRINGMATCH-TEST",
+        "SCRIPT list",
+        "SCRIPT abc",
+        "SCRIPT " + "0" * 40,
+        "KEYSIZES-HIST-ASSERT 0",
         "HTSTATS-KEY nokey",
         "PROTOCOL nope",
         "REPLYBUFFER",
@@ -158,7 +164,7 @@ def test_digest_matches_redis(twin: Twin) -> None:
     twin("SADD", "ints", 3, 1, 2)
     twin("SADD", "words", "x", "y", "1")
     twin("HSET", "h", "f", "v", "g", "w")
-    twin("ZADD", "z", "1.5", "a", "inf", "b", "-3", "c", "0.25", "d")  # see docs/redis.md
+    twin("ZADD", "z", "1.5", "a", "inf", "b", "-3", "c", "0.25", "d")  # see docs/features.md
     keys = ["s", "n", "l", "ints", "words", "h", "z"]
     twin("DEBUG", "DIGEST-VALUE", *keys, "missing")
     twin("DEBUG", "DIGEST")
@@ -215,7 +221,7 @@ def test_htstats_describe_hash_tables(client: EngineClient) -> None:
     text = client("DEBUG", "HTSTATS", 0).decode()
     assert text == (
         "[Dictionary HT]\nHash table 0 stats (main hash table):\n table size: 8\n"
-        " number of elements: 1\n[Expires HT]\nNo stats available for empty dictionaries\n"
+        " number of elements: 1\n[Expires HT]\n"
     )
     client("SADD", "s", *(f"m{number}" for number in range(200)))
     assert b" number of elements: 200\n" in client("DEBUG", "HTSTATS-KEY", "s")

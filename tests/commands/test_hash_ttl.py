@@ -335,7 +335,8 @@ def test_hsetex_rejects_invalid_arguments(client: EngineClient) -> None:
         "h EX -1 1 a 1": NEGATIVE,
         f"h PXAT {2**46} 1 a 1": b"ERR invalid expire time in 'hsetex' command",
         "h FNX KEEPTTL FNX PX": one_condition,
-        "h FNX KEEPTTL FIELDS FIELDS": arity,
+        "h FNX KEEPTTL FIELDS FIELDS": number,
+        "h FNX EX 1 FIELDS": arity,
         "h FIELDS x a 1": number,
         "h FIELDS 0 a 1": number,
         f"h FIELDS {2**63} a 1": number,
@@ -434,7 +435,7 @@ def test_hsetex_checks_the_field_count_only_if_present(client: EngineClient) -> 
         b"ERR invalid number of fields",
     )
     for words, error in (
-        ("EX 1 FIELDS a", arity), ("EX 1 FIELDS a b", number), ("EX 1 FIELDS a b c", number),
+        ("EX 1 FNX FIELDS", arity), ("EX 1 FIELDS a", number), ("EX 1 FIELDS a b c", number),
         ("FIELDS 2147483648 a b", number), ("FIELDS 2147483647 a b", TOO_FEW),
     ):  # fmt: skip
         assert client("HSETEX", "h", *words.split()) == error, words

@@ -75,6 +75,14 @@ def test_registers_are_the_highest_ranks(count: int) -> None:
     assert sparse == dense
 
 
+def test_adding_many_elements_at_once_equals_adding_each() -> None:
+    many = [*elements(1, 9000), b"x" * 99]
+    at_once, singly = hll.empty(), hll.empty()
+    count = sum(hll.add(singly, element, 100) for element in many)
+    assert hll.add_all(at_once, many, 100) == count
+    assert at_once == singly
+
+
 @given(st.dictionaries(st.integers(0, 16383), st.integers(1, 32), max_size=40))
 @settings(max_examples=50, deadline=None)
 def test_bulk_register_update_equals_single_updates(ranks: dict[int, int]) -> None:

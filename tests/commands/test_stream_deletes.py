@@ -224,7 +224,9 @@ def test_xadd_trims_with_a_policy(client: EngineClient) -> None:
     client("XADD", "s", "DELREF", "MAXLEN", 1, "8-0", "f", "v")
     assert ids(client) == [8]
     assert client("XPENDING", "s", "g")[0] == 0
-    assert client("XADD", "s", "ACKED", "DELREF", "*", "f", "v") == b"ERR syntax error"
+    assert client("XADD", "s", "ACKED", "DELREF", "*", "f", "v").startswith(
+        b"ERR Invalid stream ID"
+    )
 
 
 @pytest.mark.parametrize("node", [1, 3, 100])

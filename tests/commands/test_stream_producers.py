@@ -144,3 +144,12 @@ def test_only_streams_with_new_features_need_a_new_rdb_type(client: EngineClient
         do(client, request)
         kinds.append(client("DUMP", "s")[0])
     assert kinds == [19, 26, 27]
+
+
+def test_a_repeated_id_is_released_each_time(client: EngineClient) -> None:
+    for request in ("XGROUP CREATE s g 0 MKSTREAM", "XADD s 1 a 1", "XADD s 2 a 1"):
+        do(client, request)
+    do(client, "XCLAIM s g c 0 1 2 FORCE RETRYCOUNT 5")
+    assert do(client, "XNACK s g SILENT IDS 4 1 2 1 9") == 3
+    claimed = do(client, "XREADGROUP GROUP g c COUNT 2 CLAIM 0 STREAMS s >")[0][1]
+    assert [(each[0], each[3]) for each in claimed] == [(b"2-0", 4), (b"1-0", 3)]

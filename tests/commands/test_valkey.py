@@ -90,3 +90,10 @@ def test_lrm_evicts_the_key_that_was_modified_least_recently() -> None:
     client("CONFIG", "SET", "maxmemory", used - 20_000)
     client.tick(100)
     assert sorted(client("KEYS", "*")) == [b"appended", b"set"]
+
+
+def test_scripts_have_the_global_server_only_in_valkey() -> None:
+    script = "return {server.call('ping'), server.SERVER_NAME, server.VALKEY_VERSION}"
+    valkey = new_client(announced_version="valkey-9.1")
+    assert valkey("EVAL", script, 0) == [b"PONG", b"valkey", b"9.1.0"]
+    assert b"nonexistent global variable 'server'" in new_client()("EVAL", script, 0)

@@ -13,7 +13,7 @@ from bench.cpu.load import pipelines, skip_values
 from bench.cpu.workloads import WORKLOADS
 from bench.profile import batches, filling
 from bench.report import Bound, Line, Table, align, number, summary, write
-from bench.sections import aof
+from bench.sections import aof, pauses
 from bench.sections.throughput import (
     Case,
     Sample,
@@ -192,6 +192,16 @@ def test_cases_run_repeatedly_without_errors() -> None:
         (pipeline,) = pipelines(requests, len(requests))
         replies = client.raw(pipeline.data)
         assert skip_values(replies, pipeline.replies) == (len(replies), 0), case.title
+
+
+def test_the_cases_of_the_longest_batch_do_what_their_titles_say() -> None:
+    client, sizes = new_client(), []
+    for title, work in pauses.steps(500):
+        for pipeline in work:
+            replies = client.raw(pipeline.data)
+            assert skip_values(replies, pipeline.replies) == (len(replies), 0)
+        sizes += [client("DBSIZE")] if title else []
+    assert sizes == [500] * 5 + [0, 200, 25]
 
 
 def test_recording_puts_a_blocked_request_after_the_write_that_ends_the_wait() -> None:

@@ -19,7 +19,7 @@ from pyredis.config.file import (
     rewrite,
     rewrite_file,
 )
-from pyredis.config.kinds import decode
+from pyredis.config.kinds import decode, quoted
 from tests.support import REDIS_SERVER, WireClient, free_port
 
 TITLE = "*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\n"
@@ -76,7 +76,7 @@ def test_repeated_directives_accumulate() -> None:
         "save 900 1\nsave '300 2'\nbind 1.1.1.1\nbind 2.2.2.2 -::1\n"
         "client-output-buffer-limit normal 1 2 3\nclient-output-buffer-limit replica 1mb 0 0\n"
         "user alice on\nuser bob\nrename-command GET G\nrename-command SET ''\n"
-        "loadmodule /m.so a b\nm.x 1 2\n"
+        "loadmodule /m.so a b\n"
     )
     assert config.save == (SavePoint(900, 1), SavePoint(300, 2))
     assert config.bind == ("2.2.2.2", "-::1")
@@ -84,7 +84,6 @@ def test_repeated_directives_accumulate() -> None:
     assert config.users == [("alice", "on"), ("bob",)]
     assert config.renamed_commands == [("GET", "G"), ("SET", "")]
     assert config.modules == [("/m.so", "a", "b")]
-    assert config.module_configs == {"m.x": ("1", "2")}
 
 
 @pytest.mark.parametrize(
@@ -114,7 +113,7 @@ def test_save_directives_are_combined(text: str, save: str) -> None:
         ("unixsocketperm 999", "argument couldn't be parsed as an octal number"),
         ("unixsocketperm 7777", "argument must be between 0 and 777 inclusive"),
         ("sentinel monitor x", "sentinel directive while not in sentinel mode"),
-        ("m.x", "Module config specified without value"),
+        ("m.x 1", "Bad directive or wrong number of arguments"),
         ("appendfilename a/b", "appendfilename can't be a path, just a filename"),
     ],
 )
@@ -250,6 +249,14 @@ def test_rewrite_keeps_unchanged_lines() -> None:
     )
 
 
+@pytest.mark.parametrize("word", ["a b", "a\nloadmodule", 'a"', "'", "\0"])
+def test_no_word_can_add_to_a_rewritten_file(word: str) -> None:
+    config = loaded(f"replicaof {quoted(word)} 1\nbind a {quoted(word)}\nloadmodule {quoted(word)}")
+    again = loaded(rewrite([], config))
+    assert (again.replicaof, again.bind) == ((word, 1), ("a", word))
+    assert again.modules == config.modules
+
+
 def test_rewrite_replaces_in_place_and_appends() -> None:
     assert rewritten(
         "slave-priority 7\nsave 1 1\nsave 2 2\nhz 20\n\n\n\n# c\nhz 30\nmasterauth x\nlua-time-limit 6",  # noqa: E501
@@ -309,6 +316,7 @@ def test_rewrite_twice_changes_nothing() -> None:
     assert "n" in again.notify_keyspace_events
 
 
+@pytest.mark.unix("file modes")
 def test_rewrite_writes_the_file(tmp_path: Path) -> None:
     path, link = tmp_path / "a.conf", tmp_path / "link.conf"
     link.symlink_to(path)

@@ -186,7 +186,9 @@ def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
 
     server.node.saver.begin_loading = fail  # type: ignore[assignment, method-assign]
     theirs.sendall(encode_command([b"SET", b"lock", b"mine", b"NX"]))
-    load_data(loop, shell, server.node, lambda level, text: None, lambda: statuses.append(-1))
+    loop.call_soon(
+        load_data, loop, shell, server.node, lambda level, text: None, lambda: statuses.append(-1)
+    )
     loop.call_soon(lambda: shell._on_ready([(connection.fd, READABLE)]))
     loop.run_forever()
     assert statuses

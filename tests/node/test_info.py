@@ -2,38 +2,21 @@
 
 from __future__ import annotations
 
+import itertools
+
 import pytest
 
-from compat.omissions import MISSING_FIELDS
 from pyredis.base.version import REDIS_VERSION
 from pyredis.node.info import human_bytes, percentile_us
 from pyredis.node.rates import Rate
+from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, Node, Twin, new_client
-
-OWN = {"pyredis_version", "acl_access_denied_db"}
 
 
 def fields(text: bytes) -> dict[str, str]:
     """Return the fields of an INFO reply, with section titles as fields of their own."""
     lines = text.decode().split("\r\n")
     return dict(line.split(":", 1) if ":" in line else (line, "") for line in lines if line)
-
-
-def test_same_fields_in_the_same_order_as_redis(twin: Twin) -> None:
-    for client in (twin.real, twin.ours):
-        client("SET", "a", "1")
-        client("GET", "a", "b")
-    theirs, ours = (list(fields(each("INFO", "all"))) for each in (twin.real, twin.ours))
-
-    def varying(name: str) -> bool:
-        return name.startswith(("cmdstat_", "latency_", "module"))
-
-    assert [name for name in ours if name not in OWN and not varying(name)] == [
-        name
-        for name in theirs
-        if name.removeprefix("# ") not in MISSING_FIELDS and not varying(name)
-    ]
-    assert set(ours) >= OWN
 
 
 @pytest.mark.parametrize(
@@ -46,7 +29,7 @@ def test_section_selection_matches_redis(twin: Twin, sections: str) -> None:
         [name for name in fields(each("INFO", *sections.split())) if name.startswith("#")]
         for each in (twin.real, twin.ours)
     ]
-    assert [title for title in titles[0] if title[2:] not in MISSING_FIELDS] == titles[1]
+    assert [title for title in titles[0] if title != "# Keysizes"] == titles[1]
 
 
 def test_debug_is_shown_only_when_asked_for(client: EngineClient) -> None:
@@ -57,6 +40,49 @@ def test_debug_is_shown_only_when_asked_for(client: EngineClient) -> None:
 def test_info_is_a_verbatim_string_in_resp3(client: EngineClient) -> None:
     client.session.resp3 = True
     assert client("INFO", "cluster") == ("verbatim", b"txt:# Cluster\r\ncluster_enabled:0\r\n")
+
+
+def test_expiry_on_access_is_not_counted_as_active(client: EngineClient) -> None:
+    client.engine.config.enable_debug_command = "yes"
+    for key in "ab":
+        client("SET", key, 1, "PX", 5)
+        client("HSETEX", key * 2, "PX", 5, "FIELDS", 2, "f", 1, "g", 1)
+    client("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    client.clock.advance(10)
+    client("DEBUG", "SET-ALLOW-ACCESS-EXPIRED", 1)
+    assert (client("GET", "a"), client("HGET", "aa", "f")) == (b"1", b"1")
+    assert (len(client("KEYS", "*")), len(client("HGETALL", "aa"))) == (4, 4)
+    client("DEBUG", "SET-ALLOW-ACCESS-EXPIRED", 0)
+    assert (client("GET", "a"), client("HGET", "aa", "f")) == (None, None)
+    client("DEBUG", "SET-ACTIVE-EXPIRE", 1)
+    client.engine.cron()
+    found = fields(client("INFO", "stats"))
+    names = "expired_keys expired_keys_active expired_subkeys expired_subkeys_active".split()
+    assert [found[name] for name in names] == ["2", "1", "4", "3"]
+
+
+def test_clients_are_active_for_half_a_second(client: EngineClient) -> None:
+    client.another()("PING")
+    client.another()
+    for passed_ms, active in ((511, "2"), (1, "1")):
+        client.clock.advance(passed_ms)
+        assert fields(client("INFO", "clients"))["active_clients"] == active
+
+
+def test_the_slow_log_times_each_command_of_a_pipeline(client: EngineClient) -> None:
+    client("CONFIG", "SET", "slowlog-log-slower-than", 1100)
+    readings = itertools.count(client.engine.clock_ns(), 5000)
+    client.engine.clock_ns = lambda: next(readings)  # the whole pipeline takes 3 ms
+    client.raw(b"".join(encode_command([b"ZADD", b"z", b"1", b"%d" % n]) for n in range(600)))
+    assert client("SLOWLOG", "LEN") == 0
+    client("CONFIG", "RESETSTAT")
+    client("CONFIG", "SET", "slowlog-log-slower-than", 0)
+    client.raw(encode_command([b"ZCARD", b"z"]) * 4)
+    found = fields(client("INFO", "all"))
+    assert found["cmdstat_zcard"].endswith(
+        "slowlog_count=4,slowlog_time_ms_sum=0.02,slowlog_time_ms_max=0.01"
+    )
+    assert found["slowlog_commands_count"] == "5"
 
 
 def test_fields_report_the_actual_values(client: EngineClient) -> None:

@@ -205,17 +205,25 @@ class Deployment(local.Group):
     def backup(self) -> None:
         """Back the primary up, restore the backup into a new node, and compare the data."""
         primary, settings = self.roles()[0], self.settings
-        login = ["--pass", SECRET] if settings.password else []
-        if "TLS" in settings:
-            login += ["--tls", "--cacert", settings.ca, "--cert", settings.cert]
-        backups, port = self.folder / "backups", free_port()
-        _backup_tool("create", backups, "--host", settings.host, "--port", primary.port, *login)
+        backup, port = self._create_backup(), free_port()
         restored = Server(settings.node(PYREDIS, port, settings.data_node(port)))
         with contextlib.closing(restored):
-            (backup,) = backups.glob("2*")
             _backup_tool("restore", backup, "--to", restored.folder, "--port", port)
             restored.start()
             assert restored.ok("DEBUG", "DIGEST") == primary.ok("DEBUG", "DIGEST")
+
+    def _create_backup(self) -> Path:
+        backups, host, port = self.folder / "backups", self.settings.host, self.roles()[0].port
+        _backup_tool("create", backups, "--host", host, "--port", port, *self._login())
+        (backup,) = backups.glob("2*")
+        return backup
+
+    def _login(self) -> list[object]:
+        settings = self.settings
+        login: list[object] = ["--pass", SECRET] if settings.password else []
+        if "TLS" in settings:
+            login += ["--tls", "--cacert", settings.ca, "--cert", settings.cert]
+        return login
 
 
 def _backup_tool(*arguments: object) -> None:
@@ -340,6 +348,14 @@ class Cluster(Deployment):
         settle(self.servers)
         super().wait_until_stable()
         assert all(map(is_served, self.servers))
+
+    def backup(self) -> None:
+        """Back all shards up, empty them, and restore the backup."""
+        backup = self._create_backup()
+        with contextlib.closing(self.client()) as client:
+            client.flushall()
+        entry = f"{self.settings.host}:{self.other.port}"
+        _backup_tool("restore", backup, "--to", entry, *self._login())
 
     def reshard(self) -> None:
         """Move the slot of the large values key by key, with the commands of redis-cli."""

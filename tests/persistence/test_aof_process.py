@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import os
-import resource
 import signal
 import threading
 from pathlib import Path
 
 import pytest
 
+from pyredis import local
+from pyredis.protocol.client.blocking import Client, TransportError
 from tests.soak import crash
 from tests.support import Node, RealRedis, WireClient, processes
 from tests.support.processes import children_of, info, until
+from tests.support.systems import unix_module
+
+resource = unix_module("resource")
 
 ON = ("--appendonly", "yes")
 
@@ -167,6 +171,7 @@ def test_server_recovers_from_a_full_disk(tmp_path: Path) -> None:
         assert node.client()("STRLEN", "b") == 1000
 
 
+@pytest.mark.linux("limits another process with prlimit")
 def test_full_disk_with_always_stops_the_server(tmp_path: Path) -> None:
     with running(tmp_path, "--appendfsync", "always") as node:
         client = node.client()
@@ -218,3 +223,21 @@ def test_damaged_aof_stops_the_startup(tmp_path: Path) -> None:
         assert "the file is valid up to offset 50" in node.log
     with running(tmp_path, "--aof-load-corrupt-tail-max-size", "1024") as node:
         assert node.client()("GET", "a") == b"1"
+
+
+@pytest.mark.slow
+def test_no_client_is_served_before_the_data_is_loaded() -> None:
+    """A replica that found the server empty would copy it as it is during the load."""
+
+    def first_reply() -> object:
+        with contextlib.suppress(TransportError), Client(server.target) as client:
+            return [client.request("DBSIZE")]
+        return None
+
+    with local.Server("--appendonly", "yes", "--metrics-port", str(local.free_port())) as server:
+        server.call("SET", "key", "value")
+        server.kill()
+        server.launch()
+        while not (reply := first_reply()):
+            assert server.is_up, server.log_tail()
+        assert reply == [1] or "LOADING" in str(reply)

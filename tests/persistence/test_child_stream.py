@@ -15,6 +15,9 @@ import pytest
 from pyredis.base.interfaces.system import ChildEnd, Report, StreamJob, Write
 from pyredis.server.process.children import ForkedChildren
 from tests.support import ROOT
+from tests.support.systems import descriptors
+
+pytestmark = pytest.mark.unix("forks")
 
 PIPE_BYTES = 1 << 20
 
@@ -153,13 +156,12 @@ def test_a_fork_that_fails_leaves_no_pipe_open(
     def fork() -> int:
         raise OSError(11, "no more")
 
-    before = len(os.listdir("/proc/self/fd")) if os.path.exists("/proc/self/fd") else 0
+    before = descriptors()
     monkeypatch.setattr(os, "fork", fork)
     with pytest.raises(OSError, match="no more"):
         children.start_stream("redis-rdb-to-slaves", job_of(b"x"))
     assert children.read_stream(1) == b""
-    if before:
-        assert len(os.listdir("/proc/self/fd")) == before
+    assert descriptors() == before
 
 
 _SERVER = """

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import resource
 import shutil
 import signal
 from pathlib import Path
@@ -14,6 +13,9 @@ import pytest
 from tests.support import WireClient
 from tests.support.processes import children_of, fill, info, real, running, until
 from tests.support.samples import VALUES
+from tests.support.systems import unix_module
+
+resource = unix_module("resource")
 
 PROTECTED = ("--enable-protected-configs", "yes")
 
@@ -55,6 +57,7 @@ def test_data_survive_a_restart(tmp_path: Path) -> None:
         assert info(client, "rdb_last_load_keys_loaded") == str(len(VALUES) + 2)
 
 
+@pytest.mark.unix("sends signals")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
 def test_signals_trigger_a_save_if_save_points_are_set(tmp_path: Path, name: str) -> None:
@@ -68,6 +71,7 @@ def test_signals_trigger_a_save_if_save_points_are_set(tmp_path: Path, name: str
             assert (tmp_path / "dump.rdb").exists() is is_saved
 
 
+@pytest.mark.unix("sends signals")
 def test_signal_does_not_stop_the_server_if_the_save_fails(tmp_path: Path) -> None:
     (tmp_path / "dump.rdb" / "full").mkdir(parents=True)
     with running(tmp_path, "--save", "1000 1000", "--dbfilename", "other.rdb", *PROTECTED) as node:

@@ -24,6 +24,7 @@ from pyredis.server.process.disk import Directory
 from tests.support import EngineClient, RealRedis
 from tests.support.disks import safe_bytes
 from tests.support.simserver import SimServer
+from tests.support.systems import descriptors
 
 OK = b"OK"
 STARTED = b"Background saving started"
@@ -604,6 +605,7 @@ def end_of(children: ForkedChildren) -> ChildEnd:
     return end
 
 
+@pytest.mark.unix("forks")
 def test_child_sees_the_data_as_of_the_fork(children: ForkedChildren, tmp_path: Path) -> None:
     data = [b"before"]
 
@@ -622,6 +624,7 @@ def test_child_sees_the_data_as_of_the_fork(children: ForkedChildren, tmp_path: 
     assert (children.report.cow_bytes > 0) == (private_dirty_bytes() > 0)
 
 
+@pytest.mark.unix("forks")
 def test_failing_child_reports_its_exit_status(children: ForkedChildren) -> None:
     def raises(process_id: int, report: Report) -> bool:
         raise RuntimeError
@@ -637,6 +640,7 @@ def _sleeps(process_id: int, report: Report) -> bool:
     return True
 
 
+@pytest.mark.unix("forks")
 def test_killed_child_reports_its_signal(children: ForkedChildren) -> None:
     process_id = children.start("redis-rdb-bgsave", _sleeps)
     os.kill(process_id, signal.SIGKILL)
@@ -651,6 +655,7 @@ def test_killed_child_reports_its_signal(children: ForkedChildren) -> None:
     children.kill()
 
 
+@pytest.mark.unix("forks")
 def test_a_fork_that_fails_leaves_nothing_open(
     children: ForkedChildren, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -658,10 +663,10 @@ def test_a_fork_that_fails_leaves_nothing_open(
         raise OSError(errno.EAGAIN, "no")
 
     monkeypatch.setattr(os, "fork", fails)
-    before = len(os.listdir("/proc/self/fd"))
+    before = descriptors()
     with pytest.raises(OSError, match="no"):
         children.start("redis-rdb-bgsave", _sleeps)
-    assert len(os.listdir("/proc/self/fd")) == before
+    assert descriptors() == before
     assert children.poll() is None
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import fcntl
 import os
 import socket
 import sys
@@ -14,15 +13,15 @@ import pytest
 from pyredis import local
 from pyredis.base.system import files, usage
 from pyredis.protocol.client.replies import Failure
+from tests.support import ROOT
 
-LIKE_MACOS = """
-import asyncio, builtins, runpy, select, sys
+fcntl = pytest.importorskip("fcntl", reason="needs Unix")
 
-def without_proc(path, *arguments, real=open, **options):
-    return real("/no/such/file" if str(path).startswith("/proc") else path, *arguments, **options)
-
-builtins.open, sys.platform = without_proc, "darwin"
-vars(select).pop("epoll", None)
+LIKE_MACOS = f"""
+import asyncio, runpy, sys
+if sys.platform == "linux":
+    sys.path.append({str(ROOT / "compat/release")!r})
+    import like_macos
 runpy.run_module("pyredis", run_name="__main__")
 """
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pyredis.protocol.glob import compile_glob, compile_union
+from pyredis.protocol.glob import compile_glob, compile_search, compile_union
 from tests.support import RealRedis
 
 
@@ -93,6 +93,19 @@ def test_matcher_agrees_with_the_recursive_reference(
 ) -> None:
     got = compile_glob(pattern.encode(), nocase, texts)(text.encode())
     assert got is match_slowly(pattern.encode(), text.encode(), nocase)
+
+
+@given(st.lists(PATTERNS, max_size=4), st.lists(TEXTS.filter(bool), max_size=8, unique=True))
+@example(["[Z-a]*", "[A-z]?", "*a*b", "a*?", "*"], ["_", "aZ", "Bab", "Abz", "a", "^b"])
+def test_search_finds_each_name_with_its_first_pattern(
+    patterns: list[str], texts: list[str]
+) -> None:
+    names = [text.encode() for text in texts]
+    search = compile_search(names)
+    for pattern in patterns:
+        found = search(pattern.encode())
+        assert found == [name for name in names if match_slowly(pattern.encode(), name, True)]
+        names = [name for name in names if name not in found]
 
 
 def test_one_matcher_handles_texts_of_all_lengths() -> None:

@@ -58,6 +58,7 @@ DEADLY = {
     "return ('b'):rep(4e5):match(('a-'):rep(4e5))": "pattern too complex",
     "return #('a'):rep(4e5):gsub(('a?'):rep(4e5), '')": "pattern too complex",
     "for _ in ('a'):rep(4e5):gmatch(('.?'):rep(4e5)) do end": "pattern too complex",
+    "for _ in ('a'):rep(4e5):gfind(('.?'):rep(4e5)) do end": "pattern too complex",
     "local f f = function() return pcall(f) end error(select(-1, f()))": "stack overflow",
     "local f f = function() return coroutine.wrap(f)() end f()": "stack overflow",
     "local f f = function() return ('x'):gsub('x', f) end f()": "stack overflow",

@@ -63,6 +63,11 @@ class Accepted(NamedTuple):
     address: Address
 
 
+UNPROVEN_MAX = 100
+"""The inbound links that may be waiting to authenticate. Beyond that the oldest is closed, so that
+strangers cannot use up the file descriptors."""
+
+
 class Received(NamedTuple):
     """Event: at least one byte has arrived on a link."""
 
@@ -161,6 +166,9 @@ class Origin(NamedTuple):
 
 def _origin() -> Origin:
     frame = sys._getframe(2)  # the caller of a decision's constructor
+    # A model only records what a rule has decided.
+    while ".model." in frame.f_globals.get("__name__", "") and frame.f_back is not None:
+        frame = frame.f_back
     code = frame.f_code
     return Origin(code.co_filename, frame.f_lineno, code.co_name, code.co_firstlineno)
 

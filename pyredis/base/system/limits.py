@@ -1,6 +1,10 @@
 """Limits on the resources of a process that runs code of unknown quality.
 
 This module imports nothing else of pyredis, so that such a process can load it by its path.
+
+On Linux a process can also confine itself, for good and without privileges. A seccomp filter leaves
+it the system calls that computing and importing need, and Landlock limits the files that it can
+read to the standard library. See seccomp(2) and landlock(7).
 """
 
 from __future__ import annotations
@@ -8,18 +12,64 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import struct
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
     from subprocess import Popen
+
+_MACHINES: Final = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}  # with their AUDIT_ARCH values
+# The numbers of system calls on these machines. None of them sleeps, except on a pipe.
+_COMPUTING: Final = {
+    "read": (0, 63),
+    "write": (1, 64),
+    "close": (3, 57),
+    "mmap": (9, 222),
+    "mprotect": (10, 226),
+    "munmap": (11, 215),
+    "brk": (12, 214),
+    "mremap": (25, 216),
+    "madvise": (28, 233),
+    "rt_sigaction": (13, 134),
+    "rt_sigprocmask": (14, 135),
+    "rt_sigreturn": (15, 139),
+    "getcwd": (79, 17),
+    "uname": (63, 160),
+    "getpid": (39, 172),
+    "gettid": (186, 178),
+    "gettimeofday": (96, 169),
+    "clock_gettime": (228, 113),
+    "getrandom": (318, 278),
+    "exit_group": (231, 94),
+}
+_IMPORTING: Final = {
+    "stat": (4, None),
+    "fstat": (5, 80),
+    "newfstatat": (262, 79),
+    "lseek": (8, 62),
+    "pread64": (17, 67),
+    "getdents64": (217, 61),
+}
+_OPENING: Final = (((2, None), 1), ((257, 56), 2))  # open and openat, with the index of the flags
+_WRITING: Final = 0o1103  # the flags O_WRONLY, O_RDWR, O_CREAT and O_TRUNC
+_FUTEX: Final = 202, 98
+_FUTEX_WAKE_PRIVATE: Final = 129
+# Modules that need a shared library from outside the standard library's folder
+_LINKED_MODULES: Final = ("binascii", "zlib")
+# What a process can import if it may open no file at all
+_COMMON_MODULES: Final = """array bisect collections copy dataclasses decimal enum fractions
+    functools hashlib heapq itertools json math operator random re statistics string struct time
+    typing uuid __future__ encodings.ascii encodings.latin_1""".split()
 
 
 def limit_self(cpu_s: int, memory_mb: int) -> list[str]:
     """Limit this process' CPU time and address space, and forbid file writes and new processes.
 
     Return the limits that the system enforces, of "cpu", "memory", "writes" and "processes": all on
-    Linux, all but "memory" on macOS, and none on Windows. Root can lift them again.
+    Linux, all but "memory" on macOS, and none on Windows. The list also has "confinement" if the
+    process is confined, and "imports" if it can import all of the standard library.
     """
     applied = []
     if sys.platform != "win32":
@@ -35,7 +85,121 @@ def limit_self(cpu_s: int, memory_mb: int) -> list[str]:
                 resource.setrlimit(kind, (soft, hard))
                 applied.append(name)
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    applied += _confine()
     return [name for name in applied if (name, sys.platform) != ("memory", "darwin")]
+
+
+def limit_memory(memory_mb: int) -> None:
+    """Limit the data of this process, on Linux. Its children inherit the limit."""
+    if sys.platform == "linux":
+        import resource
+
+        with contextlib.suppress(ValueError):  # the hard limit is lower already
+            hard = resource.getrlimit(resource.RLIMIT_DATA)[1]
+            resource.setrlimit(resource.RLIMIT_DATA, (memory_mb << 20, hard))
+
+
+@contextlib.contextmanager
+def ended_after(cpu_s: float) -> Iterator[None]:
+    """End this process if a ``with`` block takes more CPU time. Windows counts wall time instead.
+
+    Neither watchdog needs the GIL or a living parent.
+    """
+    with contextlib.ExitStack() as stack:
+        if sys.platform == "win32":
+            import faulthandler
+
+            nowhere = stack.enter_context(open(os.devnull, "w"))
+            faulthandler.dump_traceback_later(cpu_s, exit=True, file=nowhere)
+            stack.callback(faulthandler.cancel_dump_traceback_later)
+        else:
+            signal.setitimer(signal.ITIMER_PROF, cpu_s)  # SIGPROF ends a process by default
+            stack.callback(signal.setitimer, signal.ITIMER_PROF, 0)
+        yield
+
+
+def _confine() -> list[str]:
+    """Confine this process if possible, and return "confinement" and "imports" as they apply."""
+    machine = os.uname().machine if sys.platform == "linux" else ""
+    if machine not in _MACHINES or sys.maxsize < 2**32:
+        return ["imports"]
+    try:
+        import ctypes
+    except ImportError:
+        return ["imports"]
+    libc = ctypes.CDLL(None)
+
+    def call(function: str, *arguments: int | bytes) -> Any:
+        words = (ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)
+        return getattr(libc, function)(*words)
+
+    call("prctl", 38, 1, 0, 0, 0)  # PR_SET_NO_NEW_PRIVS, which both mechanisms require
+    _import_all(_LINKED_MODULES)
+    can_import = _restrict_files(call)
+    if not can_import:
+        _import_all(_COMMON_MODULES)
+    program = ctypes.create_string_buffer(_filter(machine, can_import))
+    header = struct.pack("HP", len(program) // 8, ctypes.addressof(program))
+    if call("prctl", 22, 2, header, 0, 0) != 0:  # PR_SET_SECCOMP, SECCOMP_MODE_FILTER
+        return ["imports"]
+    return ["confinement", "imports"] if can_import else ["confinement"]
+
+
+def _import_all(names: Iterable[str]) -> None:
+    for name in names:
+        with contextlib.suppress(ImportError):
+            __import__(name)
+
+
+def _restrict_files(call: Callable[..., int]) -> bool:
+    """Let this process read only the standard library. Return False if Landlock is missing."""
+    create_ruleset, add_rule, restrict_self = 444, 445, 446
+    read_file, read_folder, all_rights = 1 << 2, 1 << 3, (1 << 13) - 1
+    ruleset = call("syscall", create_ruleset, struct.pack("Q", all_rights), 8, 0)
+    if sys.platform != "linux" or ruleset < 0:
+        return False
+    rules = []
+    for root in filter(os.path.exists, sys.path):  # without ``site``, only the standard library
+        rules.append((root, read_folder if os.path.isdir(root) else read_file))
+        for name in os.listdir(root) if os.path.isdir(root) else ():
+            if not name.endswith("-packages"):  # those may have pyredis, and so the solutions
+                rules.append((os.path.join(root, name), read_file))
+    for path, right in rules:
+        with contextlib.suppress(OSError):
+            descriptor = os.open(path, os.O_PATH)
+            call("syscall", add_rule, ruleset, 1, struct.pack("=Qi", right, descriptor), 0)
+            os.close(descriptor)
+    is_restricted = call("syscall", restrict_self, ruleset, 0) == 0
+    os.close(ruleset)
+    return is_restricted
+
+
+def _filter(machine: str, can_open: bool) -> bytes:
+    """Return a BPF program under which all system calls fail with EPERM, except the listed ones."""
+    column = list(_MACHINES).index(machine)
+    load, if_equal, if_any_bit, result = 0x20, 0x15, 0x45, 0x06
+    # An instruction is an operation, the instructions to skip if true and if false, and a constant.
+    allow, deny = (result, 0, 0, 0x7FFF0000), (result, 0, 0, 0x00050001)
+    program = [(load, 0, 0, 4), (if_equal, 1, 0, _MACHINES[machine]), deny, (load, 0, 0, 0)]
+    for numbers in (_COMPUTING | _IMPORTING if can_open else _COMPUTING).values():
+        if (number := numbers[column]) is not None:
+            program += [(if_equal, 0, 1, number), allow]
+    conditions = [(_FUTEX[column], 1, (if_equal, 0, 1, _FUTEX_WAKE_PRIVATE))]
+    for numbers, flags in _OPENING if can_open else ():
+        if (number := numbers[column]) is not None:
+            conditions.append((number, flags, (if_any_bit, 1, 0, _WRITING)))
+    for number, argument, test in conditions:
+        program += [(if_equal, 0, 4, number), (load, 0, 0, 16 + 8 * argument), test, allow, deny]
+    return b"".join(struct.pack("HBBI", *each) for each in [*program, deny])
+
+
+def is_asleep(process: Popen[bytes]) -> bool | None:
+    """Return whether a process waits for something other than a CPU or a disk; None if unknown."""
+    try:
+        with open(f"/proc/{process.pid}/stat", "rb") as file:
+            return file.read().rpartition(b") ")[2].startswith(b"S")
+    except OSError:
+        return None
 
 
 def exceeded_cpu_limit(process: Popen[bytes]) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
+import threading
 from collections.abc import Callable
 from types import FrameType
 from typing import Final
@@ -40,6 +41,14 @@ def on_alarm(handler: Handler) -> None:
 def ignore_broken_pipes() -> None:
     """Make a write to a closed pipe or socket an error instead of a fatal signal."""
     _handle_if_known("SIGPIPE", signal.SIG_IGN)
+
+
+def interrupt_main_thread() -> None:
+    """Send SIGINT to the main thread. Except on Windows, that also ends a blocking call."""
+    if sys.platform == "win32":
+        signal.raise_signal(signal.SIGINT)
+    else:
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
 
 
 def _handle_if_known(name: str, handler: Handler) -> None:

@@ -6,6 +6,7 @@ import errno
 import os
 import selectors
 import socket
+import struct
 import sys
 from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Any, Final
@@ -54,6 +55,18 @@ def allow_rebind(sock: socket.socket) -> None:
     """Let a socket bind a port that has connections in TIME_WAIT, but not one with a listener."""
     if NEEDS_REUSE_ADDRESS:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def reset_on_close(sock: socket.socket) -> None:
+    """Make ``close`` send a reset (RST) instead of ending the stream in order."""
+    linger = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+
+
+def send_with_close(sock: socket.socket) -> None:
+    """Let the last bytes and the end of the stream arrive together. Only for TCP on Linux."""
+    if sys.platform == "linux" and sock.family != socket.AF_UNIX and sock.fileno() >= 0:
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
 
 
 def set_mark(sock: socket.socket, mark: int) -> None:

@@ -109,18 +109,20 @@ def acl_getuser(ctx: NodeContext, name: bytes) -> Reply:
     return {
         b"flags": SetReply(user.flags()),
         b"passwords": list(user.passwords),
-        **_selector(root),
-        b"selectors": [_selector(selector) for selector in others],
+        **_selector(ctx, root),
+        b"selectors": [_selector(ctx, selector) for selector in others],
     }
 
 
-def _selector(selector: Selector) -> dict[bytes, Reply]:
-    databases = selector.describe_databases()
+def _selector(ctx: NodeContext, selector: Selector) -> dict[bytes, Reply]:
+    # Redis has no such field, so it appears only if it says something, or as in Valkey 9.1.
+    has_databases = selector.databases is not None or ctx.engine.release.name == "valkey-9.1"
+    databases = selector.describe_databases() or b"alldbs"
     return {
         b"commands": selector.describe_commands(),
         b"keys": selector.describe_keys(),
         b"channels": selector.describe_channels(),
-        **({b"databases": databases} if databases else {}),
+        **({b"databases": databases.replace(b"resetdbs", b"")} if has_databases else {}),
     }
 
 
@@ -212,7 +214,7 @@ def _user(ctx: NodeContext, name: bytes) -> User:
 
 def _dry_entry(ctx: Context, argv: tuple[bytes, ...]) -> Entry:
     entry = ctx.engine.table.find_shown(argv)
-    if entry is None or (entry.children and len(argv) > 1):
+    if entry is None or (entry.subcommands and len(argv) > 1):
         raise Error(b"ERR Command '%b' not found" % c_string(argv[0]))
     if not entry.arity_min <= len(argv) <= entry.arity_max:
         raise Error(f"ERR wrong number of arguments for '{entry.name}' command")

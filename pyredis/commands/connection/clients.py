@@ -54,6 +54,7 @@ def client(ctx: Context) -> Reply:
         ("7.0.3", "Shows `ssub`."),
         ("7.2.0", "Shows `lib-name` and `lib-ver`."),
         ("7.4.0", "Shows `watch`."),
+        ("8.0.0", "Shows `io-thread`."),
     ],
 )
 def client_list(ctx: NodeContext, *options: bytes) -> Reply:

@@ -18,7 +18,7 @@ from pyredis.engine.context import Context
 from pyredis.engine.gates import set_subscriber_gates
 from pyredis.engine.sessions.session import Session
 from pyredis.protocol.glob import compile_glob
-from pyredis.protocol.resp import Error, PushReply, Replies, Reply
+from pyredis.protocol.resp import Error, Pushes, PushReply, Reply
 from pyredis.protocol.specs.registry import CommandGroup, first, span
 
 command = CommandGroup("pubsub")
@@ -33,16 +33,20 @@ def _change(ctx: Context, word: bytes, change: Change, names: tuple[bytes, ...])
     session = ctx.session
     channels, patterns, shards = session.channels, session.patterns, session.shard_channels
     had_none = not (channels or patterns or shards)
-    replies = []
-    for name in names or (None,):  # an unsubscribe command is answered even if it ends nothing
-        if name is not None:
-            change(session, name)
-        count = len(shards) if word in _SHARDED else len(channels) + len(patterns)
-        replies.append(PushReply((word, name, count)))
+    counted, also_counted = (shards, ()) if word in _SHARDED else (channels, patterns)
+    if not names:  # an unsubscribe command is answered even if it ends nothing
+        return PushReply((word, None, len(counted) + len(also_counted)))
+    head = b"%b3\r\n$%d\r\n%b" % (b">" if session.resp3 else b"*", len(word), word)
+    replies = Pushes()
+    for name in names:
+        change(session, name)
+        count = len(counted) + len(also_counted)
+        replies.append(b"%b\r\n$%d\r\n%b\r\n:%d\r\n" % (head, len(name), name, count))
+    ctx.engine.client_memory.update(session)
     has_none = not (channels or patterns or shards)
     if has_none != had_none and not session.resp3:  # only RESP2 restricts a subscriber
         set_subscriber_gates(ctx.engine, session, had_none)
-    return replies[0] if len(replies) == 1 else Replies(replies)
+    return replies
 
 
 @command(

@@ -68,6 +68,7 @@ def client_tracking(ctx: Context, status: bytes, *options: bytes) -> Reply:
         syntax_error()
     mode = _compatible(session.tracker, modes, prefixes)
     engine.tracking.enable(session, mode, redirect=redirect, noloop=noloop, prefixes=prefixes)
+    engine.client_memory.update(session)
     engine.update_observers()
     return OK
 

@@ -124,6 +124,7 @@ def watch(ctx: Context, *keys: bytes) -> Reply:
     if not session.dirty_exec:  # otherwise EXEC is already certain to fail
         for key in keys:
             ctx.engine.watches.watch(session, key)
+        ctx.engine.client_memory.update(session)
     return OK
 
 

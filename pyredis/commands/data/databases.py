@@ -96,6 +96,7 @@ def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Re
     flush(ctx, dbs, lazy=lazy or waits)
     if not waits:
         return OK
+    ctx.engine.flush_deferred()  # as in Redis, a client that waits is told to invalidate first
     lazyfree.run()  # one step usually frees everything
     if lazyfree.freed_databases == lazyfree.queued_databases:
         return OK

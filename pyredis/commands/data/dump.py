@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyredis.commands.args import integer, syntax_error
+from pyredis.commands.data.keys import announce_arrival
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
 from pyredis.persistence.rdb import payload as payloads
@@ -55,7 +56,7 @@ def dump(ctx: Context, key: bytes) -> Reply:
     value = ctx.db.read(key)
     if value is None:
         return None
-    return payloads.dump(value, ctx.config.rdb_version, ctx.config.rdbcompression)
+    return payloads.dump(value, ctx.config.rdb_version, ctx.config.rdbcompression, key)
 
 
 @command(
@@ -149,6 +150,7 @@ def _restore(
     db.changed(key, "restore")
     if old is not None:
         db.overwritten(key, old, value)
+    announce_arrival(db, key)
     return OK
 
 

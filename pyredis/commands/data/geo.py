@@ -18,6 +18,7 @@ across so many members that it would hold up the server (see ``Polygon.select``)
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final, NamedTuple
@@ -28,7 +29,8 @@ from pyredis.data.structures import geohash
 from pyredis.data.structures.geohash import Box, Circle, Found, Polygon, Position, Shape
 from pyredis.data.structures.zset import ZSet
 from pyredis.engine.context import Context
-from pyredis.protocol.resp import NULL_ARRAY, Error, Reply
+from pyredis.protocol.doubles import format_double
+from pyredis.protocol.resp import NULL_ARRAY, Double, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, after, first
 
 command = CommandGroup("geo", acl="geo")
@@ -81,10 +83,6 @@ def _distance_text(distance: float) -> bytes:
     return b"%d.%04d" % divmod(round(distance * 10_000.0), 10_000)
 
 
-def _position_reply(place: Position) -> list[Reply]:
-    return list(place)
-
-
 # Members
 
 
@@ -135,12 +133,22 @@ def geoadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
 )
 def geopos(ctx: Context, key: bytes, *members: bytes) -> Reply:
     """Returns the longitude and latitude of members, null for those that do not exist."""
+    replies: dict[bytes, Reply] = {}
+    resp3 = ctx.resp3
+    for member, (longitude, latitude) in _positions_of(ctx, key, members):
+        x, y = format_double(longitude), format_double(latitude)
+        replies[member] = [Double(x), Double(y)] if resp3 else [x, y]
+    return [replies.get(member, NULL_ARRAY) for member in members]
+
+
+def _positions_of(
+    ctx: Context, key: bytes, members: tuple[bytes, ...]
+) -> Iterator[tuple[bytes, Position]]:
+    """Return the members that exist with their positions, each only once: formatting is slow."""
     zset = ctx.db.read_as(key, ZSet)
     scores = zset.scores if zset is not None else {}
-    return [
-        _position_reply(geohash.position_of(scores[member])) if member in scores else NULL_ARRAY
-        for member in members
-    ]
+    found = {member: scores[member] for member in members if member in scores}
+    return zip(found, geohash.positions_of(found.values()), strict=True)
 
 
 @command(
@@ -154,9 +162,8 @@ def geopos(ctx: Context, key: bytes, *members: bytes) -> Reply:
 )
 def geohash_(ctx: Context, key: bytes, *members: bytes) -> Reply:
     """Returns the positions of members as geohash strings, null for those that do not exist."""
-    zset = ctx.db.read_as(key, ZSet)
-    scores = zset.scores if zset is not None else {}
-    return [geohash.text_of(scores[member]) if member in scores else None for member in members]
+    texts = {member: geohash.text_of(place) for member, place in _positions_of(ctx, key, members)}
+    return [texts.get(member) for member in members]
 
 
 @command(
@@ -383,7 +390,7 @@ def _run_search(ctx: Context, zset: ZSet | None, query: _Query) -> Reply:
         if b"WITHHASH" in marks:
             reply.append(int(score))
         if b"WITHCOORD" in marks:
-            reply.append(_position_reply(place))
+            reply.append(list(place))
         replies.append(reply)
     return replies
 

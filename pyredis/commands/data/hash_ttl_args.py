@@ -109,7 +109,7 @@ class Request:
         if word == b"FIELDS":
             if self.items:
                 raise Error(_REPEATED)
-            if at + 2 >= len(args):
+            if at + 1 == len(args):
                 raise Error(f"ERR wrong number of arguments for '{self._name}' command")
             count = integer_in(args[at + 1], 1, INT32_MAX, "ERR invalid number of fields")
             self.items = _take(args, at + 2, 2 * count if self._sets else count)

@@ -73,8 +73,8 @@ def pfadd(ctx: Context, key: bytes, *elements: bytes) -> Reply:
     limit = ctx.config.hll_sparse_max_bytes
     count = 1 if old is None else 0
     try:
-        for element in elements:
-            count += hll.add(value, element, limit)
+        # Hashing is slow, and a repetition adds nothing.
+        count += hll.add_all(value, list(dict.fromkeys(elements)), limit)
     except hll.Corrupt:
         raise Error(_CORRUPT) from None
     if not count:

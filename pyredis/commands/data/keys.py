@@ -324,7 +324,15 @@ def move(ctx: Context, key: bytes, db: bytes) -> Reply:
     _move_value(source, key, target, key)
     source.changed(key, "move_from")
     target.changed(key, "move_to", 0)
+    announce_arrival(target, key)
     return 1
+
+
+def announce_arrival(db: Database, key: bytes) -> None:
+    """Let a value that has come from elsewhere catch up with the keys that it is linked to."""
+    value = db.data[key]
+    for linked in type_of(value).arrived(value, key, db.peek):
+        db.changed(linked, "relink", 0)
 
 
 def database(ctx: Context, arg: bytes) -> Database:

@@ -99,7 +99,7 @@ def migrate(
     for name, value in found:
         expiry_ms = ctx.db.expiry(name)
         ttl_ms = 0 if expiry_ms is None else max(1, expiry_ms - ctx.now_ms)
-        dumped = payloads.dump(value, ctx.config.rdb_version, ctx.config.rdbcompression)
+        dumped = payloads.dump(value, ctx.config.rdb_version, ctx.config.rdbcompression, name)
         requests.append([restore, name, b"%d" % ttl_ms, dumped, *ending])
 
     answers = _send_requests(

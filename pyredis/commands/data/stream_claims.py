@@ -14,6 +14,7 @@ time and delivery count. PEL changes do not affect WATCH and send no keyspace ev
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
@@ -98,13 +99,14 @@ def xnack(ctx: Context, key: bytes, name: bytes, mode: bytes, *args: bytes) -> R
     if retry_count is None and mode == b"FATAL":
         retry_count = COUNT_MAX
     released = 0
-    for entry_id in ids:
+    # A repeated ID is released once, in the place of its last occurrence.
+    for entry_id, times in reversed(Counter(reversed(ids)).items()):
         nack = group.pending.get(entry_id)
         if nack is None and not (force and entry_id in stream):
             continue
-        delivered = 0 if nack is None else max(0, nack.delivered - (mode == b"SILENT"))
+        delivered = 0 if nack is None else max(0, nack.delivered - times * (mode == b"SILENT"))
         group.release(entry_id, delivered if retry_count is None else retry_count)
-        released += 1
+        released += times
     if released:
         ctx.db.changed_silently(key, released)
         ctx.db.signal(key)  # for clients that are blocked in XREADGROUP with CLAIM

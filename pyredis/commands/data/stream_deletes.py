@@ -23,7 +23,7 @@ from pyredis.commands.data.stream_args import (
     DELETE_REFERENCES,
     KEEP_REFERENCES,
     REFERENCE_POLICIES,
-    exact_id,
+    exact_ids,
 )
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
@@ -54,12 +54,13 @@ def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
         return [_NOTHING] * len(ids)
     replies: list[Reply] = []
     forgotten = 0
-    for entry_id in list(map(exact_id, ids)):  # validate every ID before deleting any
+    for entry_id in exact_ids(ids):
         if policy == DELETE_REFERENCES:
             forgotten += stream.forget(entry_id)
-        exists = entry_id in stream
-        code = _delete(stream, entry_id, policy)
-        replies.append(code if exists or code == _STILL_NEEDED else _NOTHING)
+        if policy == ACKNOWLEDGED and stream.is_referenced(entry_id):
+            replies.append(_STILL_NEEDED)
+        else:
+            replies.append(_DELETED if stream.delete(entry_id) else _NOTHING)
     deleted = replies.count(_DELETED)
     _record_changes(ctx, key, deleted or forgotten, has_deleted=deleted > 0)
     return replies
@@ -84,10 +85,11 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
     replies: list[Reply] = []
     length = stream.length
     acknowledged = forgotten = 0
-    for entry_id in list(map(exact_id, ids)):  # validate every ID before deleting any
+    affects_others = policy == DELETE_REFERENCES and len(stream.groups) > 1
+    for entry_id in exact_ids(ids):
         pending = group.forget(entry_id)
         acknowledged += pending
-        if policy == DELETE_REFERENCES and (pending or entry_id not in stream):
+        if affects_others and (pending or entry_id not in stream):
             forgotten += stream.forget(entry_id)
         replies.append(_delete(stream, entry_id, policy) if pending else _NOTHING)
     _record_changes(ctx, key, acknowledged or forgotten, has_deleted=stream.length < length)

@@ -255,9 +255,7 @@ class _Options:
                 count = _IDENTITY_VALUES[word]
                 self.message = Message.parse(word, args[at + 1 : at + 1 + count])
                 at += count
-            elif word in REFERENCE_POLICIES:
-                if self.references:
-                    syntax_error()
+            elif word in REFERENCE_POLICIES and not self.references:
                 self.references = word
             elif adding:
                 self.given = _new_id(args[at])

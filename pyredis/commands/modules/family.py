@@ -93,7 +93,7 @@ class OpaqueType(ModuleType[V]):
     """A type whose state cannot be rebuilt with its own commands."""
 
     def commands(self, key: bytes, value: V) -> Iterator[bytes]:
-        yield encode_command((b"RESTORE", key, b"0", dump(value)))
+        yield encode_command((b"RESTORE", key, b"0", dump(value, key=key)))
 
     def free_effort(self, value: V) -> int:
         return 1  # a few buffers, unless a subclass says otherwise

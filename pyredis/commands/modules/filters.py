@@ -1,21 +1,19 @@
 """What Bloom and Cuckoo filters share: both are a few parameters and a growing list of byte tables.
 
-That is how they are saved, and how SCANDUMP and LOADCHUNK transfer them: first the parameters, then
-the tables in pieces. Each chunk has a checksum, so a damaged one, or one from Redis, is refused.
+That is how SCANDUMP and LOADCHUNK transfer them, in Redis' format: first a *header* with the
+parameters, then the tables in pieces.
 """
 
 from __future__ import annotations
 
 import struct
-import zlib
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Final, Self, TypeVar
+from collections.abc import Mapping, Sequence
+from typing import Final, Self, TypeVar
 
 from pyredis.commands.args import INT64_MAX, integer_in
 from pyredis.commands.modules.family import OpaqueType, arity_error
 from pyredis.commands.modules.sketches import OBJECT_BYTES, SIZE_MAX, require
-from pyredis.data.codec.module_data import Field, FieldReader
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
 
@@ -42,7 +40,7 @@ class Filter(ABC):
 
     @abstractmethod
     def header(self) -> bytes:
-        """Return the whole state except the content of the tables."""
+        """Return the whole state except the content of the tables, as the first chunk."""
 
     @classmethod
     @abstractmethod
@@ -50,16 +48,14 @@ class Filter(ABC):
         """Return a filter without tables, and their sizes. Raises ValueError or struct.error."""
 
     @classmethod
-    def rebuild(cls, header: bytes, table: Callable[[int], bytearray]) -> Self:
-        """Return a filter with the tables that ``table(size)`` supplies. Raises ValueError."""
+    def blank(cls, header: bytes) -> Self:
+        """Return the filter that a header describes, with empty tables. Raises ValueError."""
         try:
             value, sizes = cls.from_header(header)
         except struct.error:
             raise ValueError("invalid length of a filter's header") from None
-        require(0 < sum(sizes) <= SIZE_MAX, "size of a filter")
-        for size in sizes:
-            value.tables.append(table(size))
-            require(len(value.tables[-1]) == size, "size of a filter")
+        require(sum(sizes) <= SIZE_MAX, "size of a filter")
+        value.tables = list(map(bytearray, sizes))
         return value
 
     @property
@@ -83,20 +79,12 @@ class FilterType(OpaqueType[F]):
         return len(value)
 
     def copy(self, value: F) -> F:
-        tables = iter(value.tables)
-        return value.rebuild(value.header(), lambda size: next(tables)[:])
+        twin, _ = value.from_header(value.header())
+        twin.tables = [table[:] for table in value.tables]
+        return twin
 
     def memory_bytes(self, value: F, samples: int = 0) -> int:
         return value.memory_bytes
-
-    def save(self, value: F) -> Iterator[Field]:
-        yield value.header()
-        yield from map(bytes, value.tables)
-
-    def load(self, fields: FieldReader, version: int) -> F:
-        kind: Any = self.classes[0]
-        value: F = kind.rebuild(fields.string(), lambda size: bytearray(fields.string()))
-        return value
 
 
 def existing(ctx: Context, key: bytes, kind: type[F]) -> F:
@@ -136,11 +124,6 @@ def bounded(argument: bytes, name: str, low: int, high: int) -> int:
 # The cursor of the header is 1. That of a piece of a table is 1 more than the offset of its end.
 
 
-def _checksum(kind: type[Filter], cursor: int, data: bytes) -> bytes:
-    salt = zlib.crc32(b"%b %d" % (kind.__name__.encode(), cursor))
-    return zlib.crc32(data, salt).to_bytes(4, "little")
-
-
 def _locate(value: Filter, offset: int) -> tuple[bytearray, int]:
     """Return the table that has the byte at ``offset``, empty if none has, and the index in it."""
     for table in value.tables:
@@ -150,32 +133,27 @@ def _locate(value: Filter, offset: int) -> tuple[bytearray, int]:
     return bytearray(), 0
 
 
-def scan_dump(ctx: Context, key: bytes, kind: type[Filter], position: bytes) -> Reply:
-    """Reply with the cursor and data of the chunk after ``position``; the cursor 0 is the end."""
-    value = existing(ctx, key, kind)
+def scan_dump(value: Filter, position: bytes) -> tuple[int, bytes]:
+    """Return the cursor and data of the chunk after ``position``; the cursor 0 is the end."""
     cursor = integer_in(position, 0, INT64_MAX, "ERR Invalid position")
     if cursor == 0:
-        cursor, data = 1, value.header()
-    else:
-        table, at = _locate(value, cursor - 1)
-        data = bytes(table[at : at + _CHUNK_BYTES])
-        cursor += len(data)
-    return [cursor, data + _checksum(kind, cursor, data)] if data else [0, b""]
+        return 1, value.header()
+    table, at = _locate(value, cursor - 1)
+    data = bytes(table[at : at + _CHUNK_BYTES])
+    return cursor + len(data) if data else 0, data
 
 
 def load_chunk(
-    ctx: Context, key: bytes, kind: type[Filter], position: bytes, chunk: bytes, event: str
+    ctx: Context, key: bytes, kind: type[Filter], position: bytes, data: bytes, event: str
 ) -> Reply:
     """Create a filter from the first chunk of ``scan_dump``, or fill in a later one."""
     cursor = integer_in(position, 1, INT64_MAX, "ERR Invalid position")
-    value, data = ctx.db.write_as(key, kind), chunk[:-4]
-    if chunk[-4:] != _checksum(kind, cursor, data):
-        raise Error(_BAD_DATA)
+    value = ctx.db.write_as(key, kind)
     if cursor == 1:
         if value is not None:
             raise Error(EXISTS)
         try:
-            ctx.db.put(key, kind.rebuild(data, bytearray))
+            ctx.db.put(key, kind.blank(data))
         except ValueError:
             raise Error(_BAD_DATA) from None
     elif value is None:

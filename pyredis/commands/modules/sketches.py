@@ -1,16 +1,20 @@
-"""What the probabilistic types share: hashing, the limit on their size, and arrays as bytes.
+"""What the probabilistic types share: hashing, the limits on size and work, and arrays as bytes.
 
-Hashes depend only on the item, so a sketch is the same on replicas, after a restart and in the
-simulator. They differ from those of Redis, so the two servers have different false positives.
+The hash functions are those of Redis, so a sketch gives the same answers on both servers. They are
+MurmurHash2 and its 64-bit variant MurmurHash64A (Austin Appleby, public domain). The maintained
+libraries have only MurmurHash3, or no 64-bit seed.
 """
 
 from __future__ import annotations
 
+import struct
 import sys
 from array import array
-from hashlib import blake2b
+from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import Any, Final
 
+from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error
 
 SIZE_MAX: Final = 256 << 20
@@ -19,27 +23,72 @@ SIZE_MAX: Final = 256 << 20
 OBJECT_BYTES: Final = 192
 """The approximate memory of a sketch's object and fields, or of one of its buffers, when empty."""
 
-MODULUS: Final = (1 << 61) - 1
-MULTIPLIER: Final = 0x1E3779B97F4A7C15
-"""``state * MULTIPLIER % MODULUS`` derives one hash from the last (a Lehmer generator).
+STEPS_MAX: Final = 220_000
+"""The most work for a request of up to 1 MB. A step takes a microsecond on a slow machine."""
 
-The usual double hashing, ``a + i * b`` modulo the table size m, has only m² different sequences,
-which in a small filter causes more false positives than was asked for.
-"""
-
-
-def hash_of(item: bytes) -> int:
-    """Return a hash from 1 to ``MODULUS - 1``."""
-    return int.from_bytes(blake2b(item, digest_size=8).digest(), "little") % (MODULUS - 1) + 1
+UINT32_MAX: Final = (1 << 32) - 1
+UINT64_MAX: Final = (1 << 64) - 1
+MIX_32: Final = 0x5BD1E995
+MIX_64: Final = 0xC6A4A7935BD1E995
+"""The multipliers of the two hash functions."""
 
 
-def cells_of(state: int, width: int, depth: int) -> list[int]:
-    """Return one index in each row of a matrix that is stored row by row, from an item's hash."""
-    cells = []
-    for row in range(0, width * depth, width):
-        state = state * MULTIPLIER % MODULUS
-        cells.append(row + state % width)
-    return cells
+def murmur64(item: bytes, seed: int) -> int:
+    """Return the MurmurHash64A of an item."""
+    size = len(item)
+    state = seed ^ size * MIX_64 & UINT64_MAX
+    if size >= 8:
+        for word in struct.unpack_from(f"<{size >> 3}Q", item):
+            word = word * MIX_64 & UINT64_MAX
+            state = (state ^ (word ^ word >> 47) * MIX_64) * MIX_64 & UINT64_MAX
+    if size & 7:
+        state = (state ^ int.from_bytes(item[size & ~7 :], "little")) * MIX_64 & UINT64_MAX
+    state = (state ^ state >> 47) * MIX_64 & UINT64_MAX
+    return state ^ state >> 47
+
+
+@lru_cache(maxsize=64)
+def murmur32(seeds: Sequence[int]) -> Callable[[bytes], tuple[int, ...]]:
+    """Return a function that computes the MurmurHash2 of an item for each of the seeds.
+
+    The states for all seeds are 64-bit *lanes* of one long integer. A product of two 32-bit numbers
+    stays within its lane, so each operation advances all of them.
+    """
+    lanes = struct.Struct("<" + "I4x" * len(seeds))
+    start = int.from_bytes(lanes.pack(*seeds), "little")
+    ones = int.from_bytes(lanes.pack(*[1] * len(seeds)), "little")
+    mask = ones * UINT32_MAX
+
+    def hashes(item: bytes) -> tuple[int, ...]:
+        size = len(item)
+        state = start ^ size * ones
+        for word in struct.unpack_from(f"<{size >> 2}I", item):
+            word = word * MIX_32 & UINT32_MAX
+            state = state * MIX_32 & mask ^ ((word ^ word >> 24) * MIX_32 & UINT32_MAX) * ones
+        if size & 3:
+            state = (state ^ int.from_bytes(item[size & ~3 :], "little") * ones) * MIX_32 & mask
+        state = ((state ^ state >> 13) & mask) * MIX_32 & mask
+        return lanes.unpack((state ^ state >> 15).to_bytes(lanes.size, "little"))
+
+    return hashes
+
+
+def check_work(ctx: Context, steps: float) -> None:
+    """Raise Error if a command is estimated to need more than ``STEPS_MAX`` for each MB of it.
+
+    Commands from the primary or the AOF have already taken effect, so they are never refused.
+    """
+    steps += 0.6 * len(ctx.argv)  # for parsing the request and encoding the reply
+    if steps > STEPS_MAX and not ctx.session.trusted:
+        size_mb = (sum(map(len, ctx.argv)) + 6 * len(ctx.argv)) / (1 << 20)
+        if steps > STEPS_MAX * size_mb:
+            parts = int(steps // STEPS_MAX) + 1
+            raise Error(f"ERR the command needs too much work; send it in {parts} or more parts")
+
+
+def hashing_steps(items: Sequence[bytes], per_item: float, per_byte: float) -> float:
+    """Return the work for items, from the steps for each item and for each of its bytes."""
+    return per_item * len(items) + per_byte * sum(map(len, items))
 
 
 def check_size(size_bytes: float) -> None:

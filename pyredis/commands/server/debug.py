@@ -11,11 +11,13 @@ from __future__ import annotations
 
 import sys
 import textwrap
+from binascii import crc_hqx
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, integer_in
 from pyredis.commands.server.config import allowed, rewrite
+from pyredis.config.kinds import decode
 from pyredis.data.codec.codes import VERSION_DEFAULT
 from pyredis.data.codec.encoding import Encoder
 from pyredis.data.datatypes.registry import type_of
@@ -52,6 +54,8 @@ _NOT_ALLOWED: Final = (
 _LRU_CLOCK_MAX: Final = (1 << 24) - 1
 _PACKED_MAX_BYTES: Final = 1 << 32
 _ARGS_MAX: Final = 1 << 20
+_SHA_DIGITS: Final = 40
+_FUZZ_ROUNDS: Final = 300
 
 
 class _Sub(NamedTuple):
@@ -229,6 +233,12 @@ def _clusterlink(ctx: DataContext, action: bytes, direction: bytes, node_id: byt
     return OK
 
 
+@_sub("INTERNAL_SECRET", 0)
+def _internal_secret(ctx: DataContext) -> Reply:
+    """Return the CRC16 of the secret on which the nodes of a cluster agree."""
+    return crc_hqx(ctx.node.internal_secret(), 0)
+
+
 # Switches
 
 
@@ -236,6 +246,21 @@ def _clusterlink(ctx: DataContext, action: bytes, direction: bytes, node_id: byt
 def _set_active_expire(ctx: Context, flag: bytes) -> Reply:
     """With 0, disable active expiration: expired keys are deleted only on access. Default: 1."""
     ctx.engine.expire.enabled = _switch(flag)
+    return OK
+
+
+@_sub("SET-ALLOW-ACCESS-EXPIRED", 1, usage="<0|1>")
+def _set_allow_access_expired(ctx: Context, flag: bytes) -> Reply:
+    """With 1, commands see expired keys and fields until active expiration deletes them."""
+    ctx.ks.shows_expired = _switch(flag)
+    return OK
+
+
+@_sub("KEYSIZES-HIST-ASSERT", 1, usage="<0|1>")
+def _keysizes_hist_assert(ctx: Context, flag: bytes) -> Reply:
+    """Assert that INFO keysizes agrees with the keys. It always does, because it is computed from
+    them.
+    """
     return OK
 
 
@@ -435,9 +460,24 @@ def _listpack(ctx: Context, key: bytes) -> Reply:
     return Simple(b"Listpack structure printed on stdout")
 
 
-@_sub("HTSTATS", 1, usage="<dbid>")
-def _htstats(ctx: Context, index: bytes) -> Reply:
-    """Describe the hash tables of a database."""
+@_sub("SCRIPT", 1, usage="<LIST|sha>")
+def _script(ctx: DataContext, which: bytes) -> Reply:
+    """Write the text of all cached scripts, or of one, to the log."""
+    scripts = ctx.node.scripting.scripts
+    if which.upper() != b"LIST" and len(which) != _SHA_DIGITS:
+        raise Error(
+            "ERR unknown subcommand or wrong number of arguments for 'SCRIPT'. Try DEBUG HELP."
+        )
+    if len(which) == _SHA_DIGITS and which not in scripts:
+        raise Error("NOSCRIPT No matching script. Please use EVAL.")
+    for sha in [which] if which in scripts else scripts:
+        ctx.engine.log("warning", f"SCRIPT SHA: {decode(sha)}\n{decode(scripts[sha].text)}")
+    return OK
+
+
+@_sub("HTSTATS", 1, 2, usage="<dbid> [full]")
+def _htstats(ctx: Context, index: bytes, full: bytes = b"") -> Reply:
+    """Describe the hash tables of a database. They have no chains, so "full" adds nothing."""
     number = integer(index)
     if not 0 <= number < len(ctx.ks.dbs):
         raise Error("ERR Out of range database")
@@ -446,9 +486,9 @@ def _htstats(ctx: Context, index: bytes) -> Reply:
     return Verbatim(text.encode())
 
 
-@_sub("HTSTATS-KEY", 1, usage="<key>")
-def _htstats_key(ctx: Context, key: bytes) -> Reply:
-    """Describe the hash table of a value."""
+@_sub("HTSTATS-KEY", 1, 2, usage="<key> [full]")
+def _htstats_key(ctx: Context, key: bytes, full: bytes = b"") -> Reply:
+    """Describe the hash table of a value, like HTSTATS."""
     value = _existing(ctx, key)
     table = type_of(value).hash_table(value)
     if table is None:
@@ -461,7 +501,7 @@ def _htstats_key(ctx: Context, key: bytes) -> Reply:
 def _table_stats(table: dict[bytes, Any]) -> str:
     """Format a dict's table size and element count. CPython does not expose collision counts."""
     if not table:
-        return "No stats available for empty dictionaries\n"
+        return ""
     return (
         "Hash table 0 stats (main hash table):\n"
         f" table size: {table_slots(table)}\n"
@@ -499,6 +539,16 @@ def _error(ctx: Context, text: bytes) -> Reply:
 def _stringmatch_len(ctx: Context, pattern: bytes, text: bytes) -> Reply:
     """Reply with 1 if the string matches the glob, else with 0."""
     return int(compile_glob(pattern)(text))
+
+
+@_sub("STRINGMATCH-TEST")
+def _stringmatch_test(ctx: Context) -> Reply:
+    """Match random strings against random globs, to see whether the matcher fails."""
+    rng = ctx.engine.rng
+    for _ in range(_FUZZ_ROUNDS):
+        pattern, text = (bytes(rng.choice(b"ab*?[]^-\\") for _ in range(size)) for size in (8, 16))
+        compile_glob(pattern)(text)
+    return Simple(b"Apparently Redis did not crash: test passed")
 
 
 _SAMPLES: Final[dict[bytes, Reply]] = {

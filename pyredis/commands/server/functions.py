@@ -84,9 +84,10 @@ def function(ctx: Context) -> Reply:
     raise Error("ERR wrong number of arguments for 'function' command")
 
 
-def _changed(ctx: Context) -> None:
+def _changed(ctx: DataContext) -> None:
     """Count a change to the libraries, so that the command reaches the replicas and the AOF."""
     ctx.ks.dirty += 1
+    ctx.node.memory.components_grown()
 
 
 @command(

@@ -64,7 +64,9 @@ def hotkeys_start(
             syntax_error()
         at += 2
     engine = ctx.engine
-    engine.hot_keys = HotKeys(ctx.ks, engine.host, engine.observe_calls, options, slot_of)
+    engine.hot_keys = HotKeys(
+        ctx.ks, engine.host, engine.observe_calls, engine.clock_ns, options, slot_of
+    )
     return OK
 
 

@@ -15,6 +15,7 @@ from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.base.starting import importing
 from pyredis.commands.args import syntax_error
 from pyredis.commands.help import help_reply
 from pyredis.engine.acl.rules import CATEGORIES
@@ -31,10 +32,10 @@ if TYPE_CHECKING:
 
 command = CommandGroup("server", acl="connection")
 
-_FLAGS: Final = (
+_FLAGS: Final = tuple(
     "write readonly denyoom module admin pubsub noscript blocking loading stale skip_monitor "
     "skip_slowlog asking fast no_auth no_mandatory_keys no_async_loading no_multi movablekeys "
-    "allow_busy"
+    "allow_busy".split()
 )
 """The flags that COMMAND reports, in Redis' order. ``may_replicate`` is internal and omitted."""
 
@@ -193,7 +194,7 @@ def _children(ctx: Context, entry: Entry) -> list[Entry]:
 
 def _keys(ctx: Context, argv: tuple[bytes, ...]) -> list[KeyArg]:
     entry = ctx.engine.table.find_shown(argv)
-    if entry is None or (entry.children and len(argv) > 1):
+    if entry is None or (entry.subcommands and len(argv) > 1):
         raise Error("ERR Invalid command specified")
     if not has_keys(entry.spec):
         raise Error("ERR The command has no key arguments")
@@ -209,7 +210,8 @@ def _keys(ctx: Context, argv: tuple[bytes, ...]) -> list[KeyArg]:
 
 
 def _all_info(ctx: DataContext) -> Reply:
-    return [_info(ctx, entry) for entry in ctx.engine.table.served()]
+    with importing():  # all families
+        return [_info(ctx, entry) for entry in ctx.engine.table.served()]
 
 
 def _info(ctx: DataContext, entry: Entry) -> Reply:
@@ -222,9 +224,9 @@ def _make_info(ctx: DataContext, entry: Entry) -> Reply:
     return [
         _name(entry),
         spec.arity,
-        _statuses(name for name in _FLAGS.split() if name in flags),
+        _in_order(flags, _FLAGS),
         *legacy_range(spec),
-        _statuses(f"@{name}" for name in CATEGORIES if name in spec.categories),
+        _in_order(spec.categories, CATEGORIES, "@"),
         SetReply(tip.encode() for tip in spec.tips),
         SetReply(map(_key_spec, spec.keys)),
         # Redis sends a set if there are none, an array otherwise.
@@ -236,7 +238,13 @@ def _statuses(names: Iterable[str]) -> SetReply:
     return SetReply(Simple(name.encode()) for name in names)
 
 
-_key_flags: Final = cache(_statuses)  # there are only a few combinations
+# Commands have few combinations of flags, categories and key specs, so these are built once.
+@cache
+def _in_order(names: frozenset[str], order: tuple[str, ...], prefix: str = "") -> SetReply:
+    return _statuses(prefix + name for name in order if name in names)
+
+
+_key_flags: Final = cache(_statuses)
 
 _FIELDS: Final = {
     "index": ("index",),
@@ -247,6 +255,7 @@ _FIELDS: Final = {
 }
 
 
+@cache
 def _key_spec(key: KeySpec) -> Reply:
     reply: dict[bytes, Any] = {b"notes": key.notes.encode()} if key.notes else {}
     reply[b"flags"] = _statuses(key.flags)

@@ -24,6 +24,8 @@ _ENDPOINTS: Final = (b"internal-ip", b"external-ip", b"internal-fqdn", b"externa
 )
 def client_maint_notifications(ctx: DataContext, enabled: bytes, *options: bytes) -> Reply:
     """Enables or disables push messages that announce the node taking over from this one."""
+    if "client-notices" not in ctx.engine.config.ha_extensions:  # then reply as Redis does
+        raise Error("ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP.")
     if enabled.upper() not in (b"ON", b"OFF") or len(options) not in (0, 2):
         syntax_error()
     if options and options[0].lower() != b"moving-endpoint-type":

@@ -83,8 +83,11 @@ def memory_stats(ctx: DataContext) -> Reply:
         b"total.allocated": view.used,
         b"startup.allocated": view.startup,
         b"replication.backlog": view.backlog,
+        b"replica.fullsync.buffer": 0,  # see node/info.py for the fields that are always 0
         b"clients.slaves": view.replicas,
         b"clients.normal": view.clients,
+        b"clients.normal.shared": 0,
+        b"clients.normal.unshared": 0,
         b"cluster.links": sum(ctx.node.bus_buffers()),
         b"aof.buffer": view.aof_buffer,
         b"lua.caches": view.eval_scripts,

@@ -144,6 +144,7 @@ def script(ctx: Context) -> Reply:
 )
 def script_load(ctx: DataContext, script: bytes) -> Reply:
     """Puts a script into the cache without running it, and returns its SHA1."""
+    ctx.node.memory.components_grown()
     return ctx.node.scripting.cache(script, True).name
 
 

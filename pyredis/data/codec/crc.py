@@ -29,6 +29,7 @@ def table_crc64(data: bytes | memoryview, crc: int) -> int:
     return crc
 
 
+@cache
 def _fastest() -> Callable[[bytes | memoryview, int], int]:
     try:
         from anycrc import Model
@@ -37,9 +38,6 @@ def _fastest() -> Callable[[bytes | memoryview, int], int]:
     return Model("CRC64-REDIS").calc  # type: ignore[no-any-return]
 
 
-_calculate: Final = _fastest()
-
-
 def crc64(data: bytes | memoryview, crc: int = 0) -> int:
     """Return Redis' CRC64 of ``data``. Pass a previous result as ``crc`` to continue from it."""
-    return _calculate(data, crc)
+    return _fastest()(data, crc)

@@ -116,9 +116,10 @@ _HEAD_OF: Final = _Heads((length, encode_length(length)) for length in range(102
 class Encoder:
     """An RDB string encoder. Use one per file: it tracks whether compression is effective."""
 
-    __slots__ = ("_compresses", "_pause", "_skip")
+    __slots__ = ("_compresses", "_pause", "_skip", "key")
 
-    def __init__(self, compresses: bool) -> None:
+    def __init__(self, compresses: bool, key: bytes = b"") -> None:
+        self.key = key  # of the value that is being encoded; Redis saves a time series with it
         self._compresses = compresses
         self._pause = 0  # current backoff: strings to skip after a failed compression
         self._skip = 0  # strings still to be skipped

@@ -9,10 +9,9 @@ Compressed data is a sequence of literal runs and back references:
 A back reference reaches up to 8192 bytes back. It may overlap its own output: distance 1 with
 length 264 repeats one byte 264 times.
 
-``compress`` and ``decompress`` use liblzf, as Redis does, through the package python-neo-lzf. The
-rest of this module does the same in Python, 20 to 100 times slower, for where that extension cannot
-be loaded, as in a browser. The two compressors find different matches, so the simulator always uses
-the one here.
+``compress`` and ``decompress`` use liblzf, as Redis does, if the optional package python-neo-lzf is
+installed. The rest of this module does the same in Python, 20 to 100 times slower. The two
+compressors find different matches, so the simulator always uses the one here.
 
 Compression is greedy. A dict records where each three-byte sequence was last seen; if the next
 three bytes are in it, the match is extended as far as possible. Advancing byte by byte is slow in

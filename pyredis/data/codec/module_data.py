@@ -10,15 +10,16 @@ Source: redis.io, "Modules API for native types"; Redis' ``moduleTypeEncodeId`` 
 
 from __future__ import annotations
 
+import re
 import string
 import struct
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final
 
 from pyredis.data.codec.encoding import Encoder, Source, encode_double, encode_length
 
-Field = int | float | bytes
-"""A field of a module value. An integer must fit in 64 bits, signed or unsigned."""
+Field = int | float | bytes | list[int]
+"""A field of a module value, or several integer fields. These must fit in 64 bits."""
 
 _END, _SIGNED, _UNSIGNED, _FLOAT, _DOUBLE, _STRING = range(6)
 _LETTERS: Final = string.ascii_uppercase + string.ascii_lowercase + string.digits + "-_"
@@ -26,6 +27,20 @@ _NAME_CHARS: Final = 9
 _VERSION_BITS: Final = 10
 _VERSIONS: Final = 1 << _VERSION_BITS
 _UINT64: Final = 1 << 64
+_INTEGER: Final = re.compile(rb"(?s)\x02(?:[\x40-\x7f].|[\0-\x3f]|\x80.{4}|\x81.{8})")
+_INTEGERS: Final = re.compile(b"(?s)(?:%b)*+" % _INTEGER.pattern[4:])
+_INTEGER_BYTES_MAX: Final = 10
+
+
+class _Memo(dict[Any, Any]):
+    """The results of a function. The links of a graph repeat the same few integers."""
+
+    def __init__(self, function: Callable[[Any], Any]) -> None:
+        self._function = function
+
+    def __missing__(self, argument: Any) -> Any:
+        result = self[argument] = self._function(argument)
+        return result
 
 
 def module_id_of(name: str, version: int) -> int:
@@ -52,10 +67,13 @@ def module_version(module_id: int) -> int:
 
 def encode_fields(fields: Iterable[Field], encoder: Encoder) -> Iterator[bytes]:
     """Yield the encoding of each field, and then the end tag."""
+    # Redis also writes signed integers with this tag, in two's complement.
+    integer = _Memo(lambda number: encode_length(_UNSIGNED) + encode_length(number % _UINT64))
     for field in fields:
         if isinstance(field, int):
-            # Redis also writes signed integers with this tag, in two's complement.
-            yield encode_length(_UNSIGNED) + encode_length(field % _UINT64)
+            yield integer[field]
+        elif isinstance(field, list):
+            yield b"".join(map(integer.__getitem__, field))
         elif isinstance(field, float):
             yield encode_length(_DOUBLE) + encode_double(field)
         else:
@@ -72,11 +90,23 @@ class FieldReader:
 
     def __init__(self, source: Source) -> None:
         self._source = source
+        self._decoded = _Memo(lambda field: Source(field, 1).length()).__getitem__
 
     def unsigned(self) -> int:
         """Read an unsigned 64-bit integer."""
         self._expect(_UNSIGNED, _SIGNED)
         return self._source.length()
+
+    def unsigneds(self, count: int) -> list[int]:
+        """Read several unsigned integers, faster than one by one."""
+        source = self._source
+        source.need(2 * count)
+        run = _INTEGERS.match(source.data, source.pos, source.pos + _INTEGER_BYTES_MAX * count)
+        assert run is not None
+        found = _INTEGER.findall(run[0])[:count]
+        source.pos += sum(map(len, found))
+        numbers = list(map(self._decoded, found))
+        return numbers + [self.unsigned() for _ in range(count - len(found))]  # these raise
 
     def signed(self) -> int:
         """Read a signed 64-bit integer."""

@@ -84,14 +84,18 @@ class DataType(ABC, Generic[V]):
         """Update the values that refer to a key that has been renamed, and return their keys."""
         return ()
 
+    def arrived(self, value: V, key: bytes, lookup: Callable[[bytes], object]) -> Iterable[bytes]:
+        """Update the values linked with one that was restored or moved, and return their keys."""
+        return ()
+
     # Memory
 
     @abstractmethod
     def memory_bytes(self, value: V, samples: int = 0) -> int:
         """Return the memory size in bytes; if ``samples`` is nonzero, it may be an estimate.
 
-        Under ``maxmemory`` this is called after every batch that changed the value, so it should be
-        O(1), at the latest after ``track_memory``.
+        Under ``maxmemory`` this is called after every command that changed the value, so it should
+        be O(1), at the latest after ``track_memory``.
         """
 
     def track_memory(self, value: V) -> int:

@@ -26,18 +26,14 @@ class ModuleType(DataType[V]):
     """A data type that is saved as a Redis module value."""
 
     object_type = 5
-    stored_name: ClassVar[str] = ""
-    """The type's name in files, if it differs from ``name``. That name must have nine characters.
-
-    A type that shares ``name`` with a Redis module but not its encoding needs one, so that each
-    server refuses the other's values instead of misreading them.
-    """
     version: ClassVar[int] = 0
     """The encoding version that ``save`` writes. ``load`` also gets the earlier ones."""
+    newest_version: ClassVar[int] = 0
+    """The last encoding version that ``load`` gets, if that is later than ``version``."""
 
     def __init__(self) -> None:
         """Check the type's name and version. Raises ValueError if an RDB file cannot store them."""
-        self.module_id = module_id_of(self.stored_name or self.name.decode(), self.version)
+        self.module_id = module_id_of(self.name.decode(), self.version)
 
     @abstractmethod
     def save(self, value: V) -> Iterable[Field]:
@@ -67,7 +63,7 @@ class ModuleType(DataType[V]):
 
     def decode(self, source: Source, version: int) -> V:
         """Read the fields that follow the module ID. Raises the errors of a ``Decoder``."""
-        if version > self.version:
+        if version > max(self.version, self.newest_version):
             raise Unsupported(f"version {version} of the type {self.name.decode()} cannot be read")
         fields = FieldReader(source)
         value = self.load(fields, version)

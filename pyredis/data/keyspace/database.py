@@ -16,14 +16,14 @@ counters are in ``access.py``.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
-from copy import copy
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from pyredis.data.datatypes.packed import PACKABLE_CLASSES, PACKED_CLASSES
 from pyredis.data.datatypes.registry import type_of
-from pyredis.data.keyspace.access import TOUCH_LRM, AccessTracker
+from pyredis.data.keyspace.access import SHIFT, TOUCH_LRM, AccessTracker
 from pyredis.data.keyspace.packing import Packer
 from pyredis.data.keyspace.unit import UNWATCHED
 from pyredis.data.structures.deadlines import Deadlines
@@ -46,8 +46,7 @@ WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of 
 _IMMUTABLE: Final = PACKED_CLASSES | {bytes, int}
 _CONTENTS: Final = (
     *("data", "expires", "key_index", "expires_index", "expires_cursor", "ttl_mean_ms"),
-    *("field_deadlines", "_words", "_more_words", "_mask", "_words_limit", "ledger", "packer"),
-    "value_index",
+    *("field_deadlines", "words", "ledger", "packer", "value_index"),
 )
 
 
@@ -124,7 +123,7 @@ class Database(AccessTracker):
         if ks.touch_mode:
             self._touch(key)
         else:
-            self._words[hash(key) & self._mask] = ks.lru_clock
+            self.words[hash(key) >> SHIFT][key] = ks.lru_clock
         if type(value) is bytes or type(value) not in PACKED_CLASSES:
             return value
         return self.packer.unpack(self, key, value)
@@ -144,7 +143,7 @@ class Database(AccessTracker):
         if self.ks.touch_mode:
             self._touch(key, is_write=True)
         else:
-            self._words[hash(key) & self._mask] = self.ks.lru_clock
+            self.words[hash(key) >> SHIFT][key] = self.ks.lru_clock
         return self.packer.unpack(self, key, value) if type(value) in PACKED_CLASSES else value
 
     def read_no_touch(self, key: bytes) -> Value | None:
@@ -226,7 +225,7 @@ class Database(AccessTracker):
         else:
             data[key] = value
             if not self.ks.touch_mode or self.ks.touch_mode == TOUCH_LRM:
-                self._words[hash(key) & self._mask] = self.ks.lru_clock
+                self.words[hash(key) >> SHIFT][key] = self.ks.lru_clock
 
     def replace(self, key: bytes, value: Value, keeps_ttl: bool = False) -> None:
         """Overwrite a key of any type and remove its TTL, as SET does. This counts as an access."""
@@ -259,7 +258,7 @@ class Database(AccessTracker):
                 if ks.touch_mode:
                     self._touch(key, True)
                 else:
-                    self._words[hash(key) & self._mask] = ks.lru_clock
+                    self.words[hash(key) >> SHIFT][key] = ks.lru_clock
                 if self.waiting:
                     self.signal(key)
             else:
@@ -291,18 +290,16 @@ class Database(AccessTracker):
             or self.ks.touch_mode
             or (self.expires and not self.expires.keys().isdisjoint(keys))
             or (self.waiting and not self.waiting.keys().isdisjoint(keys))
-            or (self.ledger is not None and not self.ledger.add_bulk(keys, values, self.data))
+            or (self.ledger is not None and not self.ledger.add_bulk(keys, values))
         ):
             return False
         ks = self.ks
         data = self.data
         before = len(data)
-        if before + len(keys) > self._words_limit:
-            self._grow_words(before + len(keys))
-        words, mask, clock = self._words, self._mask, ks.lru_clock
+        words, clock = self.words, ks.lru_clock
         for key, value in zip(keys, values):  # noqa: B905 - the keyword costs as much as a key
             data[key] = value
-            words[hash(key) & mask] = clock
+            words[hash(key) >> SHIFT][key] = clock
         if self.key_index is not None and len(data) != before:
             # New keys are at the end of the dict, in insertion order.
             for key in reversed(list(islice(reversed(data), len(data) - before))):
@@ -318,6 +315,7 @@ class Database(AccessTracker):
         value = self.data.pop(key, None)
         if value is None:
             return None
+        del self.words[hash(key) >> SHIFT][key]
         if key in self.expires:
             self._drop_expiry(key)
         if key in self.field_deadlines.when:
@@ -347,7 +345,7 @@ class Database(AccessTracker):
             elif ks.broadcast is not None and event not in UNWATCHED:
                 ks.broadcast(key)
         if self.ledger is not None:
-            self.ledger.changed(key, self.data)
+            self.ledger.changed(key)
 
     def overwritten(self, key: bytes, old: Value | None, new: Value) -> None:
         """Emit the events for a value that replaces ``old`` as a whole; none if that is None."""
@@ -368,7 +366,7 @@ class Database(AccessTracker):
         """
         self.ks.dirty += count
         if self.ledger is not None:
-            self.ledger.changed(key, self.data)
+            self.ledger.changed(key)
 
     def signal(self, key: bytes) -> None:
         """Mark ``key`` as ready, so that clients blocked on it are retried after this command."""
@@ -384,8 +382,11 @@ class Database(AccessTracker):
 
     def set_expiry(self, key: bytes, when_ms: int) -> None:
         """Give an existing key an absolute expiry time in ms."""
-        if self.expires_index is not None and key not in self.expires:
-            self.expires_index.add(key)
+        if key not in self.expires:
+            if self.expires_index is not None:
+                self.expires_index.add(key)
+            if self.ledger is not None:
+                self.ledger.expiry_added()
         self.expires[key] = when_ms
         ks = self.ks
         if ks.on_expiry is not None and not ks.ignore_expiry:
@@ -428,7 +429,7 @@ class Database(AccessTracker):
     def _expire_if_needed(self, key: bytes) -> bool:
         """Return whether a key with a TTL has expired, deleting it if this server may do so."""
         ks = self.ks
-        if self.expires[key] >= ks.now_ms or ks.ignore_expiry:
+        if self.expires[key] >= ks.now_ms or ks.ignore_expiry or ks.shows_expired:
             return False
         if ks.may_expire:
             self.delete_expired(key)
@@ -477,7 +478,7 @@ class Database(AccessTracker):
     def live_keys(self) -> list[bytes]:
         """Return a new list of all keys that are not expired. O(n)."""
         keys = list(self.data)
-        if not self.expires or self.ks.ignore_expiry:
+        if not self.expires or self.ks.ignore_expiry or self.ks.shows_expired:
             return keys
         expires, now_ms = self.expires, self.ks.now_ms
         return [key for key in keys if key not in expires or expires[key] >= now_ms]
@@ -494,7 +495,7 @@ class Database(AccessTracker):
         self.ttl_mean_ms = 0.0
         self.field_deadlines = Deadlines()
         self.packer = Packer()
-        self._reset_words()
+        self.words = defaultdict(dict)
         for key in self.waiting:
             if key in old[0]:
                 self.signal(key)
@@ -511,8 +512,9 @@ class Database(AccessTracker):
         self.data, self.expires = data, expires
         if self.ledger is not None:
             self.ledger.begin(data)
-        self.reset_access_data()
+        words, word = self.words, self._new_word()
         for key, value in data.items():
+            words[hash(key) >> SHIFT][key] = word
             if type(value) is Hash:
                 self.track_field_expiry(key, value)
         for key in self.waiting:
@@ -531,8 +533,7 @@ class Database(AccessTracker):
                 if type(value) not in _IMMUTABLE:
                     data[key] = type_of(value).copy(value)
         twin.expires = self.expires.copy()
-        twin._words, twin._more_words = copy(self._words), copy(self._more_words)
-        twin._mask = self._mask
+        twin.words.update({number: words.copy() for number, words in self.words.items()})
 
     def exchange(self, other: Database) -> None:
         """Swap contents with ``other`` (SWAPDB). Watchers and blocked clients are not swapped."""
@@ -549,12 +550,7 @@ class Database(AccessTracker):
         ks = self.ks
         if self.key_index is not None:
             self.key_index.add(key)
-        if len(self.data) > self._words_limit:
-            self._grow_words(len(self.data))
-        if ks.lfu:
-            self._begin_counter(key)
-        else:
-            self._words[hash(key) & self._mask] = ks.lru_clock
+        self.words[hash(key) >> SHIFT][key] = self._new_word() if ks.lfu else ks.lru_clock
         if self.waiting and key in self.waiting:
             self.signal(key)
         if ks.observed and "new" not in ks.ignored:
@@ -564,6 +560,7 @@ class Database(AccessTracker):
     def _check(self) -> None:
         """Assert the invariants that every method keeps."""
         assert self.expires.keys() <= self.data.keys()
+        assert {key for words in self.words.values() for key in words} == self.data.keys()
         if self.key_index is not None:
             self.key_index._check(self.data.keys())
         if self.expires_index is not None:

@@ -66,6 +66,7 @@ class ActiveExpire:
         self.stale_share = 0.0  # estimated expired fraction of the keys with a TTL, 0 to 1
         self.time_cap_reached = 0  # cycles that ran out of time
         self.spent_ns = 0
+        self.expired_keys = self.expired_fields = 0  # by this cycle, not on access
         self.needs_fast_cycle = False  # whether fast cycles are called for
         self._timed_out = False  # the last cycle ran out of time
         self._fast_start_ns = -(1 << 62)
@@ -79,7 +80,7 @@ class ActiveExpire:
     def reset_stats(self) -> None:
         """Reset the statistics (CONFIG RESETSTAT)."""
         self.stale_share = 0.0
-        self.time_cap_reached = 0
+        self.time_cap_reached = self.expired_keys = self.expired_fields = 0
 
     def run(self, kind: Kind, hz: int, effort: int) -> int:
         """Run one cycle if it is due, and return the number of keys deleted.
@@ -105,6 +106,7 @@ class ActiveExpire:
         page_keys = PAGE_KEYS + PAGE_KEYS // 4 * extra
         budget_ns = max(1, budget_us) * 1000
         dead, seen = self._walk(page_keys, tolerated, start_ns + budget_ns)
+        self.expired_keys += dead
         self._walk_fields(start_ns, budget_ns)
         self.stale_share += (dead / seen if seen else 0.0) * 0.05 - self.stale_share * 0.05
         self.needs_fast_cycle = self._timed_out or self.stale_share >= tolerated
@@ -124,6 +126,7 @@ class ActiveExpire:
             for when_ms, key in sorted(due):
                 if db.expires.get(key) == when_ms:
                     db.delete_expired(key)
+                    self.expired_keys += 1
                     self.close_unit()
         self._walk_fields(self.clock.monotonic_ns(), 1 << 60)
 
@@ -182,6 +185,7 @@ class ActiveExpire:
         db.track_field_expiry(key, value)
         if gone:
             ks.expired_fields += len(gone)
+            self.expired_fields += len(gone)
             notify_expired(db, key, value, gone)
             if ks.work_pending:
                 self.close_unit()

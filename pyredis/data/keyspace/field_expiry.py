@@ -41,7 +41,7 @@ def remove_expired(
     On a replica they stay in the hash. If the last field is deleted, so is the key.
     """
     ks = db.ks
-    if value.deadlines is None or ks.ignore_expiry:
+    if value.deadlines is None or ks.ignore_expiry or ks.shows_expired:
         return NO_FIELDS
     when, now_ms = value.deadlines.when, ks.now_ms
     past: dict[bytes, None] = {}  # in order, without repeats
@@ -58,7 +58,7 @@ def remove_expired(
 def unexpired(db: Database, value: Hash) -> dict[bytes, bytes]:
     """Return the unexpired fields, leaving the hash as is. O(n) if any has expired, else O(1)."""
     deadlines = value.deadlines
-    if deadlines is None or db.ks.ignore_expiry:
+    if deadlines is None or db.ks.ignore_expiry or db.ks.shows_expired:
         return value.fields
     next_ms, now_ms = deadlines.next_ms(), db.ks.now_ms
     if next_ms is None or next_ms >= now_ms:

@@ -17,6 +17,8 @@ from pyredis.data.keyspace.unit import Argv, Unit
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
 
+NO_LIMIT: Final = 1 << 61
+
 _LRU_START_S: Final = 1 << 31
 """The offset of the LRU clock, which lets a restored key have an idle time above the uptime."""
 
@@ -33,6 +35,7 @@ class Keyspace:
         "expired_fields",
         "free",
         "has_feeds",
+        "headroom_bytes",
         "hits",
         "ignore_expiry",
         "ignored",
@@ -42,6 +45,7 @@ class Keyspace:
         "lfu_chances",
         "lfu_decay_time",
         "lru_clock",
+        "lru_since",
         "may_expire",
         "minutes",
         "misses",
@@ -51,9 +55,11 @@ class Keyspace:
         "on_expiry",
         "ready",
         "rng",
+        "shows_expired",
         "touch_mode",
         "tracked",
         "unit",
+        "unmeasured",
         "work_pending",
     )
 
@@ -62,6 +68,7 @@ class Keyspace:
         self.now_ms = 0  # the wall clock
         self.monotonic_ms = 0
         self.lru_clock = _LRU_START_S
+        self.lru_since = _LRU_START_S  # the LRU clock at the last switch from or to LFU
         self.minutes = 0  # the LFU clock, 16 bits
         self.touch_mode = TOUCH_LRU
         self.default_touch_mode = TOUCH_LRU  # the mode that the eviction policy implies
@@ -70,6 +77,7 @@ class Keyspace:
         self.lfu_decay_time = 1
         self.may_expire = True  # False on a replica, while loading and while writes are paused
         self.ignore_expiry = False  # while the primary's stream or the AOF is run
+        self.shows_expired = False  # DEBUG SET-ALLOW-ACCESS-EXPIRED
         self.lazy_expire_unlink = False
         # On a writable replica, called for each TTL that a client rather than the primary sets.
         self.on_expiry: Callable[[Database, bytes, int], None] | None = None
@@ -83,6 +91,9 @@ class Keyspace:
         self.has_feeds = False  # the AOF or the replicas need the commands
         self.work_pending = False  # there is work to do once the running command is over
         self.is_packing_due = False  # part of that work is ``pack_queues``
+        # So much may still be allocated before ``maxmemory`` must be checked; see ``allocated``.
+        self.headroom_bytes = NO_LIMIT
+        self.unmeasured: set[Any] = set()  # the ledgers with values that have changed in place
         self.ready: dict[tuple[Database, bytes], None] = {}
         self.unit = Unit()
         self.dbs = [Database(self, index) for index in range(count)]
@@ -92,14 +103,17 @@ class Keyspace:
         self.now_ms = now_ms
         if monotonic_ms != self.monotonic_ms:
             self.monotonic_ms = monotonic_ms
-            self.lru_clock = _LRU_START_S + monotonic_ms // 1000
-            self.minutes = monotonic_ms // 60_000 & LFU_MINUTES
+            seconds = _LRU_START_S + monotonic_ms // 1000
+            if seconds != self.lru_clock:  # all keys that are used in a second share one object
+                self.lru_clock = seconds
+                self.minutes = monotonic_ms // 60_000 & LFU_MINUTES
 
     def copy(self) -> Keyspace:
         """Return a copy of the data and its clocks, to be saved while this keyspace changes."""
         twin = Keyspace(len(self.dbs), self.rng)
         twin.set_time(self.now_ms, self.monotonic_ms)
         twin.lfu, twin.lfu_decay_time = self.lfu, self.lfu_decay_time
+        twin.lru_since = self.lru_since
         for db in self.dbs:
             db.copy_to(twin.dbs[db.index])
         return twin
@@ -119,6 +133,17 @@ class Keyspace:
                 unit.implied.add(len(unit.commands) - 1)
             else:
                 unit.explicit = True
+        self.work_pending = True
+
+    def allocated(self, size_bytes: int) -> None:
+        """Take memory from the headroom, or return it if the size is negative."""
+        self.headroom_bytes -= size_bytes
+        if self.headroom_bytes < 0:
+            self.work_pending = True
+
+    def request_memory_check(self) -> None:
+        """Have ``maxmemory`` checked right after the running command."""
+        self.headroom_bytes = -NO_LIMIT
         self.work_pending = True
 
     def compact_indexes(self, steps: int) -> None:

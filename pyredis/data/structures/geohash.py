@@ -27,7 +27,7 @@ from __future__ import annotations
 
 from binascii import hexlify, unhexlify
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress, product
 from math import asin, atan2, cos, fabs, floor, frexp, hypot, isfinite, nan, pi, sin, sqrt
 from struct import pack, unpack
@@ -111,6 +111,11 @@ def position_of(score: float) -> Position:
     return _middle(both >> 32, both & 0xFFFFFFFF)
 
 
+def positions_of(scores: Iterable[float]) -> Iterator[Position]:
+    """Decode many scores at once."""
+    return map(_middle, *_columns_and_rows(list(map(_bits_of, scores))))
+
+
 def _middle(column: int, row: int) -> Position:
     """Return the center of a cell of step 26."""
     x, y = column * _CELL_SHARE, row * _CELL_SHARE
@@ -138,13 +143,12 @@ def _bits_of(score: float) -> int:
     return 0 if score > 0 else 1 << 63
 
 
-def text_of(score: float) -> bytes:
+def text_of(position: Position) -> bytes:
     """Return the standard 11-character geohash string, whose latitudes range from -90 to 90.
 
     The last character would need three more bits than a score has, and is always 0.
     """
-    longitude, latitude = position_of(score)
-    bits = hash_at(longitude, latitude, STEP_MAX, _POLE)
+    bits = hash_at(position[0], position[1], STEP_MAX, _POLE)
     high, low = bits >> 22 & 0x3FFFFFFF, bits >> 2 & 0xFFFFF  # six characters, and four
     text = _PAIRS[high >> 20] + _PAIRS[high >> 10 & 1023] + _PAIRS[high & 1023]
     return text + _PAIRS[low >> 10] + _PAIRS[low & 1023] + b"0"

@@ -39,8 +39,10 @@ from __future__ import annotations
 
 import re
 from binascii import a2b_base64, b2a_base64
+from collections.abc import Sequence
+from itertools import groupby
 from math import inf, sqrt
-from struct import Struct
+from struct import Struct, unpack
 from typing import Final
 
 Bytes = bytes | bytearray
@@ -92,6 +94,11 @@ _SEED: Final = 0xADC83B19
 _M: Final = 0xC6A4A7935BD1E995
 _R: Final = 47
 _MASK: Final = (1 << 64) - 1
+_PAGE: Final = 4096  # elements that are hashed together ...
+_PAGE_MIN: Final = 256  # ... if they are at least so many
+_LANES_MIN: Final = 8
+_RANK_BITS: Final = tuple((1 << rank) - 1 << _INDEX_BITS for rank in range(64))
+"""For each rank, the bits of a hash that must all be 0 for a higher rank."""
 _WORDS: Final = Struct("<Q").iter_unpack
 
 _ALPHA: Final = 0.721347520444481703680  # 1 / (2 ln 2)
@@ -143,6 +150,15 @@ def forget_count(value: bytearray) -> None:
 
 def register_and_rank(element: Bytes) -> tuple[int, int]:
     """Hash an element and return (register index, rank). O(length)."""
+    return _placed(_hash(element))
+
+
+def _placed(h: int) -> tuple[int, int]:
+    rest = h >> _INDEX_BITS | 1 << (_RANK_MAX - 1)
+    return h & (REGISTERS - 1), (rest & -rest).bit_length()
+
+
+def _hash(element: Bytes) -> int:
     size = len(element)
     h = _SEED ^ size * _M  # masked to 64 bits only where the excess would matter
     if size >= 8:
@@ -153,9 +169,48 @@ def register_and_rank(element: Bytes) -> tuple[int, int]:
         h = (h & _MASK ^ int.from_bytes(element[size & -8 :], "little")) * _M
     h &= _MASK
     h = (h ^ h >> _R) * _M & _MASK
-    h ^= h >> _R
-    rest = h >> _INDEX_BITS | 1 << (_RANK_MAX - 1)
-    return h & (REGISTERS - 1), (rest & -rest).bit_length()
+    return h ^ h >> _R
+
+
+def _hashes(elements: Sequence[bytes]) -> tuple[int, ...]:
+    """Return the hashes of elements of equal length, faster than ``_hash``.
+
+    Each has a 128-bit *lane* of one long integer. A product of two 64-bit numbers stays within its
+    lane, so each operation advances all of them.
+    """
+    size, lanes = len(elements[0]), bytearray(16 * len(elements))
+    ones = int.from_bytes((b"\1" + bytes(15)) * len(elements), "little")
+    mask, padding, steps = ones * _MASK, bytes(-size % 8), (size + 7) // 8
+    words = memoryview(padding.join([*elements, b""])).cast("Q")
+    h = (_SEED ^ size * _M & _MASK) * ones
+    for step in range(steps):
+        memoryview(lanes).cast("Q")[::2] = words[step::steps]
+        k = int.from_bytes(lanes, "little")
+        if step < size // 8:
+            k = k * _M & mask
+            k = ((k ^ k >> _R) & mask) * _M & mask
+        h = (h ^ k) * _M & mask
+    h = ((h ^ h >> _R) & mask) * _M & mask
+    return unpack(f"<{2 * len(elements)}Q", (h ^ h >> _R).to_bytes(len(lanes), "little"))[::2]
+
+
+def add_all(value: bytearray, elements: Sequence[bytes], sparse_max_bytes: int) -> int:
+    """Add elements in order, as ``add`` does; return how many have changed a register."""
+    count = at = 0
+    while at < len(elements) and (value[4] == _SPARSE or len(elements) - at < _PAGE_MIN):
+        count += add(value, elements[at], sparse_max_bytes)
+        at += 1
+    for start in range(at, len(elements), _PAGE):
+        page = dict.fromkeys(elements[start : start + _PAGE], 0)
+        for _, run in groupby(sorted(page, key=len), len):
+            group = list(run)
+            hashes = _hashes(group) if len(group) >= _LANES_MIN else map(_hash, group)
+            page.update(zip(group, hashes, strict=True))
+        ranks = registers(value)
+        for h in page.values():
+            if not h & _RANK_BITS[ranks[h & REGISTERS - 1]]:  # most rank no higher
+                count += _set_dense(value, *_placed(h))
+    return count
 
 
 def add(value: bytearray, element: Bytes, sparse_max_bytes: int) -> bool:

@@ -39,19 +39,13 @@ Bound on stale entries
     keeps len(stale) <= 3/4 * len(order) + SLACK. No single call is slow, and memory stays
     within a constant factor of the number of live keys.
 
-Cached hashes
-    Eviction samples many keys and looks up data by their hashes. Reading the hash from the key
-    object causes a CPU cache miss that costs more than the rest of the work, so the hashes can
-    be cached in `hashes`, an array parallel to `order`. 0 means not yet computed.
-
 A collection keeps its index for life, because rebuilding it would change positions and invalidate
 the cursors of scans in progress.
 """
 
 from __future__ import annotations
 
-from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from random import Random
 
@@ -68,14 +62,13 @@ class KeyIndex:
     The collection must report every key that it adds or removes.
     """
 
-    __slots__ = ("hashes", "order", "stale", "sweep_position")
+    __slots__ = ("order", "stale", "sweep_position")
 
     def __init__(self, keys: Iterable[bytes] = ()) -> None:
         """Index the given keys, which must be distinct. O(n)."""
         self.order: list[bytes] = list(keys)
         self.stale: set[bytes] = set()
         self.sweep_position = 0  # the position where the next sweep resumes
-        self.hashes: array[int] | None = None  # the hashes of the listed keys
 
     def __len__(self) -> int:
         """Return the number of live keys. O(1)."""
@@ -87,8 +80,6 @@ class KeyIndex:
             self.stale.remove(key)
         else:
             self.order.append(key)
-            if self.hashes is not None:
-                self.hashes.append(hash(key))
 
     def discard(self, key: bytes) -> None:
         """Mark a live key as deleted. O(1). Discarding an unknown key corrupts the index."""
@@ -97,7 +88,7 @@ class KeyIndex:
         if len(stale) * 2 > len(self.order) + 2 * SLACK:
             self.compact(SWEEP)
 
-    def spread(self, rng: Random, count: int) -> list[int]:
+    def _spread(self, rng: Random, count: int) -> list[int]:
         """Return evenly spaced positions in the index, about `count` or more with undeleted keys.
 
         The positions start at a random one and wrap around, so every key is equally likely to be
@@ -115,41 +106,24 @@ class KeyIndex:
     def draw(self, rng: Random, count: int) -> list[int]:
         """Return a sample of about `count` positions of live keys: at least one, if any is live."""
         order, stale = self.order, self.stale
-        places = self.spread(rng, count)
+        places = self._spread(rng, count)
         if stale:
             places = [place for place in places if order[place] not in stale]
         if not places:  # the sample missed the few live keys, so search for them
             places = [place for place, key in enumerate(order) if key not in stale][-count:]
         return places
 
-    def hashes_at(self, places: Sequence[int]) -> list[int]:
-        """Return the hashes of the keys at these k positions, and cache them. O(k)."""
-        numbers = self.hashes
-        if numbers is None:
-            numbers = self.hashes = array("q", bytes(8 * len(self.order)))
-        found = [numbers[place] for place in places]
-        if 0 in found:
-            order = self.order
-            for at, place in enumerate(places):
-                if not found[at]:
-                    found[at] = numbers[place] = hash(order[place])
-        return found
-
     def cut(self, place: int) -> None:
         """Remove the entry at a position, live or stale, by moving the last entry there. O(1)."""
-        order, numbers = self.order, self.hashes
+        order = self.order
         order[place] = order[-1]
         order.pop()
-        if numbers is not None:
-            numbers[place] = numbers[-1]
-            numbers.pop()
 
     def clear(self) -> None:
         """Remove all keys from the index."""
         self.order.clear()
         self.stale.clear()
         self.sweep_position = 0
-        self.hashes = None
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Visit `count` >= 1 positions; return the next cursor (0 at the end) and the live keys.
@@ -192,11 +166,8 @@ class KeyIndex:
         while True:
             place = int(rng.random() * len(order))
             key = order[place]
-            if self.hashes is not None:
-                self.cut(place)
-            else:
-                order[place] = order[-1]
-                order.pop()
+            order[place] = order[-1]
+            order.pop()
             if not stale:
                 return key
             if key not in stale:
@@ -248,8 +219,4 @@ class KeyIndex:
         assert listed == live | self.stale, "the listed keys differ from the live and stale keys"
         assert not live & self.stale, "a live key is marked stale"
         assert len(self) == len(live)
-        if self.hashes is not None:
-            assert len(self.hashes) == len(self.order)
-            pairs = zip(self.hashes, self.order, strict=True)
-            assert all(number in (0, hash(key)) for number, key in pairs)
         assert len(self.stale) * 4 <= len(self.order) * 3 + 4 * SLACK, "too many stale entries"

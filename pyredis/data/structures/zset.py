@@ -271,6 +271,9 @@ class ZSet:
         """Return the number of members. O(1)."""
         return len(self.scores)
 
+    def _keys(self) -> dict[bytes, float]:
+        return self.scores
+
     def __iter__(self) -> Iterator[Entry]:
         """Iterate over the entries in order. The set must not be modified during iteration."""
         return iter(self.order)
@@ -374,7 +377,7 @@ class ZSet:
         if not self.skiplist:
             return 0, list(self.order)
         if self.index is None:
-            self.index = KeyIndex(self.scores)
+            self.index = KeyIndex(self._keys())
         cursor, members = self.index.scan(cursor, count)
         scores = self.scores
         return cursor, [(scores[member], member) for member in members]

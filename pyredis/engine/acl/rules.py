@@ -27,7 +27,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
-from functools import cache
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.protocol.glob import compile_glob, compile_union
@@ -100,24 +100,37 @@ def quoted_word(word: bytes) -> bytes:
 class Vocabulary:
     """The command names and categories that ACL rules can refer to.
 
-    ``by_name`` maps a name as rules spell it (``config``, ``config|get``) to the spec names that it
-    covers: that of the command itself, then those of its subcommands.
+    Listing them imports all commands, so that waits for the first rule that names one.
     """
 
     def __init__(self, catalog: Catalog) -> None:
-        self.by_name: dict[bytes, tuple[str, ...]] = {}
+        self._catalog = catalog
+
+    @cached_property
+    def by_name(self) -> dict[bytes, tuple[str, ...]]:
+        """The spec names that a name in a rule (``config``, ``config|get``) covers: that of the
+        command itself, then those of its subcommands.
+        """
+        catalog = self._catalog
+        found = {
+            spec.wire_name.encode(): tuple(
+                each.name for each in catalog.built_in.get(spec.name, (spec,))
+            )
+            for spec in catalog.specs()
+        }
+        return found | {name.lower().encode(): (name,) for name in catalog.family_of}
+
+    @cached_property
+    def categories(self) -> dict[bytes, frozenset[str]]:
+        """The spec names in each category."""
         covered: dict[str, set[str]] = {category: set() for category in CATEGORIES}
-        for spec in catalog.specs():
-            names = tuple(each.name for each in catalog.built_in.get(spec.name, (spec,)))
-            self.by_name[spec.wire_name.encode()] = names
+        for spec in self._catalog.specs():
             for category in spec.categories & covered.keys():
-                covered[category].update(names)
-        for family in catalog.families:
-            self.by_name.update({name.lower().encode(): (name,) for name in family.commands()})
+                covered[category].update(self.by_name[spec.wire_name.encode()])
+        for family in self._catalog.families:
             for category, commands in family.categories().items():
                 covered[category].update(commands)
-        self.all = frozenset(names[0] for names in self.by_name.values())
-        self.categories = {name.encode(): frozenset(names) for name, names in covered.items()}
+        return {name.encode(): frozenset(names) for name, names in covered.items()}
 
     @staticmethod
     def of(table: Table) -> Vocabulary:
@@ -178,8 +191,8 @@ class Selector:
         "all_channels",
         "all_keys",
         "channels",
-        "commands",
         "databases",
+        "exceptions",
         "first_args",
         "future",
         "keys",
@@ -188,7 +201,7 @@ class Selector:
 
     def __init__(self, vocabulary: Vocabulary, all_channels: bool = False) -> None:
         self._vocabulary = vocabulary
-        self.commands: frozenset[str] = frozenset()
+        self.exceptions: frozenset[str] = frozenset()  # the commands that differ from ``future``
         self.first_args: dict[str, dict[bytes, None]] = {}  # from rules like +select|0
         self.future = False  # the command rules start from +@all, not -@all
         self.rules: dict[bytes, bytes] = {}  # later command rules: name -> "+" or "-"
@@ -203,7 +216,7 @@ class Selector:
     def copy(self) -> Selector:
         """Return an independent copy of the selector."""
         twin = Selector(self._vocabulary, self.all_channels)
-        twin.commands = self.commands
+        twin.exceptions = self.exceptions
         twin.first_args = {name: dict(args) for name, args in self.first_args.items()}
         twin.future = self.future
         twin.rules = dict(self.rules)
@@ -228,7 +241,7 @@ class Selector:
             self.channels.clear()
         elif word in (b"allcommands", b"+@all", b"nocommands", b"-@all"):
             self.future = word in (b"allcommands", b"+@all")
-            self.commands = self._vocabulary.all if self.future else frozenset()
+            self.exceptions = frozenset()
             self.rules.clear()
             self._parts.clear()
             self.first_args.clear()
@@ -281,7 +294,8 @@ class Selector:
         self._note(b"+" if allow else b"-", name)
 
     def _set(self, allow: bool, names: Iterable[str]) -> None:
-        self.commands = self.commands.union(names) if allow else self.commands.difference(names)
+        known = self.exceptions
+        self.exceptions = known.difference(names) if allow == self.future else known.union(names)
         for name in names if self.first_args else ():
             self.first_args.pop(name, None)
 
@@ -293,7 +307,7 @@ class Selector:
         command, *subcommands = self._vocabulary.by_name[name]
         if " " in command:
             raise RuleError(_FIRST_ARG_OF_SUBCOMMAND)
-        if not argument:
+        if not argument or has_space(argument):  # it is written to files as one word
             raise RuleError(SYNTAX)
         if subcommands:
             raise RuleError(UNKNOWN_COMMAND)
@@ -345,7 +359,13 @@ class Selector:
     def unrestricted(self) -> bool:
         """Whether the selector allows every request."""
         everywhere = self.all_keys and self.all_channels and self.databases is None
-        return everywhere and len(self.commands) == len(self._vocabulary.all)
+        if self.future or not self.exceptions:
+            return everywhere and self.future and not self.exceptions
+        return everywhere and len(self.exceptions) == len(self._vocabulary.by_name)
+
+    def allows_command(self, name: str) -> bool:
+        """Return whether the command with this spec name is allowed, whatever its arguments."""
+        return (name in self.exceptions) != self.future
 
     def denies(
         self, entry: Entry, argv: Sequence[bytes], needs: Sequence[KeyNeed], db: int | None
@@ -355,7 +375,7 @@ class Selector:
         ``needs`` comes from `key_needs`. ``db`` is the selected database; None is not checked.
         """
         name = entry.spec.name
-        if name not in self.commands and "no_auth" not in entry.spec.flags:
+        if not self.allows_command(name) and "no_auth" not in entry.spec.flags:
             allowed = self.first_args.get(name, ())
             if len(argv) < 2 or argv[1].lower() not in allowed:
                 return Denial("command", 0)
@@ -397,7 +417,7 @@ class Selector:
         True means that every request for the command is allowed, and False that only ``denies``
         can tell. The test demands of each key all that the command can need for any key.
         """
-        if spec.name not in self.commands or (spec.name in _CHANNELS and not self.all_channels):
+        if not self.allows_command(spec.name) or (spec.name in _CHANNELS and not self.all_channels):
             return False
         if self.databases is not None:
             return False

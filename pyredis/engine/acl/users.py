@@ -165,7 +165,7 @@ class Acl:
         wrong: list[str] = []
         for number, line in enumerate(text.split(b"\n"), 1):
             line = line.strip(b" \t\r\n")
-            if line:
+            if line and not line.startswith(b"#"):
                 self._parse_line(f"{path}:{number}", number, line, users, wrong)
         if wrong:
             raise AclError(" ".join([*wrong, _UNCHANGED]))

@@ -16,8 +16,9 @@ A value is measured in O(1), because collections track their payload (``weight.p
 Incremental accounting: a server without ``maxmemory`` does no accounting and has no overhead;
 ``counted_bytes`` then measures a small dataset on demand. With ``maxmemory``, each database reports
 every write to its ``Ledger``. A string is measured when it is stored. A collection is modified in
-place, so its key is only marked *dirty*, and ``measure_changed`` measures it again once per batch.
-``sizes`` holds the size last recorded for it. The invariant is:
+place, so its key is only marked *dirty*, and ``measure_changed`` measures it after the command.
+``sizes`` holds the size last recorded for it. All growth is also taken from the headroom that the
+databases share (``Keyspace.allocated``). The invariant is:
 
     ledger.bytes == recount(...), after ``measure_changed``
 
@@ -36,6 +37,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.data.datatypes.packed import PACKED_CLASSES
 from pyredis.data.datatypes.registry import BY_CLASS, type_of
+from pyredis.data.keyspace.access import SHIFT
 from pyredis.data.keyspace.database import Database
 from pyredis.data.structures.weight import string_bytes, weight, weights
 
@@ -44,9 +46,8 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Value
     from pyredis.data.keyspace.keyspace import Keyspace
 
-KEY_BYTES: Final = 88  # 64 in the dict, 24 for LRU/LFU data and the eviction sampling index
+KEY_BYTES: Final = 128  # 64 in the dict, 56 for LRU/LFU data, 8 in the eviction sampling index
 EXPIRY_BYTES: Final = 96
-NO_LIMIT: Final = 1 << 62
 
 _SCAN_KEYS: Final = 500  # keys measured between clock checks
 _PLAIN: Final = PACKED_CLASSES | {bytes, int, type(None)}  # immutable: measured when stored
@@ -58,20 +59,15 @@ def key_bytes(db: Database, key: bytes) -> int:
 
 
 class Ledger:
-    """The running total of the memory used by one database's keys and values.
+    """The running total of the memory used by one database's keys and values."""
 
-    When ``bytes`` exceeds ``soft``, ``maxmemory`` is checked at the end of the batch. When it
-    exceeds ``hard``, the keyspace's ``work_pending`` flag is set, so that the check happens right
-    after the current command.
-    """
-
-    __slots__ = ("_ks", "bytes", "dirty", "hard", "pending", "sizes", "soft", "touched")
+    __slots__ = ("_data", "_ks", "bytes", "dirty", "pending", "sizes", "touched")
 
     def __init__(self, ks: Keyspace) -> None:
         """Start counting at zero bytes."""
         self._ks = ks
+        self._data: dict[bytes, Value] = {}
         self.bytes = 0
-        self.soft = self.hard = NO_LIMIT
         self.sizes: dict[bytes, int] = {}  # the last recorded size of each mutable value
         self.dirty: set[bytes] = set()
         self.pending: list[bytes] | None = None  # keys that the scan has yet to measure
@@ -92,23 +88,19 @@ class Ledger:
         elif type(new) in _PLAIN:
             added += string_bytes(new)
         else:
-            self.dirty.add(key)
+            self._mark(key)
         self.bytes += added
-        if self.bytes > self.hard:
-            self._ks.work_pending = True
+        self._ks.allocated(added)
 
-    def add_bulk(
-        self, keys: Sequence[bytes], values: Sequence[bytes], data: dict[bytes, Value]
-    ) -> bool:
+    def add_bulk(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
         """Record, in bulk, string values that are about to be stored. O(n).
 
         Return False and record nothing if the caller must use ``replaced`` for each key: during the
-        initial scan, for duplicate keys or non-``bytes`` old values, or if ``hard`` would be
-        exceeded.
+        initial scan, or for duplicate keys or non-``bytes`` old values.
         """
         if self.pending is not None or len(set(keys)) < len(keys):
             return False
-        total, hard = self.bytes, self.hard
+        total, data = 0, self._data
         for at, key in enumerate(keys):
             old = data.get(key)
             if old is None:
@@ -117,24 +109,30 @@ class Ledger:
                 return False
             elif len(old) != len(values[at]):
                 total += weight(values[at]) - weight(old)
-            if total > hard:
-                return False
-        self.bytes = total
+        self.bytes += total
+        self._ks.allocated(total)
         return True
 
-    def changed(self, key: bytes, data: dict[bytes, Value]) -> None:
+    def changed(self, key: bytes) -> None:
         """Record that the value of ``key`` may have been modified in place."""
-        kind = type(data.get(key))
-        if kind not in _PLAIN:
-            self.dirty.add(key)
-            if kind is bytearray:  # can grow by far more than the request size (SETRANGE)
-                self.measure_changed(data)
-                if self.bytes > self.hard:
-                    self._ks.work_pending = True
+        if type(self._data.get(key)) not in _PLAIN:
+            self._mark(key)
+
+    def _mark(self, key: bytes) -> None:
+        """Have a value measured after the running command, which may still change it."""
+        self.dirty.add(key)
+        self._ks.unmeasured.add(self)
+        self._ks.work_pending = True
+
+    def expiry_added(self) -> None:
+        """Record that a key has been given a TTL. TTLs are not part of ``bytes``."""
+        self._ks.allocated(EXPIRY_BYTES)
 
     def removed(self, key: bytes, old: Value) -> None:
         """Record that ``key``, whose value was ``old``, has been deleted."""
-        self.bytes -= self.release(key, old) + weight(key) + KEY_BYTES
+        size = self.release(key, old) + weight(key) + KEY_BYTES
+        self.bytes -= size
+        self._ks.headroom_bytes += size
 
     def release(self, key: bytes, old: Value) -> int:
         """Forget a value that is being replaced or deleted, and return the size to subtract."""
@@ -147,31 +145,36 @@ class Ledger:
             self.touched.setdefault(key, 0)
         return self.sizes.pop(key, 0)
 
-    def measure_changed(self, data: dict[bytes, Value]) -> None:
+    def measure_changed(self) -> None:
         """Measure again the values that were modified in place, and update the total."""
-        dirty, sizes = self.dirty, self.sizes
+        data, dirty, sizes = self._data, self.dirty, self.sizes
+        added = 0
         for key in dirty:
             value = data.get(key)
             if type(value) in _PLAIN:
                 continue  # deleted or overwritten in the meantime
             size = BY_CLASS[type(value)].track_memory(value)
-            self.bytes += size - sizes.get(key, 0)
+            added += size - sizes.get(key, 0)
             sizes[key] = size
             if self.pending is not None:
                 self.touched.setdefault(key, 0)
         dirty.clear()
+        self.bytes += added
+        self._ks.allocated(added)
 
     def begin(self, data: dict[bytes, Value]) -> None:
         """Reset the total, and start measuring the keys that are already in ``data``."""
+        self._ks.request_memory_check()
+        self._data = data
         self.bytes = 0
         self.sizes = {}
         self.dirty = set()
         self.touched = {}
         self.pending = list(data) if data else None
 
-    def walk(self, data: dict[bytes, Value], count: int) -> None:
+    def walk(self, count: int) -> None:
         """Measure the next ``count`` keys of the scan and add them to the total."""
-        pending, touched, sizes = self.pending, self.touched, self.sizes
+        data, pending, touched, sizes = self._data, self.pending, self.touched, self.sizes
         assert pending is not None
         page = pending[-count:]
         del pending[-count:]
@@ -203,7 +206,7 @@ def evict(
     removed directly and leaves no stale entry. ``free``, if given, receives the values for lazy
     freeing; plain strings are normally skipped.
     """
-    data, expires, waiting = db.data, db.expires, db.waiting
+    data, words, expires, waiting = db.data, db.words, db.expires, db.waiting
     volatile, keys, ledger = db.field_deadlines.when, db.key_index, db.ledger
     order = keys.order if keys is not None else []
     count = freed = expired = 0
@@ -212,6 +215,7 @@ def evict(
         value = data.pop(key, None)
         if value is None:
             continue  # sampled twice
+        del words[hash(key) >> SHIFT][key]
         if keys is not None:
             if 0 <= place < len(order) and order[place] == key:
                 keys.cut(place)
@@ -240,12 +244,11 @@ def evict(
 class MemoryAccounting:
     """The memory accounting of all databases of a server, with one ``Ledger`` for each."""
 
-    __slots__ = ("_active", "_clock", "_ks", "is_enabled")
+    __slots__ = ("_clock", "_ks", "is_enabled")
 
     def __init__(self, ks: Keyspace, clock: Clock) -> None:
         """Start with memory accounting disabled."""
         self._ks = ks
-        self._active: list[Database] = []  # the non-empty databases
         self._clock = clock
         self.is_enabled = False
 
@@ -260,7 +263,6 @@ class MemoryAccounting:
     def disable(self) -> None:
         """Disable accounting and discard the ledgers."""
         self.is_enabled = False
-        self._active = []
         for db in self._ks.dbs:
             db.ledger = None
 
@@ -274,7 +276,7 @@ class MemoryAccounting:
         end_ns = self._clock.monotonic_ns() + budget_ns
         for db in self._ks.dbs:
             while db.ledger.pending is not None:
-                db.ledger.walk(db.data, _SCAN_KEYS)
+                db.ledger.walk(_SCAN_KEYS)
                 if self._clock.monotonic_ns() > end_ns:
                     return self.complete
         return True
@@ -285,41 +287,9 @@ class MemoryAccounting:
         for db in self._ks.dbs:
             ledger = db.ledger
             if ledger.dirty:
-                ledger.measure_changed(db.data)
+                ledger.measure_changed()
             total += ledger.bytes
         return total
-
-    def set_headroom(self, soft_bytes: int, hard_bytes: int) -> None:
-        """Set how much the data may grow before ``maxmemory`` is checked again.
-
-        Growth beyond ``soft_bytes`` triggers a check at the end of the batch
-        (``exceeds_soft_limit``); beyond ``hard_bytes``, immediately. The first key in an empty
-        database always triggers a check, because ``exceeds_soft_limit`` only watches non-empty
-        databases.
-        """
-        dbs = self._ks.dbs
-        self._active = [db for db in dbs if db.data]
-        share_bytes = soft_bytes // (len(self._active) or 1)
-        for db in dbs:
-            ledger = db.ledger
-            ledger.soft = ledger.hard = ledger.bytes
-            if db.data:
-                ledger.soft += share_bytes
-                ledger.hard += hard_bytes
-
-    def exceeds_soft_limit(self) -> bool:
-        """Return whether a database has grown enough for ``maxmemory`` to be checked again.
-
-        This takes O(databases + changed keys).
-        """
-        found = False
-        for db in self._active:
-            ledger = db.ledger
-            if ledger.dirty:
-                ledger.measure_changed(db.data)
-            if ledger.bytes > ledger.soft:
-                found = True
-        return found
 
     def _check(self) -> None:
         """Assert that the running totals equal a full recount.
@@ -333,7 +303,7 @@ class MemoryAccounting:
             ledger.dirty.update(
                 key for key, value in db.data.items() if getattr(value, "index", None) is not None
             )
-            ledger.measure_changed(db.data)
+            ledger.measure_changed()
             assert ledger.bytes == recount(db)
             assert ledger.sizes.keys() == {
                 key for key, value in db.data.items() if type(value) not in _PLAIN

@@ -26,11 +26,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import cache
 from operator import call
 from typing import TYPE_CHECKING, Final
 
-from pyredis.base.compiling import portable_sizes
 from pyredis.data.structures.weight import object_bytes
 from pyredis.engine.memory.ledger import (
     EXPIRY_BYTES,
@@ -38,7 +36,7 @@ from pyredis.engine.memory.ledger import (
     MemoryAccounting,
     counted_bytes,
 )
-from pyredis.protocol.specs.registry import Catalog, Table
+from pyredis.protocol.specs.registry import Catalog
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -63,13 +61,15 @@ class Reading:
     """One memory measurement, in bytes.
 
     ``used`` is used_memory, ``held`` the memory that the process holds for it (at least ``used``),
-    and ``resident`` the RSS. ``clients``, ``not_counted`` and ``tables_bytes`` are shares of
-    ``used``. ``tables`` describes the databases that are not empty, and ``keys`` counts their keys.
+    and ``resident`` the RSS. ``overhead`` is all of ``used`` but the names and values of keys;
+    ``clients``, ``not_counted`` and ``tables_bytes`` are shares of it. ``tables`` describes the
+    databases that are not empty, and ``keys`` counts their keys.
     """
 
     used: int
     held: int
     resident: int
+    overhead: int
     clients: int
     not_counted: int
     tables_bytes: int
@@ -77,12 +77,11 @@ class Reading:
     keys: int
 
 
-@cache
 def _table_bytes(catalog: Catalog) -> int:
-    """Return the size of a command table in which every entry has been created."""
-    parts = [(each, each.latency, each.children) for each in Table(catalog).all()]
-    with portable_sizes():  # simulated servers share this cached result
-        return sum(object_bytes(part) for entry in parts for part in entry)
+    """Return about the size of the entries of all commands that are imported so far."""
+    entry = catalog.new_entry(next(iter(catalog.imported)))
+    count = sum(map(len, catalog.imported.values()))
+    return count * sum(map(object_bytes, (entry, entry.latency, {})))
 
 
 class MemoryMeter:
@@ -100,6 +99,7 @@ class MemoryMeter:
         "_release_at_keys",
         "not_counted",
         "peak_bytes",
+        "peak_time_s",
         "reporters",
         "startup_bytes",
     )
@@ -109,6 +109,7 @@ class MemoryMeter:
         self._engine = engine
         self._account = account
         self.startup_bytes = self.peak_bytes = 0
+        self.peak_time_s = engine.now_ms // 1000
         # Other components append functions that return how many bytes they hold.
         self.reporters: list[Callable[[], int]] = []
         self.not_counted: list[Callable[[], int]] = []
@@ -169,16 +170,22 @@ class MemoryMeter:
                     Tables(db.index, len(db.data) * KEY_BYTES, len(db.expires) * EXPIRY_BYTES)
                 )
         tables_bytes = keys * KEY_BYTES + expires * EXPIRY_BYTES
+        overhead = others + tables_bytes
         data = self._account.current_bytes() if self._account.complete else self._measure(keys)
-        if data is None:
-            used = max(grown, others + tables_bytes)
-        else:
-            used = others + data + expires * EXPIRY_BYTES
+        used = max(grown, overhead) if data is None else others + data + expires * EXPIRY_BYTES
         if used > self.peak_bytes:
-            self.peak_bytes = used
+            self.peak_bytes, self.peak_time_s = used, engine.now_ms // 1000
         held = max(used, grown)
         return Reading(
-            used, held, use.resident_bytes, clients, not_counted, tables_bytes, tables, keys
+            used,
+            held,
+            use.resident_bytes,
+            overhead,
+            clients,
+            not_counted,
+            tables_bytes,
+            tables,
+            keys,
         )
 
     def not_counted_bytes(self) -> int:
@@ -194,6 +201,11 @@ class MemoryMeter:
         data = self.data_bytes()
         assert data is not None
         return data + self._other_bytes(self._engine.client_memory.total) - limit
+
+    def components_grown(self) -> None:
+        """Count at once what the running command has added to a component, such as a script."""
+        self._refresh_ms = -_REFRESH_MS
+        self._engine.ks.request_memory_check()
 
     def data_bytes(self) -> int | None:
         """Return the size of all keys, values and TTLs, or None if too many to measure now."""

@@ -2,7 +2,9 @@
 
 Fields without an exact equivalent show the closest real value. There is no fixed-size reply buffer,
 so ``rbs``, ``rbp`` and ``obl`` all show the output produced in the current batch. ``oll`` and
-``omem`` show the output that the socket has not accepted yet.
+``omem`` show the output that the socket has not accepted yet; none of it refers to stored values,
+which is what ``omem-shared`` and ``omem-unshared`` count. The pipeline length is the number of
+requests in a read, without the limit that ``lookahead`` sets in Redis.
 """
 
 from __future__ import annotations
@@ -59,11 +61,15 @@ def client_line(session: Session, monotonic_ms: int, request: list[bytes] | None
         f"qbuf-free={reader.free_bytes} argv-mem={sum(map(len, argv))} "
         f"multi-mem={session.transaction_bytes()[0]} "
         f"rbs={ready_bytes} rbp={ready_bytes} obl={ready_bytes} oll={session.unsent_pieces} "
-        f"omem={session.unsent_bytes} tot-mem={session.memory_bytes()} "
+        f"omem={session.unsent_bytes} omem-shared=0 omem-unshared=0 "
+        f"tot-mem={session.memory_bytes()} "
         f"events={'rw' if session.unsent_bytes else 'r'} "
         f"cmd={session.last_command.name if session.last_command else 'NULL'} "
         f"user={'(superuser)' if session.user is None else decode(session.user)} "
         f"redir={-1 if tracker is None else tracker.redirect} resp={3 if session.resp3 else 2} "
-        f"lib-name={session.lib_name.decode()} lib-ver={session.lib_ver.decode()}"
+        f"lib-name={session.lib_name.decode()} lib-ver={session.lib_ver.decode()} io-thread=0 "
+        f"tot-net-in={session.received_bytes} tot-net-out={session.sent_bytes} "
+        f"tot-cmds={session.calls} read-events={session.inputs} "
+        f"avg-pipeline-len-sum={session.requests} avg-pipeline-len-cnt={session.inputs}"
     )
     return line.encode("utf-8", "surrogateescape")

@@ -15,11 +15,12 @@ from typing import Any, Final
 from pyredis.data.structures.weight import weight
 from pyredis.engine.sessions.session import Session
 from pyredis.protocol.glob import compile_glob
-from pyredis.protocol.resp import NO_REPLY, PushReply, Replies, encode
+from pyredis.protocol.resp import NO_REPLY, Pushes, PushReply, Replies, encode
 
 Deliver = Callable[[Session, bytes], None]
 
 _ENTRY_BYTES: Final = 400  # approximate overhead per subscription, excluding its name
+_MATCHER_BYTES: Final = 200  # the same for a compiled pattern, which has a copy of the name
 
 
 class PubSub:
@@ -57,11 +58,16 @@ class PubSub:
         """Subscribe a session to a pattern; return False if it was already subscribed."""
         if pattern not in self._matchers:
             self._matchers[pattern] = compile_glob(pattern)
-        return _add(self.patterns, session.patterns, session, pattern)
+        added = _add(self.patterns, session.patterns, session, pattern)
+        if added:
+            session.names_bytes += weight(pattern) + _MATCHER_BYTES
+        return added
 
     def punsubscribe(self, session: Session, pattern: bytes) -> bool:
         """Unsubscribe a session from a pattern; return False if it was not subscribed."""
         dropped = _drop(self.patterns, session.patterns, session, pattern)
+        if dropped:
+            session.names_bytes -= weight(pattern) + _MATCHER_BYTES
         if pattern not in self.patterns:
             self._matchers.pop(pattern, None)
         return dropped
@@ -104,7 +110,7 @@ class PubSub:
 
 def only_messages(reply: Any) -> Any:
     """Return only the push messages in a reply, for a client that has turned replies off."""
-    if type(reply) is PushReply:
+    if type(reply) is PushReply or type(reply) is Pushes:
         return reply
     if type(reply) is Replies:
         return Replies(each for each in reply if type(each) is PushReply)

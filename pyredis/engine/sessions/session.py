@@ -91,8 +91,8 @@ class ReplicaState(Protocol):
         ...
 
     @property
-    def receives_snapshot(self) -> bool:
-        """Whether the session's output is an RDB file, while the stream is buffered."""
+    def is_buffering(self) -> bool:
+        """Whether the stream is held back, because the replica has yet to get or load its RDB."""
         ...
 
     @property
@@ -112,6 +112,7 @@ class Session:
         "asking",
         "authenticated",
         "blocked",
+        "calls",
         "channels",
         "closing",
         "created_ms",
@@ -122,6 +123,7 @@ class Session:
         "gates",
         "held",
         "id",
+        "inputs",
         "is_import_source",
         "is_preempted",
         "is_special",
@@ -147,11 +149,14 @@ class Session:
         "queued",
         "reader",
         "readonly",
+        "received_bytes",
         "refill",
         "replica",
         "reply_mode",
+        "requests",
         "resp3",
         "restricted",
+        "sent_bytes",
         "shard_channels",
         "tracker",
         "trusted",
@@ -170,6 +175,9 @@ class Session:
         self.address = address
         self.created_ms = monotonic_ms
         self.last_ms = monotonic_ms
+        self.received_bytes = self.sent_bytes = 0
+        self.inputs = self.requests = 0  # reads that returned data, and the requests in them
+        self.calls = 0  # commands that have run, including those of its transactions and scripts
         self.name = b""
         self.lib_name = b""
         self.lib_ver = b""
@@ -214,7 +222,7 @@ class Session:
         self.shard_channels: dict[bytes, None] = {}
         self.names_bytes = 0  # memory used by subscriptions, watched keys and tracked prefixes
         self.blocked: Blocked | None = None
-        self.postponed = False  # its next command waits for the end of CLIENT PAUSE
+        self.postponed = False  # its next command waits for the end of a pause, or for eviction
         self.last_command: Entry | None = None
         self.wanted_bytes = 0  # bytes still missing from the argument being read
         self.query_peak_bytes = 0

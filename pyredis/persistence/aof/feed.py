@@ -33,6 +33,7 @@ import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from pyredis.persistence.aof.position import Position, annotation
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
@@ -80,12 +81,16 @@ class AofFeed:
         self.spent_ns = 0  # time the event loop spent in write and fsync calls
         self.flush_pause_us = 0  # DEBUG AOF-FLUSH-SLEEP
         self.offset_source: Callable[[], int] = lambda: 0
+        self.position_source: Callable[[], Position | None] = lambda: None
+        self.position: Position | None = None  # in the last annotation that was loaded or written
         self.synced_offset = 0  # replication offset up to which the file is fsynced
         self.failed_syncs = 0
         self._buffer: list[bytes] = []
         self._db = _NO_DB
         self._stamp_s = 0
         self._stamps = False
+        self._notes_positions = False
+        self._has_moved = False  # the file lacks the annotation for its last commands
         self._synced_size = 0
         self._written_offset = 0  # replication offset up to which the file is written
         self._syncing: tuple[int, int] | None = None  # (size, offset) of the pending fsync
@@ -97,12 +102,14 @@ class AofFeed:
         self._logged_ms = -_LOG_INTERVAL_MS
         self._policy = EVERYSEC
         self._apply_settings()
-        engine.config.subscribe(("appendfsync", "aof-timestamp-enabled"), self._apply_settings)
+        settings = "appendfsync", "aof-timestamp-enabled", "aof-position-enabled"
+        engine.config.subscribe(settings, self._apply_settings)
 
     def _apply_settings(self) -> None:
         config = self.engine.config
         self._policy = config.appendfsync
         self._stamps = config.aof_timestamp_enabled
+        self._notes_positions = config.aof_position_enabled
 
     # Buffering
 
@@ -122,6 +129,21 @@ class AofFeed:
             self._db = db_index
             self._buffer.append(encode_command((b"SELECT", b"%d" % db_index)))
         self._buffer.append(wire)
+        self._has_moved = True
+
+    def note_last_position(self) -> None:
+        """Have the next flush annotate the position, although no command may have been written.
+
+        A primary that exits thus shows that no replica can have more of the stream.
+        """
+        self._has_moved = True
+
+    def _note_position(self) -> None:
+        """Buffer the annotation with the position that the commands so far have reached."""
+        self._has_moved = False
+        self.position = self.position_source()
+        if self.position is not None:
+            self._buffer.append(annotation(self.position))
 
     @property
     def buffered_bytes(self) -> int:
@@ -157,6 +179,7 @@ class AofFeed:
         self.file = file
         self.good_size = self._synced_size = file.size
         self._db = _NO_DB
+        self._has_moved = True
         self._syncing = None
         self._last_sync_ms = self.engine.monotonic_ms
         self.synced_offset = self._written_offset = self.offset_source()
@@ -223,6 +246,8 @@ class AofFeed:
         monotonic_ms = self.engine.monotonic_ms
         if self._syncing is not None:
             self._poll_sync(file)
+        if self._notes_positions and self._has_moved:
+            self._note_position()
         if self._buffer:
             if self._syncing is not None and not force and self._policy == EVERYSEC:
                 if self._postponed_ms is None:

@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.interfaces.machine import Address
 from pyredis.engine import general, hotpath
 from pyredis.engine.sessions.session import Session
+from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import BASE, Manifest
 from pyredis.persistence.aof.syntax import Malformed, Truncated, parse_item
 from pyredis.persistence.loading import (
@@ -56,7 +57,7 @@ _NEVER_NS: Final = 1 << 62
 
 _MULTI: Final = b"*1\r\n$5\r\nMULTI\r\n"  # the only form of MULTI that the hot path accepts
 
-_Counters = list[tuple["Entry", list[int], int, int, int]]
+_Counters = list[tuple["Entry", list[int], int, int, int, tuple[int, int, int]]]
 
 
 class AofError(LoadError):
@@ -87,6 +88,7 @@ class AofLoading:
         self.used_memory = 0
         self.keys_loaded = 0
         self.keys_expired = 0
+        self.position: position.Position | None = None  # in the last annotation so far
         self._report_ns = self.start_ns + REPORT_INTERVAL_NS
         self._work = self._run()
         self._until_ns = 0
@@ -286,6 +288,9 @@ class _FileReplay:
                     argv, end = parse_item(data, at)
                     if argv:
                         self._execute(argv, at)
+                    elif data.startswith(position.PREFIX, at):
+                        loading.position = position.parse(data[at:end])
+                        self._cold = _COLD_MAX  # the next one would soon stop the hot path again
                     at = end
                     self._cold -= self._cold > 0
                     if session.multi is None:
@@ -332,7 +337,7 @@ class _FileReplay:
         if entry is None:
             shown = argv[0].decode("utf-8", "backslashreplace")
             raise AofError(f"Unknown command '{shown}' reading the append only file {self._name}")
-        if (entry.children and len(argv) > 1) or not (
+        if (entry.subcommands and len(argv) > 1) or not (
             entry.arity_min <= len(argv) <= entry.arity_max
         ):
             raise Malformed(f"a {entry.name} command with the wrong number of arguments", at)
@@ -429,10 +434,11 @@ def _replay_mode(engine: Engine) -> Iterator[None]:
     feeds, engine.feeds = engine.feeds, []
     slow_ns, engine.slow_ns = engine.slow_ns, _NEVER_NS
     counts: _Counters = [
-        (entry, entry.latency[:], entry.duration_ns, entry.failed, entry.rejected)
+        (entry, entry.latency[:], entry.duration_ns, entry.failed, entry.rejected, entry.slow)
         for entry in engine.table.created()
     ]
     errors, total = stats.errors.copy(), stats.total_errors
+    inputs = stats.inputs, stats.requests, stats.cycles_with_input
     ctx, running = engine.ctx, engine.running
     outer = None if running is None else (ctx.session, ctx.db, ctx.argv)  # DEBUG LOADAOF
     may_expire = ks.may_expire
@@ -448,8 +454,9 @@ def _replay_mode(engine: Engine) -> Iterator[None]:
         if outer is not None:
             ctx.session, ctx.db, ctx.argv = outer
         stats.errors, stats.total_errors = errors, total
+        stats.inputs, stats.requests, stats.cycles_with_input = inputs
         for entry in engine.table.created():  # including those that the replay has created
             entry.reset()
-        for entry, latency, duration_ns, failed, rejected in counts:
-            entry.latency[:] = latency
+        for entry, latency, duration_ns, failed, rejected, slow in counts:
+            entry.latency[:], entry.slow = latency, slow
             entry.duration_ns, entry.failed, entry.rejected = duration_ns, failed, rejected

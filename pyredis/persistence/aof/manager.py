@@ -58,6 +58,7 @@ class AofManager:
         self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
+        self.on_position_loaded: Callable[[int], None] = lambda offset: None
         self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
         self._other_bytes = 0  # current_bytes minus feed.written_bytes
         engine.config.subscribe(("appendonly",), self._switch)
@@ -126,7 +127,10 @@ class AofManager:
         return AofLoading(self.saver, folder, self.files.manifest)
 
     def loaded(self, loading: AofLoading) -> None:
-        """Record the file sizes found by a completed AOF load."""
+        """Record the file sizes and the position found by a completed AOF load."""
+        if loading.position is not None and self.engine.config.aof_position_enabled:
+            self.feed.position = loading.position
+            self.on_position_loaded(loading.position.offset)
         base = self.files.manifest.base
         self.base_bytes = loading.sizes[base.name] if base is not None else 0
         self._resize(sum(loading.sizes.values()))
@@ -358,6 +362,7 @@ class AofManager:
             self.rewriter.kill()
         if self.on:
             log("notice", "Calling fsync() on the AOF file.")
+            self.feed.note_last_position()
             self.feed.finish()
             if not self.feed.is_fully_synced and self.engine.exit_status is None:
                 self._may_exit(force, "Error writing the last changes to the AOF")

@@ -31,6 +31,9 @@ if TYPE_CHECKING:
 
 NEVER: Final = -(1 << 63)
 
+_SEARCH_DATA: Final = {"ft_index0": "index definitions", "scdtype00": "spelling dictionaries"}
+"""The auxiliary data of the search module, which Redis Stack writes even if it is not used."""
+
 
 class DatabaseContents:
     """The staged contents of one database. ``idle_s`` and ``frequencies`` may omit any key."""
@@ -47,7 +50,7 @@ class DatabaseContents:
 class Dataset:
     """The staged contents of an RDB file: databases by number, functions and aux fields."""
 
-    __slots__ = ("aux", "dbs", "expired_keys", "functions", "skipped_keys", "warnings")
+    __slots__ = ("aux", "dbs", "expired_keys", "functions", "lost", "skipped_keys", "warnings")
 
     def __init__(self) -> None:
         self.aux: dict[bytes, bytes] = {}
@@ -56,6 +59,7 @@ class Dataset:
         self.expired_keys: list[tuple[int, bytes]] = []  # skipped because already expired
         self.skipped_keys: list[bytes] = []  # skipped because they are empty collections
         self.warnings: dict[bytes, str] = {}  # by key: what was corrected or dropped
+        self.lost: set[str] = set()  # the kinds of the search module's data that were skipped
 
     @property
     def keys(self) -> int:
@@ -171,9 +175,11 @@ class Loader:
             self._dataset.functions.append(event.code)
         elif isinstance(event, ModuleAux):
             name = module_name(event.module_id)
-            raise UnreadableError(
-                f"data of the module {name}, which is not available", event.offset
-            )
+            if name not in _SEARCH_DATA:
+                raise UnreadableError(
+                    f"data of the module {name}, which is not available", event.offset
+                )
+            self._dataset.lost.add(f"{_SEARCH_DATA[name]} ({name})")
 
     def _select(self, found: SelectDb) -> DatabaseContents:
         number, offset = found

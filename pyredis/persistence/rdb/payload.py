@@ -22,8 +22,10 @@ if TYPE_CHECKING:
 _VERSION_BYTES: Final = 2
 
 
-def dump(value: Value, version: int = VERSION_DEFAULT, compresses: bool = True) -> bytes:
-    """Serialize ``value`` as a DUMP payload: type, body, RDB version and checksum.
+def dump(
+    value: Value, version: int = VERSION_DEFAULT, compresses: bool = True, key: bytes = b""
+) -> bytes:
+    """Serialize the value of ``key`` as a DUMP payload: type, body, RDB version and checksum.
 
     The payload gets a higher version than ``version`` if the value's type requires it.
     """
@@ -31,7 +33,7 @@ def dump(value: Value, version: int = VERSION_DEFAULT, compresses: bool = True) 
     kind = record.dump_type(value, version)
     if (needed := version_of(kind)) > version:
         version = needed
-    body = b"".join(record.encode(value, kind, Encoder(compresses)))
+    body = b"".join(record.encode(value, kind, Encoder(compresses, key)))
     payload = b"%c%b%b" % (kind, body, version.to_bytes(_VERSION_BYTES, "little"))
     return payload + crc64(payload).to_bytes(CHECKSUM_BYTES, "little")
 

@@ -238,6 +238,7 @@ def _records_of(
             if version_of(code) > version:
                 on_newer(f"{NEWER_TYPES[code][1]}, in key {repr(name)[1:]}")
             leads.append(lead + HEADS[code])
+            encoder.key = name
             pieces = iter(record.encode(value, code, encoder))
             lead = next(pieces)
             for piece in pieces:

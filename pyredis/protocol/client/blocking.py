@@ -12,6 +12,7 @@ authentication and reply parsing. Neither reconnects, retries or follows cluster
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import socket
 import ssl
@@ -277,15 +278,24 @@ def _connect(target: Target, timeout_s: float | None) -> socket.socket:
             sock.close()
             raise
         return sock
-    context = _tls_context(target) if target.tls else None
+    context = tls_context(target) if target.tls else None
     sock = socket.create_connection((target.host, target.port), timeout_s)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return sock if context is None else context.wrap_socket(sock, server_hostname=target.host)
 
 
-def _tls_context(target: Target) -> ssl.SSLContext:
+def tls_context(target: Target) -> ssl.SSLContext:
+    """Return the TLS settings for connecting to a target. Raises OSError."""
+    contents = []
     for path in filter(None, (target.ca_file, target.cert_file, target.key_file)):
-        open(path, "rb").close()  # the errors of ssl do not name the file
+        with open(path, "rb") as file:  # the errors of ssl do not name the file
+            contents.append(file.read())
+    return _new_tls_context(target._replace(host="", port=0, password=""), *contents)
+
+
+@functools.lru_cache(maxsize=8)
+def _new_tls_context(target: Target, *contents: bytes) -> ssl.SSLContext:
+    """Reading certificates costs more than connecting, so it is repeated only for new contents."""
     context = ssl.create_default_context(cafile=target.ca_file or None)
     if target.insecure:
         context.check_hostname = False

@@ -72,7 +72,7 @@ FAMILIES: Final = (
     Family(
         "json",
         module="ReJSON",
-        stored_name="pyr-json-",
+        stored_name="ReJSON-RL",
         prefix="JSON.",
         reads="GET MGET TYPE RESP DEBUG STRLEN ARRLEN ARRINDEX OBJLEN OBJKEYS",
         writes="SET MSET MERGE DEL FORGET CLEAR TOGGLE NUMINCRBY NUMMULTBY NUMPOWBY STRAPPEND "
@@ -81,7 +81,7 @@ FAMILIES: Final = (
     Family(
         "bloom",
         module="bf",
-        stored_name="pyr-bloom",
+        stored_name="MBbloom--",
         prefix="BF.",
         reads="EXISTS MEXISTS CARD INFO DEBUG SCANDUMP",
         writes="RESERVE ADD MADD INSERT LOADCHUNK",
@@ -90,7 +90,7 @@ FAMILIES: Final = (
     Family(
         "cuckoo",
         module="bf",
-        stored_name="pyr-cucko",
+        stored_name="MBbloomCF",
         prefix="CF.",
         reads="EXISTS MEXISTS COUNT INFO DEBUG SCANDUMP",
         writes="RESERVE ADD ADDNX INSERT INSERTNX DEL COMPACT LOADCHUNK",
@@ -99,7 +99,7 @@ FAMILIES: Final = (
     Family(
         "cms",
         module="bf",
-        stored_name="pyr-cmsk-",
+        stored_name="CMSk-TYPE",
         prefix="CMS.",
         reads="QUERY INFO",
         writes="INITBYDIM INITBYPROB INCRBY MERGE",
@@ -108,7 +108,7 @@ FAMILIES: Final = (
     Family(
         "topk",
         module="bf",
-        stored_name="pyr-topk-",
+        stored_name="TopK-TYPE",
         prefix="TOPK.",
         reads="QUERY COUNT LIST INFO",
         writes="RESERVE ADD INCRBY",
@@ -117,7 +117,7 @@ FAMILIES: Final = (
     Family(
         "tdigest",
         module="bf",
-        stored_name="pyr-tdig-",
+        stored_name="TDIS-TYPE",
         prefix="TDIGEST.",
         reads="MIN MAX QUANTILE CDF RANK REVRANK BYRANK BYREVRANK TRIMMED_MEAN INFO",
         writes="CREATE RESET ADD MERGE",
@@ -126,7 +126,7 @@ FAMILIES: Final = (
     Family(
         "timeseries",
         module="timeseries",
-        stored_name="pyr-tsdb-",
+        stored_name="TSDB-TYPE",
         prefix="TS.",
         reads="GET RANGE REVRANGE INFO QUERYINDEX MGET MRANGE MREVRANGE",
         writes="CREATE ALTER ADD MADD INCRBY DECRBY DEL CREATERULE DELETERULE",

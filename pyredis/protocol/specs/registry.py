@@ -18,7 +18,7 @@ is a minimum. A *container* (CONFIG, CLIENT) has subcommands, which are written 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
 from types import ModuleType
@@ -27,6 +27,7 @@ from typing import Any, Final, TypeVar
 from mypy_extensions import mypyc_attr
 
 from pyredis.base.compiling import docstring
+from pyredis.base.starting import importing
 from pyredis.protocol.specs.families import Family, wire_name
 from pyredis.protocol.specs.keys import KeyPosition, key_position, keys_at
 from pyredis.protocol.specs.releases import NEWEST
@@ -78,7 +79,7 @@ def after(flags: str, word: str, start: int) -> tuple[KeySpec, ...]:
     return (KeySpec(tuple(flags.split()), ("keyword", word, start), ("range", 0, 1, 0)),)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, eq=False)  # not frozen, which would triple the cost of creating each
 class Spec:
     """The static description of one command: its handler, arity, flags, keys and documentation.
 
@@ -197,7 +198,6 @@ class CommandGroup:
         return attach
 
 
-@dataclass(slots=True)
 class Entry:
     """One command in one server's table: its spec, its handler and its statistics.
 
@@ -205,20 +205,58 @@ class Entry:
     is the number of calls, and it gives percentiles to within a factor of two.
     """
 
-    spec: Spec
-    handler: Handler
-    name_words: int  # 2 for a subcommand
-    arity_min: int
-    arity_max: int
-    write: bool
-    reads_keys: bool  # client tracking remembers its keys
-    key_position: KeyPosition
-    is_queued: bool  # inside MULTI; other commands run at once, or are refused
-    latency: list[int]
-    duration_ns: int = 0
-    rejected: int = 0
-    failed: int = 0
-    children: dict[bytes, Entry] = field(default_factory=dict)
+    __slots__ = (
+        "arity_max",
+        "arity_min",
+        "created_children",
+        "duration_ns",
+        "failed",
+        "handler",
+        "is_in_use",
+        "is_plain",
+        "is_queued",
+        "key_position",
+        "latency",
+        "name_words",
+        "reads_keys",
+        "rejected",
+        "slow",
+        "spec",
+        "subcommands",
+        "write",
+    )
+
+    def __init__(self, spec: Spec, subcommands: Mapping[bytes, Spec]) -> None:
+        self.spec = spec
+        self.handler = spec.handler
+        self.name_words = 2 if " " in spec.name else 1
+        self.arity_min = abs(spec.arity)
+        self.arity_max = spec.arity if spec.arity > 0 else _ARITY_MAX
+        self.write = "write" in spec.flags
+        # Whether client tracking remembers its keys.
+        self.reads_keys = "readonly" in spec.flags and "scripting" not in spec.categories
+        self.key_position: KeyPosition = key_position(spec)
+        # Inside MULTI; other commands run at once, or are refused.
+        self.is_queued = spec.name not in NOT_QUEUED and "no_multi" not in spec.flags
+        self.is_in_use = False  # a request has named it
+        self.is_plain = False  # a subcommand in use that the hot path may run
+        self.latency = [0] * LATENCY_BUCKETS
+        self.duration_ns = self.rejected = self.failed = 0
+        self.slow = (0, 0, 0)  # its calls in the slow log: how many, their sum and maximum in µs
+        self.subcommands = subcommands  # by upper-case word; empty unless this is a container
+        self.created_children: dict[bytes, Entry] = {}
+
+    def child(self, word: bytes) -> Entry | None:
+        """Return the entry of the subcommand with this upper-case name, or None."""
+        entry = self.created_children.get(word)
+        if entry is None and word in self.subcommands:
+            entry = self.created_children[word] = Entry(self.subcommands[word], _NO_SUBCOMMANDS)
+        return entry
+
+    @property
+    def children(self) -> dict[bytes, Entry]:
+        """The entries of all subcommands, by upper-case name."""
+        return {word: entry for word in self.subcommands if (entry := self.child(word)) is not None}
 
     @property
     def name(self) -> str:
@@ -238,6 +276,7 @@ class Entry:
         """Reset the statistics (CONFIG RESETSTAT)."""
         self.latency[:] = _NO_CALLS
         self.duration_ns = self.rejected = self.failed = 0
+        self.slow = (0, 0, 0)
 
 
 NOT_QUEUED: Final = frozenset("EXEC DISCARD MULTI WATCH QUIT RESET".split())
@@ -246,44 +285,8 @@ LATENCY_BUCKETS: Final = 65
 _NO_CALLS: Final = [0] * LATENCY_BUCKETS
 _SELF_AFFECTING: Final = ("CLIENT REPLY", "CONFIG SET", "HOTKEYS START")
 """The subcommands that can change how their own call is answered or observed."""
+_NO_SUBCOMMANDS: Final[Mapping[bytes, Spec]] = {}
 _SPELLINGS_MAX: Final = 2048  # a name of n letters has 2**n of them
-
-
-class _Template:
-    """The fields of an ``Entry`` that follow from its spec, computed once for all servers."""
-
-    __slots__ = (
-        "arity_max",
-        "arity_min",
-        "key_position",
-        "reads_keys",
-        "spec",
-        "word",
-        "write",
-    )
-
-    def __init__(self, spec: Spec) -> None:
-        self.spec = spec
-        self.word = spec.name.partition(" ")[2].encode()  # of a subcommand
-        self.arity_min = abs(spec.arity)
-        self.arity_max = spec.arity if spec.arity > 0 else _ARITY_MAX
-        self.write = "write" in spec.flags
-        self.reads_keys = "readonly" in spec.flags and "scripting" not in spec.categories
-        self.key_position = key_position(spec)
-
-    def entry(self) -> Entry:
-        return Entry(
-            self.spec,
-            self.spec.handler,
-            2 if self.word else 1,
-            self.arity_min,
-            self.arity_max,
-            self.write,
-            self.reads_keys,
-            self.key_position,
-            self.spec.name not in NOT_QUEUED and "no_multi" not in self.spec.flags,
-            [0] * LATENCY_BUCKETS,
-        )
 
 
 class Catalog:
@@ -293,9 +296,14 @@ class Catalog:
     two subcommands with the same name, the later one wins. Of the commands of ``families`` only the
     names are known until a spec is needed. Raises ValueError for a command that is defined twice,
     and for a subcommand without a container.
+
+    ``later`` names modules with more built-in commands, each with its own subcommands. They are
+    imported in order, as far as necessary to find a command, or all at once to list the commands.
     """
 
-    def __init__(self, specs: Iterable[Spec], families: Sequence[Family] = ()) -> None:
+    def __init__(
+        self, specs: Iterable[Spec], families: Sequence[Family] = (), later: Sequence[str] = ()
+    ) -> None:
         built_in: dict[str, dict[str, Spec]] = {}
         for spec in sorted(specs, key=lambda spec: " " in spec.name):
             parent, _, child = spec.name.partition(" ")
@@ -304,31 +312,62 @@ class Catalog:
             if not child and parent in built_in:
                 raise ValueError(f"{parent} is defined twice")
             built_in.setdefault(parent, {})[spec.name] = spec
-        self.built_in = {name: tuple(each.values()) for name, each in built_in.items()}
+        self.imported = {name: tuple(each.values()) for name, each in built_in.items()}
         self.families = families
         self.family_of = {name: family for family in families for name in family.commands()}
-        self.positions = {name: at for at, name in enumerate([*built_in, *self.family_of])}
-        self.names = {name.encode(): name for name in self.positions}
-        self._templates: dict[str, list[_Template]] = {}
+        self._later = tuple(later)
+        self._names = {name.encode(): name for name in [*built_in, *self.family_of]}
+        self._positions: dict[str, int] = {}
+        self._subcommands: dict[str, dict[bytes, Spec]] = {}
+
+    def find(self, name: bytes) -> str | None:
+        """Return an upper-case name as text, or None if there is no such command."""
+        later = self._later  # threads may get here together, which at worst repeats a step
+        while later and name not in self._names:
+            with importing():
+                added = catalog_of(import_module(later[0])).imported
+            self.imported.update(added)
+            self._names.update({each.encode(): each for each in added})
+            self._later = later = later[1:]
+        return self._names.get(name)
+
+    @property
+    def names(self) -> dict[bytes, str]:
+        """The upper-case names of all top-level commands, each also as text."""
+        self.find(b"")
+        return self._names
+
+    @property
+    def built_in(self) -> dict[str, tuple[Spec, ...]]:
+        """The specs of all built-in commands; ``imported`` has those that are imported so far."""
+        self.find(b"")
+        return self.imported
+
+    @property
+    def positions(self) -> dict[str, int]:
+        """The position of each top-level name in a list of the commands."""
+        if not self._positions:
+            names = [*self.built_in, *self.family_of]
+            self._positions = {name: at for at, name in enumerate(names)}
+        return self._positions
 
     def specs_of(self, name: str) -> tuple[Spec, ...]:
         """Return the specs of a top-level command and its subcommands. Raises KeyError.
 
         If the command belongs to a family, the family is imported.
         """
-        if name in self.built_in:
-            return self.built_in[name]
+        if self.find(name.encode()) and name in self.imported:
+            return self.imported[name]
         return catalog_of(import_module(self.family_of[name].path)).built_in[name]
 
     def new_entry(self, name: str) -> Entry:
-        """Return a new entry, with its subcommands, for a top-level name. Raises KeyError."""
-        templates = self._templates.get(name)
-        if templates is None:
-            templates = self._templates[name] = [_Template(spec) for spec in self.specs_of(name)]
-        entry = templates[0].entry()
-        for template in templates[1:]:
-            entry.children[template.word] = template.entry()
-        return entry
+        """Return a new entry for a top-level name. Raises KeyError."""
+        specs = self.specs_of(name)
+        if name not in self._subcommands:
+            self._subcommands[name] = {
+                spec.name.partition(" ")[2].encode(): spec for spec in specs[1:]
+            }
+        return Entry(specs[0], self._subcommands[name])
 
     def specs(self) -> list[Spec]:
         """Return every built-in spec, each container before its subcommands."""
@@ -336,13 +375,14 @@ class Catalog:
 
 
 @cache
-def catalog_of(*modules: ModuleType) -> Catalog:
+def catalog_of(*modules: ModuleType, later: tuple[str, ...] = ()) -> Catalog:
     """Return the catalog of all command handlers that these modules define, built only once."""
     values = [value for module in modules for value in vars(module).values()]
     groups = [value for value in values if isinstance(value, CommandGroup)]
     return Catalog(
         [spec for group in groups for spec in group.specs],
         [family for group in groups for family in group.families],
+        later,
     )
 
 
@@ -376,13 +416,16 @@ class Table:
         self.catalog = catalog
         self.entries = Entries(catalog)
         self.release = NEWEST  # may be changed before the first request
-        self._names = catalog.names  # what clients send, in upper case -> the original name
+        self._renamed: dict[bytes, str] | None = None  # ``_names``, once a command is renamed
         self.memo: dict[object, Any] = {}  # a cache of data derived from the entries
         self.in_use: list[Entry] = []
-        self._names_in_use: set[str] = set()
         self.by_token: dict[bytes, Entry] = {}
         self.plain: dict[bytes, Entry] = {}
-        self._plain_children: dict[bytes, dict[bytes, Entry]] = {}
+
+    @property
+    def _names(self) -> dict[bytes, str]:
+        """What clients send, in upper case -> the original name."""
+        return self.catalog.names if self._renamed is None else self._renamed
 
     def rename(self, old: bytes, new: bytes) -> None:
         """Rename a command, or disable it if ``new`` is empty (``rename-command``).
@@ -395,7 +438,7 @@ class Table:
             raise ValueError("No such command in rename-command")
         if new.upper() in self._names:
             raise ValueError("Target command name already exists")
-        self._names = dict(self._names)  # the catalog's own is shared with other servers
+        self._renamed = dict(self._names)  # the catalog's own is shared with other servers
         name = self._names.pop(old.upper())
         if new:
             self._names[new.upper()] = name
@@ -433,12 +476,12 @@ class Table:
         """Return the entry for a request's command or subcommand, or None if it is unknown.
 
         If the subcommand is missing or unknown, the container's entry is returned, which can be
-        recognized by its ``children``.
+        recognized by its ``subcommands``.
         """
         entry = self.by_token.get(argv[0])
         if entry is None:
             name = argv[0].upper()
-            original = self._names.get(name)
+            original = self.catalog.find(name) if self._renamed is None else self._renamed.get(name)
             if original is None:
                 return None
             entry = self.entries[original]
@@ -446,9 +489,14 @@ class Table:
                 self._register_first_use(name, entry)
             elif name in self.plain and len(self.plain) < _SPELLINGS_MAX:
                 self.plain[argv[0]] = self.by_token[argv[0]] = entry  # in mixed case
-        if entry.children and len(argv) > 1:
-            return entry.children.get(argv[1].upper(), entry)
-        return entry
+        child = entry.child(argv[1].upper()) if entry.subcommands and len(argv) > 1 else None
+        if child is None:
+            return entry
+        if not child.is_in_use:
+            self._mark_in_use(child)
+            shown = self.shows(entry) and self.shows(child)
+            child.is_plain = shown and child.spec.name not in _SELF_AFFECTING
+        return child
 
     def find_propagated(self, argv: Sequence[bytes]) -> Entry | None:
         """Look up a command of the primary's stream or the AOF, like ``find``.
@@ -458,7 +506,7 @@ class Table:
         commands stay disabled, so that a hostile primary cannot run CONFIG or MIGRATE.
         """
         entry = self.find(argv)
-        if entry is not None or (name := self.catalog.names.get(argv[0].upper())) is None:
+        if entry is not None or (name := self.catalog.find(argv[0].upper())) is None:
             return entry
         entry = self.entries[name]
         if name not in _ALSO_PROPAGATED and (not entry.write or name == "MIGRATE"):
@@ -487,30 +535,24 @@ class Table:
         self._mark_in_use(entry)
         lower = name.lower()
         self.by_token[name] = self.by_token[lower] = entry
-        if entry.children and self.shows(entry):
-            self._plain_children[name] = self._plain_children[lower] = {
-                word: child
-                for word, child in entry.children.items()
-                if self.shows(child) and child.spec.name not in _SELF_AFFECTING
-            }
-        elif self.shows(entry):
+        if not entry.subcommands and self.shows(entry):
             self.plain[name] = self.plain[lower] = entry
 
     def _mark_in_use(self, entry: Entry) -> None:
-        if entry.name not in self._names_in_use:
-            self._names_in_use.add(entry.name)
-            self.in_use += (entry, *entry.children.values())
+        if not entry.is_in_use:
+            entry.is_in_use = True
+            self.in_use.append(entry)
 
     def plain_subcommand(self, argv: list[bytes]) -> Entry | None:
         """Return the entry of a valid request for a subcommand that the hot path may run."""
-        children = self._plain_children.get(argv[0])
+        container = self.by_token.get(argv[0])
         count = len(argv)
-        if children is None or count < 2:
+        if container is None or count < 2 or not container.subcommands:
             return None
-        entry = children.get(argv[1].upper())
-        if entry is None or count < entry.arity_min or count > entry.arity_max:
+        entry = container.created_children.get(argv[1].upper())
+        if entry is None or not entry.is_plain:
             return None
-        return entry
+        return entry if entry.arity_min <= count <= entry.arity_max else None
 
     def all(self, with_families: bool = False) -> Iterator[Entry]:
         """Yield every built-in entry, each container before its subcommands.
@@ -532,7 +574,11 @@ class Table:
     def created(self) -> Iterator[Entry]:
         """Yield the command entries created so far, which include all commands that were called."""
         positions = self.catalog.positions
-        return self._with_children(sorted(self.entries.created, key=lambda name: positions[name]))
+        for name in sorted(self.entries.created, key=lambda name: positions[name]):
+            entry = self.entries[name]
+            yield entry
+            children = entry.created_children
+            yield from [children[word] for word in entry.subcommands if word in children]
 
     def _with_children(self, names: Iterable[str]) -> Iterator[Entry]:
         for name in names:

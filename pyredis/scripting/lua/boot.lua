@@ -72,6 +72,7 @@ else
   for name, value in next, api.only_eval do api.redis[name] = value end
 end
 box.globals.redis = box.protect(api.redis)
+if api.redis.SERVER_NAME then box.globals.server = box.globals.redis end  -- Valkey's name for it
 box.watch()
 collectgarbage("restart")
 local everything = _G

@@ -92,10 +92,13 @@ local strict = {__index = nonexistent}
 local while_loading = {
   log = api.redis.log, register_function = register_function,
   REDIS_VERSION = api.redis.REDIS_VERSION, REDIS_VERSION_NUM = api.redis.REDIS_VERSION_NUM,
+  VALKEY_VERSION = api.redis.VALKEY_VERSION, VALKEY_VERSION_NUM = api.redis.VALKEY_VERSION_NUM,
+  SERVER_NAME = api.redis.SERVER_NAME,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
 }
+local redis = protect(setmetatable(while_loading, strict))
 local globals_while_loading = setmetatable(
-  {redis = protect(setmetatable(while_loading, strict))}, strict
+  {redis = redis, server = api.redis.SERVER_NAME and redis}, strict
 )
 
 -- Run a library's chunk. Returns the text of an error, or nothing.

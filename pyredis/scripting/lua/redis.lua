@@ -161,7 +161,9 @@ end
 
 redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 2, 3
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
-redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = host.version()
+redis.REDIS_VERSION, redis.REDIS_VERSION_NUM, redis.VALKEY_VERSION, redis.VALKEY_VERSION_NUM =
+  host.version()
+redis.SERVER_NAME = redis.VALKEY_VERSION and "valkey"
 
 -- Available to EVAL but not to functions: remnants of older Redis versions and the debugger.
 local only_eval = {

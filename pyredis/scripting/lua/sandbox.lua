@@ -335,6 +335,8 @@ function safe_string.gmatch(...)
   return gmatch(...)
 end
 
+safe_string.gfind = safe_string.gmatch  -- its name in Lua 5.0
+
 function safe_string.gsub(...)
   local _, pattern = ...
   if type(pattern) == "string" and #pattern > PATTERN_BYTES_FREE then check_pattern(pattern) end

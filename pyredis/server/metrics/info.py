@@ -75,6 +75,7 @@ _METRIC_NAMES: Final = {field: field for field in _UNCHANGED} | {
     "total_connections_received": "connections_received_total",
     "total_net_input_bytes": "net_input_bytes_total",
     "total_net_output_bytes": "net_output_bytes_total",
+    "total_system_memory": "total_system_memory_bytes",
     "used_cpu_sys": "cpu_sys_seconds_total",
     "used_cpu_sys_children": "cpu_sys_children_seconds_total",
     "used_cpu_sys_main_thread": "cpu_sys_main_thread_seconds_total",

@@ -31,6 +31,8 @@ _MORE_BYTES = 1 << 18
 _TLS_READ_BYTES = 1 << 16  # several records
 _TLS_RECORD_BYTES = 1 << 14  # the most that one record holds
 _PIECES_MAX = 256
+_FEW_PIECES = 16
+_JOINED_MAX_BYTES = 16 << 20
 _WRITE_MAX_BYTES = 1 << 20
 """What one connection may write before the others get their turn."""
 
@@ -75,7 +77,8 @@ class Connection:
         is true if the write failed.
         """
         out = self.session.out
-        if not self.unsent:
+        # A short request can name a large value many times, so a huge reply is not joined.
+        if not self.unsent and (len(out) < _FEW_PIECES or sum(map(len, out)) < _JOINED_MAX_BYTES):
             if not out:
                 return 0
             data = b"".join(out)
@@ -154,6 +157,7 @@ class TLSConnection(Connection):
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._is_new = True  # nothing has been received
         self._ready = False
         self.error = ""
         self.read = self._decrypt
@@ -169,6 +173,11 @@ class TLSConnection(Connection):
             raise
         except OSError:
             data = b""
+        if self._is_new:
+            self._is_new = False
+            if has_given_up(self.sock):
+                self.error = "Error accepting a client connection: closed before the handshake"
+                return b""
         # The decrypted size does not show whether the socket is empty.
         self.full_bytes = 0 if len(data) == _TLS_READ_BYTES else sys.maxsize
         if data:
@@ -238,6 +247,19 @@ class TLSConnection(Connection):
             return super().flush(writable)
         finally:
             session.out = held
+
+
+def has_given_up(sock: socket.socket) -> bool:
+    """Return whether the peer has closed or reset a socket, and all its input has been read.
+
+    After a ClientHello, this means that the handshake cannot end, and would only waste milliseconds
+    of CPU time. That matters under overload: if peers give up while they wait in the backlog, and
+    connect again, the server would be busy with their abandoned handshakes for ever.
+    """
+    try:
+        return not sock.recv(1, socket.MSG_PEEK)
+    except OSError as error:
+        return not isinstance(error, BlockingIOError | InterruptedError)
 
 
 def end_input(sock: socket.socket) -> None:

@@ -36,6 +36,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.base.interfaces.machine import (
+    UNPROVEN_MAX,
     Accepted,
     Action,
     Address,
@@ -49,7 +50,7 @@ from pyredis.base.interfaces.machine import (
     Send,
 )
 from pyredis.base.system.sockets import error_text, keep_alive
-from pyredis.server.net.connection import close_notify, end_input, format_address
+from pyredis.server.net.connection import close_notify, end_input, format_address, has_given_up
 from pyredis.server.net.listeners import Listener
 from pyredis.server.net.poller import SMALL_BATCH, WRITABLE, Ready, best_poller
 from pyredis.server.net.resolver import Resolver
@@ -129,6 +130,8 @@ class Driver:
             link = Link(self, action) if context is None else TLSLink(self, action, context, True)
             self._links[link.number] = link
             link.adopt(sock)
+            if (old := self._links.get(link.number + UNPROVEN_MAX)) and old.awaits_handshake:
+                old.report_lost("The TLS handshake has not ended")
 
     def _not_accepted(self, reason: str) -> None:
         now_s = self.loop.time()
@@ -337,6 +340,11 @@ class Link:
             self.report_lost(_reason(error))
 
     @property
+    def awaits_handshake(self) -> bool:
+        """Whether this is an inbound link whose peer has not completed TLS."""
+        return self.number < 0 and not self._is_open
+
+    @property
     def unsent_bytes(self) -> int:
         """The number of bytes of output that the kernel has not accepted yet."""
         return sum(map(len, self._unsent))
@@ -485,6 +493,7 @@ class TLSLink(Link):
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
+        self._awaits_hello = is_server
 
     def _start_protocol(self) -> None:
         self._handshake()
@@ -503,6 +512,11 @@ class TLSLink(Link):
         self._opened()
 
     def _received(self, data: bytes) -> None:
+        assert self._sock is not None
+        is_hello, self._awaits_hello = self._awaits_hello, False
+        if is_hello and has_given_up(self._sock):
+            self._ended()
+            return
         self._incoming.write(data)
         if not self._is_open:
             self._handshake()
@@ -512,7 +526,6 @@ class TLSLink(Link):
         try:
             while piece := self._tls.read(READ_BYTES):
                 pieces.append(piece)
-            assert self._sock is not None
             end_input(self._sock)
         except ssl.SSLWantReadError:
             pass

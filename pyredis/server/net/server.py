@@ -338,7 +338,7 @@ class Server:
 
         Connections that have become writable are appended to ``writable``.
         """
-        connections = self.connections
+        connections, pause = self.connections, self.engine.pause
         reads = received = 0
         for fd, events in ready:
             try:
@@ -346,12 +346,15 @@ class Server:
             except KeyError:
                 continue  # closed earlier in this batch
             session = connection.session
+            # A client that waits for its turn or for eviction is not read. Its input would pile
+            # up, at the cost of keys, and its EOF would discard the requests before it.
+            is_waiting = session.is_preempted or (session.postponed and not pause.reasons)
             try:
-                if events != READABLE or session.is_preempted:  # EOF may follow the input
+                if events != READABLE or is_waiting:  # EOF may follow the input
                     self._poller.rearm(fd)
                     if events & WRITABLE:
                         writable.append(connection)
-                    if events == WRITABLE or session.is_preempted:
+                    if events == WRITABLE or is_waiting:
                         continue
                 read = connection.read  # CPython has no fast path for calling an attribute
                 try:
@@ -458,7 +461,9 @@ class Server:
             if connection is None or session.closing == "now":
                 continue  # the start of ``out`` may have been discarded
             try:
-                sent += connection.flush()
+                size = connection.flush()
+                session.sent_bytes += size
+                sent += size
                 writes += 1
                 if connection.unsent or connection.broken or session.closing or session.refill:
                     self._after_sending(connection)
@@ -484,7 +489,9 @@ class Server:
     def _send_rest(self, connection: Connection) -> None:
         """Send the remaining output of a connection that has become writable."""
         if connection.session.closing != "now":
-            self.engine.stats.output_bytes += connection.flush(writable=True)
+            size = connection.flush(writable=True)
+            connection.session.sent_bytes += size
+            self.engine.stats.output_bytes += size
             self.engine.stats.writes += 1
             self._after_sending(connection)
 

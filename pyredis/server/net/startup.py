@@ -27,7 +27,7 @@ def load_data(
     log: LogFn,
     on_ready: Callable[[], None],
 ) -> None:
-    """Schedule loading of the AOF or RDB file, if any, followed by ``on_ready``.
+    """Start loading of the AOF or RDB file, if any, followed by ``on_ready``.
 
     If loading fails, the server exits with status 1.
     """
@@ -78,4 +78,4 @@ def load_data(
         engine.end(1)
         server.wake()
 
-    loop.call_soon(begin)
+    begin()  # not in a later turn of the loop, before which clients would find an empty server

@@ -88,4 +88,4 @@ def test_a_regular_expression_names_its_extra(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setitem(sys.modules, "re2", None)
     reply = new_client()("ARGREP", "a", "-", "+", "RE", "x")
     assert isinstance(reply, ReplyError)
-    assert "pyredis-server[regex]" in str(reply)
+    assert "pip install google-re2" in str(reply)

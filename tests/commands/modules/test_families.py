@@ -7,16 +7,12 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from importlib import import_module
-from pathlib import Path
 from random import Random
 from typing import Any
 
 import pytest
 
 from pyredis.commands.table import command_table
-from pyredis.data.codec import codes
-from pyredis.data.codec.encoding import Encoder, encode_length
-from pyredis.data.codec.module_data import encode_fields, module_id_of
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.digest import data_digest
 from pyredis.data.keyspace.keyspace import Keyspace
@@ -24,7 +20,7 @@ from pyredis.lab.clients import workload
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.persistence.rdb import payload, writer
-from pyredis.persistence.rdb.format import Key, RdbError
+from pyredis.persistence.rdb.format import Key
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.protocol.specs.families import FAMILIES, Family, wire_name
 from pyredis.protocol.specs.registry import catalog_of
@@ -38,13 +34,6 @@ from tests.support.simlog import again, rewrite
 from tests.support.simserver import SimServer
 
 KEY = b"{k}"
-
-with_own_format = pytest.mark.parametrize(
-    "family",
-    [family for family in FAMILIES if family.stored_name.startswith("pyr-")],
-    ids=lambda family: family.name,
-)
-"""Limits a test to the families that cannot be exchanged with Redis. See ``compat/exchange.py``."""
 
 
 @pytest.fixture(params=FAMILIES, ids=lambda family: family.name)
@@ -83,7 +72,8 @@ def digest(server: Any) -> bytes:
 
 
 def dumps(server: Any) -> dict[bytes, bytes]:
-    return {key: payload.dump(value) for key, value in server.engine.ks.dbs[0].data.items()}
+    data = server.engine.ks.dbs[0].data
+    return {key: payload.dump(value, key=key) for key, value in data.items()}
 
 
 def is_error(reply: Any, text: str = "") -> bool:
@@ -301,26 +291,6 @@ def test_hostile_requests_fail_cleanly(family: Family) -> None:
         client("DEL", "new")  # it may be huge
     for key, dumped in dumps(client).items():
         assert client("RESTORE", key, 0, dumped, "REPLACE") == b"OK"
-
-
-@with_own_format
-def test_a_value_saved_by_the_redis_module_is_refused(example: Example) -> None:
-    name = example.type_name.decode()
-    fields = b"".join(encode_fields([b"{}"], Encoder(False)))
-    body = bytes([codes.MODULE]) + encode_length(module_id_of(name, 0)) + fields
-    with pytest.raises(RdbError, match=f"a value of the module {name} cannot be read"):
-        payload.restore(seal(body), new_client().engine.config)
-
-
-@with_own_format
-@pytest.mark.needs("redis-server")
-def test_redis_refuses_our_file_by_name(
-    family: Family, server: EngineClient, tmp_path: Path
-) -> None:
-    (tmp_path / "dump.rdb").write_bytes(b"".join(writer.write(server.engine.ks.dbs)))
-    command = ["redis-server", "--port", "0", "--unixsocket", "s", "--dir", str(tmp_path)]
-    result = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
-    assert f"no matching module type '{family.stored_name}'" in result.stdout
 
 
 # Other kinds of server

@@ -141,8 +141,8 @@ def test_float_arrays_are_rounded(client: EngineClient, kind: str, expected: flo
         ('SET k $ "\\ud800"', "Unicode"),
         ("SET k $ " + "9" * 5000, "out of range"),
         ("SET k $ " + "[" * 100_000, "recursion"),
-        ("SET k $.n " + "[" * 128 + "]" * 128, "recursion"),
-        ("ARRAPPEND k $.a " + "[" * 127 + "]" * 127, "recursion"),
+        ("SET k $.n " + "[" * 127 + "]" * 127, "recursion"),
+        ("ARRAPPEND k $.a " + "[" * 126 + "]" * 126, "recursion"),
         ("GET k $[?(" + "(" * 1000, "too deeply"),
         ("GET k $[?(" + "!" * 4000 + "@)]", "recursion"),
     ],
@@ -281,4 +281,12 @@ def test_queries_replay_without_the_library(seed: int, monkeypatch: pytest.Monke
     monkeypatch.setitem(sys.modules, "pyredis.commands.modules.json.queries", None)
     restarted = again(server)
     assert restarted("JSON.MGET", *range(40), ".") == expected
-    assert_error(restarted("JSON.MGET", *range(40), "$.*"), "pyredis-server[json]")
+    assert_error(
+        restarted("JSON.MGET", *range(40), "$.*"), "pip install python-jsonpath google-re2"
+    )
+
+
+@pytest.mark.parametrize("layout", ['{"%s":1}', '["%s"]'])
+def test_an_emoji_makes_each_character_take_four_bytes(client: EngineClient, layout: str) -> None:
+    client("JSON.SET", "k", "$", (layout % ("a" * 1000 + "\N{SNAKE}")).encode())
+    assert 4004 < client("JSON.DEBUG", "MEMORY", "k") < 4400

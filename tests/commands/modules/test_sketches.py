@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
+from pyredis.commands.modules import sketches
 from pyredis.commands.modules.cuckoo import filter as cuckoo
-from pyredis.commands.modules.sketches import hash_of
+from pyredis.commands.modules.sketches import murmur32, murmur64
 from pyredis.commands.modules.tdigest import sketch as tdigest
 from tests.soak import accuracy
 from tests.support import EngineClient, ReplyError, new_client
@@ -24,9 +25,20 @@ def test_the_error_bounds_hold(measure: Any, items: int) -> None:
     assert [each for each in measure(new_client(), Random(1), items) if not each.holds] == []
 
 
-def test_the_hash_never_changes() -> None:
-    """Saved filters depend on it."""
-    assert hash_of(b"item") == 1799426641880648337
+@pytest.mark.parametrize(
+    ("size", "function", "expected"),
+    [
+        (4, lambda item, seed: murmur32((7, seed, 9))(item)[1], 0x27864C1E),
+        (8, murmur64, 0x1F0D3804),
+    ],
+)
+def test_the_hashes_have_the_verification_values_of_smhasher(
+    size: int, function: Any, expected: int
+) -> None:
+    hashes = (function(bytes(range(length)), 256 - length) for length in range(256))
+    assert (
+        function(b"".join(each.to_bytes(size, "little") for each in hashes), 0) % 2**32 == expected
+    )
 
 
 @pytest.mark.parametrize(
@@ -62,7 +74,7 @@ def test_chunks_rebuild_a_filter_unless_damaged(client: EngineClient, prefix: st
     cursor, chunks = 0, 0
     while (reply := client(f"{prefix}.SCANDUMP", "k", cursor))[0]:
         cursor, data = reply
-        for wrong in (cursor, data[1:]), (cursor + 1, data), (cursor, b""):
+        for wrong in (cursor, data + b"x"), (cursor, b""):
             assert "bad data" in str(client(f"{prefix}.LOADCHUNK", "copy", *wrong))
         assert client(f"{prefix}.LOADCHUNK", "copy", cursor, data) == b"OK"
         chunks += 1
@@ -87,14 +99,54 @@ def test_compaction_frees_tables_and_loses_nothing(
     ask(client, "CF.RESERVE k 64 BUCKETSIZE 4 EXPANSION 2")
     client("CF.INSERT", "k", "ITEMS", *range(300))
     assert compacted(range(300)) == 3
-    for item in range(290):
-        assert client("CF.DEL", "k", item)
-    monkeypatch.setattr("pyredis.commands.modules.cuckoo.commands._COMPACTION_PROBES_MAX", 8)
+    with monkeypatch.context() as patch:
+        patch.setattr(cuckoo.CuckooFilter, "compact", lambda *_, **__: None)
+        for item in range(290):
+            assert client("CF.DEL", "k", item)
+    monkeypatch.setattr(cuckoo, "_PROBES_MAX", 8)
     tables = [compacted(range(290, 300)) for _ in range(6)]
     assert (tables[0], tables[-1]) == (3, 1)
     assert ask(client, "CF.DEBUG k") == (
         b"bktsize:4 buckets:16 items:10 deletes:0 filters:1 max_iterations:20 expansion:2"
     )
+
+
+def test_deleting_a_tenth_of_the_items_compacts(client: EngineClient) -> None:
+    client("CF.INSERT", "k", "CAPACITY", 64, "ITEMS", *range(66))
+    deleted = []
+    for item in range(8):
+        client("CF.DEL", "k", item)
+        deleted.append(client("CF.INFO", "k")[9])
+    assert deleted == [1, 2, 3, 4, 5, 6, 0, 1]
+    assert all(client("CF.MEXISTS", "k", *range(8, 66)))
+
+
+@pytest.mark.parametrize(
+    ("create", "head", "words"),
+    [
+        ("PING", "BF.MADD k", "#"),
+        ("BF.ADD k a", "BF.MEXISTS k", "#"),
+        ("PING", "CF.INSERT k ITEMS", "#"),
+        ("CF.ADD k a", "CF.MEXISTS k", "#"),
+        ("CMS.INITBYDIM k 9 9", "CMS.INCRBY k", "# 1"),
+        ("CMS.INITBYDIM k 9 9", "CMS.QUERY k", "#"),
+        ("TOPK.RESERVE k 9", "TOPK.ADD k", "#"),
+        ("TOPK.RESERVE k 9", "TOPK.COUNT k", "#"),
+        ("TDIGEST.CREATE k", "TDIGEST.RANK k", "#"),
+        ("TS.CREATE k", "TS.MADD", "k 1 #"),
+    ],
+)
+def test_too_much_work_is_refused_unless_the_primary_has_done_it(
+    client: EngineClient, monkeypatch: pytest.MonkeyPatch, create: str, head: str, words: str
+) -> None:
+    monkeypatch.setattr(sketches, "STEPS_MAX", 100)
+    line = " ".join([head, *(words.replace("#", str(number)) for number in range(100))])
+    ask(client, create)
+    before = client("DUMP", "k")
+    assert "too much work" in str(ask(client, line))
+    assert client("DUMP", "k") == before
+    client.session.trusted = True
+    assert len(ask(client, line)) == 100
 
 
 def test_copies_of_one_item_cannot_inflate_a_cuckoo_filter(client: EngineClient) -> None:

@@ -84,6 +84,49 @@ def test_a_rule_catches_up_when_its_destination_is_restored(client: EngineClient
     assert run(client, "TS.ADD s 26 1; TS.RANGE d - +") == [[0, b"1"], [10, b"2"]]
 
 
+@pytest.mark.parametrize("first", ["s", "d"])
+@pytest.mark.parametrize(
+    "script",
+    ["TS.ADD s 5 100", "TS.ADD s 26 1; TS.ADD s 47 1", "TS.DEL s 11 +", "TS.DEL s - +"],
+)
+def test_a_rule_misses_no_change_while_its_keys_migrate(first: str, script: str) -> None:
+    old, new, unmoved = new_client(), new_client(), new_client()
+
+    def migrate(key: str) -> None:
+        assert new("RESTORE", key, 0, old("DUMP", key)) == b"OK"
+        old("DEL", key)
+
+    for client in old, unmoved:
+        run(client, "TS.CREATE s DUPLICATE_POLICY LAST; TS.CREATE d")
+        run(client, "TS.CREATERULE s d AGGREGATION sum 10; TS.MADD s 1 9 s 5 1 s 12 2 s 25 3")
+    migrate(first)
+    run(new if first == "s" else old, script)
+    run(unmoved, script)
+    migrate("d" if first == "s" else "s")
+    for request in "TS.RANGE d - +", "TS.GET d LATEST", "TS.ADD s 99 1; TS.RANGE d - +":
+        assert run(new, request) == run(unmoved, request)
+
+
+def test_a_rule_catches_up_when_its_keys_are_moved(client: EngineClient) -> None:
+    script = "TS.ADD s 12 2; MOVE d 1; TS.ADD s 5 100; MOVE s 1; SELECT 1; TS.GET d"
+    assert run(client, script) == [0, b"101"]
+
+
+@pytest.mark.parametrize(
+    ("request_text", "unpacked"),
+    [("TS.ADD s 1000 1", 0), ("TS.GET e LATEST", 0), ("TS.ADD s 500 1 ON_DUPLICATE SUM", 6)],
+)
+def test_a_rule_does_not_read_all_of_its_bucket(
+    monkeypatch: pytest.MonkeyPatch, request_text: str, unpacked: int
+) -> None:
+    client, reads, decompress = new_client(), [], samples._decompress
+    run(client, "TS.CREATE s CHUNK_SIZE 160; TS.CREATE e; TS.CREATERULE s e AGGREGATION twa 1000")
+    client("TS.MADD", *(word for time_ms in range(1000) for word in ("s", time_ms, 1)))
+    monkeypatch.setattr(samples, "_decompress", lambda data: reads.append(1) or decompress(data))
+    run(client, request_text)
+    assert len(reads) <= unpacked
+
+
 def test_evicted_series_leave_the_index(client: EngineClient) -> None:
     run(client, "EXPIRE d 100; CONFIG SET maxmemory-policy volatile-lru maxmemory 1")
     client.tick(100)
@@ -162,7 +205,7 @@ def test_key_permissions(client: EngineClient) -> None:
     user("AUTH", "u", "any")
     assert user("TS.QUERYINDEX", "room=a") == [b"s"]
     for request in "TS.MGET", "TS.MRANGE - +", "TS.MREVRANGE - + GROUPBY room REDUCE sum":
-        assert "read permission" in error(user, f"{request} FILTER room=a")
+        assert "NOPERM TSDB: current user" in error(user, f"{request} FILTER room=a")
         assert len(run(user, f"{request} FILTER kind=raw")) == 1
     assert "NOPERM" in error(user, "TS.CREATERULE s d AGGREGATION max 5")
     assert "NOPERM" in error(user, "TS.DELETERULE s d")
@@ -195,11 +238,10 @@ def test_a_group_reduces_the_values_at_each_timestamp(client: EngineClient) -> N
 
 
 def test_options_after_the_labels_apply(client: EngineClient) -> None:
-    run(
-        client,
-        "TS.ADD n 1 1 LABELS retention 5 IGNORE 3 4; TS.ADD n 1 2 LABELS a b ON_DUPLICATE sum",
-    )
-    assert info(client, "n")[b"labels"] == [[b"retention", b"5"]]
+    run(client, "TS.ADD n 1 1 LABELS timestamp 5 retention 9 IGNORE 3 4 c d")
+    run(client, "TS.ADD n 1 2 LABELS a b ON_DUPLICATE sum")
+    assert info(client, "n")[b"labels"] == [[b"timestamp", b"5"], [b"c", b"d"]]
+    assert info(client, "n")[b"retentionTime"] == 9
     assert (info(client, "n")[b"ignoreMaxTimeDiff"], client("TS.GET", "n")) == (3, [1, b"3"])
 
 
@@ -247,7 +289,8 @@ def test_madd_compresses_a_chunk_once(
     monkeypatch.setattr(samples, "_compress", lambda run: packed.append(1) or compress(run))
     client("TS.MADD", *(word for time_ms in times for word in ("x", time_ms, 2)))
     assert len(packed) == info(client, "x")[b"chunkCount"] - 1
-    assert (client("DUMP", "x"), info(client, "x")) == (client("DUMP", "y"), info(client, "y"))
+    expected = client("DUMP", "y"), info(client, "y")
+    assert (run(client, "RENAME x y; DUMP y"), info(client, "y")) == expected
 
 
 def test_count_bounds_the_empty_buckets(client: EngineClient) -> None:

@@ -58,8 +58,10 @@ def aggregate(data: Data, name: str, start: int, stop: int, high: int) -> float:
 def buckets(
     data: Data, name: str, size: int, align: int, low: int = 0, high: int = END, empty: bool = False
 ) -> list[tuple[int, float]]:
-    counts_nan = name in ("countnan", "countall")
-    times = [t for t, value in data.items() if counts_nan or not math.isnan(value)]
+    counts_nan = name == "countnan"
+    times = [
+        t for t, value in data.items() if name == "countall" or math.isnan(value) == counts_nan
+    ]
     if empty and data:
         times = list(range(min(data), max(data) + 1))
     starts = sorted({(t - align) // size * size + align for t in times if low <= t <= high})
@@ -105,7 +107,7 @@ def test_random_commands(seed: int) -> None:
     encoding = rng.choice(("COMPRESSED", "UNCOMPRESSED"))
     client("TS.CREATE", "s", "CHUNK_SIZE", rng.choice((48, 80)), "ENCODING", encoding, *settings)
     rules = {
-        key: (name, rng.randint(2, 20), rng.randrange(5))
+        key: (name, rng.choice((rng.randint(2, 20), 150)), rng.randrange(5))
         for key, name in (("d", NAMES[seed % len(NAMES)]), ("e", "twa"))
     }
     for key, rule in rules.items():
@@ -140,6 +142,10 @@ def test_random_commands(seed: int) -> None:
             high = low + rng.choice((0, 5, 50))
             high = min(high, max(data) - 1) if retention else high  # keeps the floor in place
             doomed = [t for t in data if low <= t <= high]
+            starts = [max(0, low - (low - align) % size) for _, size, align in rules.values()]
+            if min(starts) < floor():
+                assert "older than retention" in str(client("TS.DEL", "s", low, high))
+                continue
             assert high < 0 or client("TS.DEL", "s", low, high) == len(doomed)
             for at in doomed:
                 del data[at]
@@ -158,3 +164,38 @@ def test_random_commands(seed: int) -> None:
         assert_equal(client("TS.RANGE", key, since, "+", "LATEST"), expected)
         closed = [row for row in expected if row[0] + size <= max(data)]
         assert_equal(client("TS.RANGE", key, since, "+"), closed)
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("seed", range(len(NAMES)))
+def test_a_reloaded_series_changes_like_the_original(seed: int) -> None:
+    """A replica after a full synchronization has only what the format can express."""
+    rng, original, reloaded = Random(seed), new_client(), new_client()
+
+    def both(*request: Any) -> None:
+        assert str(original(*request)) == str(reloaded(*request)), request
+
+    both("TS.CREATE", "s", "CHUNK_SIZE", 48, "DUPLICATE_POLICY", "LAST")
+    both("TS.CREATE", "d")
+    both("TS.ADD", "s", 0, 1)
+    rule = NAMES[seed % len(NAMES)], rng.choice((4, 25)), rng.randrange(3)
+    both("TS.CREATERULE", "s", "d", "AGGREGATION", *rule)
+    away = None
+    for _ in range(80):
+        at = max(0, (original("TS.GET", "s") or [0])[0] + rng.choice((1, 1, 2, 9, 0, -3, -12)))
+        choice = rng.random()
+        if choice < 0.75:
+            both("TS.ADD", "s", at, rng.choice(("nan", rng.random(), rng.random())))
+        elif choice < 0.85:
+            both("TS.DEL", "s", rng.choice((0, at, at)), rng.choice((at + 3, "+")))
+        elif choice < 0.9:
+            both("TS.ALTER", "s", "RETENTION", rng.choice((0, 10, 30)))
+        elif away is None:
+            away = original("DUMP", "d")
+            both("DEL", "d")
+        else:
+            both("RESTORE", "d", 0, away)
+            away = None
+        assert reloaded("RESTORE", "s", 0, reloaded("DUMP", "s"), "REPLACE") == b"OK"
+        both("TS.RANGE", "d", "-", "+", "LATEST")
+        assert original("DUMP", "s") == reloaded("DUMP", "s")

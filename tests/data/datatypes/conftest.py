@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from pyredis.commands import table
+from pyredis.protocol.specs.registry import catalog_of
 from tests.data.datatypes import tally
 
 
 @pytest.fixture(autouse=True)
 def tally_commands(monkeypatch: pytest.MonkeyPatch) -> None:
-    modules = (*table.command_modules(), tally)
-    monkeypatch.setattr(table, "command_modules", lambda: modules)
+    catalog = catalog_of(*table.command_modules(), tally)
+    monkeypatch.setattr(table, "command_catalog", lambda: catalog)

@@ -188,8 +188,7 @@ def test_idle_time_survives_growth(db: Database) -> None:
     _pass(db, 100_000)
     for n in range(40_000):
         db.put(b"%d" % n, b"")
-    # A shared slot can make a key look more recently used, so check many keys: few share one.
-    assert db.idle_seconds(b"old") in (0, 100)
+    assert db.idle_seconds(b"old") == 100
     _pass(db, 50_000)
     idle = [db.idle_seconds(b"%d" % n) for n in range(40_000)]
     assert set(idle) == {50}
@@ -204,7 +203,6 @@ def test_idle_time_survives_growth(db: Database) -> None:
 def test_lfu_counter_grows_and_saturates(db: Database) -> None:
     ks = db.ks
     ks.lfu, ks.touch_mode = True, TOUCH_LFU
-    db.reset_access_data()
     db.put(b"a", b"")
     assert db.frequency(b"a") == 5
     db.put(b"a", b"")
@@ -303,44 +301,3 @@ def test_a_replica_hides_expired_keys(db: Database) -> None:
     db.ks.ignore_expiry = False
     db.put(b"a", b"new")
     assert (db.read(b"a"), db.expiry(b"a")) == (b"new", None)
-
-
-def test_access_data_survive_growth_and_only_lfu_takes_four_words_per_key() -> None:
-    ks = Keyspace(1, random.Random(1))
-    ks.set_time(1_700_000_000_000, 1_000_000)
-    db = ks.dbs[0]
-    names = [b"%d" % number for number in range(70_000)]
-    db.store_all(names[:100], names[:100], "set")
-    db.store_all(names[100:], names[100:], "set")
-    assert {db.idle_seconds(name) for name in names[:200]} == {0}
-    assert (len(db._words), len(db._more_words)) == (2**17, 1)
-    ks.lfu = True
-    db.reset_access_data()
-    assert len(db._words) == len(db._more_words) == 2**19
-    assert db.frequency(b"7") == 5
-    ks.lfu = False
-    db.reset_access_data()
-    assert (len(db._words), len(db._more_words)) == (2**17, 1)
-
-
-@pytest.mark.parametrize("lfu", [False, True])
-def test_access_data_of_a_small_database_survives_the_change_to_arrays(lfu: bool) -> None:
-    ks = Keyspace(1, random.Random(1))
-    ks.set_time(1_700_000_000_000, 1_000_000)
-    ks.lfu = lfu
-    db = ks.dbs[0]
-    db.store_all([b"key"], [b"value"], "set")
-    mark = db.access_data(b"key") + 100
-    db.set_access_data(b"key", mark)
-    assert isinstance(db._words, dict)
-    db._grow_words(1000)
-    assert len(db._words) == 2**16
-    assert db.access_data(b"key") == mark
-
-
-def test_deleted_keys_do_not_accumulate_in_the_access_data() -> None:
-    db = Keyspace(1, random.Random(1)).dbs[0]
-    for number in range(1000):
-        db.store_all([b"%d" % number], [b"value"], "set")
-        db.remove(b"%d" % number)
-    assert not isinstance(db._words, dict)

@@ -17,6 +17,7 @@ from pyredis.data.datatypes.packed import PACKED_CLASSES
 from pyredis.data.keyspace import packing
 from pyredis.data.keyspace.digest import data_digest
 from pyredis.data.keyspace.packing import PERIOD_MS, QUEUE_MAX, USES_HOT
+from pyredis.engine.memory.ledger import KEY_BYTES
 from pyredis.persistence.rdb import reader
 from pyredis.persistence.rdb.dataset import load
 from pyredis.persistence.rdb.writer import write
@@ -155,7 +156,7 @@ def test_a_script_does_not_defer_packing() -> None:
         "redis.call('MEMORY', 'USAGE', 's' .. ARGV[1])}"
     )
     first, last = client("EVAL", script, 0, QUEUE_MAX + 1)
-    assert first < last / 2
+    assert first - KEY_BYTES < (last - KEY_BYTES) / 2
 
 
 def test_generic_commands_do_not_unpack() -> None:

@@ -250,6 +250,8 @@ def test_passwords_can_be_added_and_removed() -> None:
         ("+get|a|b", "Unknown command"),
         ("+config|get|a", "first-arg of a subcommand"),
         ("+get|", "Syntax error"),
+        ("+get|a b", "Syntax error"),
+        ("+get|a\nloadmodule", "Syntax error"),
     ],
 )
 def test_bad_rules_change_nothing(rule: str, reason: str) -> None:
@@ -299,7 +301,8 @@ def test_printed_rules_recreate_the_same_user(rules: list[str]) -> None:
     again = Acl(TABLE, config).parsed("file", source.file_text())[b"joe"]
     assert again.describe() == made.describe()
     for old, new in zip(made.selectors, again.selectors, strict=True):
-        assert (old.commands, old.first_args) == (new.commands, new.first_args)
+        assert (old.future, old.exceptions) == (new.future, new.exceptions)
+        assert old.first_args == new.first_args
         assert old.describe() == new.describe()
     lines = [tuple(split(line)) for line in source.config_lines() or ()]
     configured, _ = source.configured(lines)
@@ -350,7 +353,7 @@ def test_default_user_password_can_be_set_and_cleared() -> None:
     ("text", "complaint"),
     [
         ("usr x", "f:1 should start with user keyword followed by the username. "),
-        ("\n# no comments", "f:2 should start with user keyword followed by the username. "),
+        ("\n; no comment", "f:2 should start with user keyword followed by the username. "),
         ("user", "f:1 should start with user keyword followed by the username. "),
         ("user a\tb", "'f:1: username 'a\tb' contains invalid characters. "),
         ("user a\nuser a", "WARNING: Duplicate user 'a' found on line 2. "),
@@ -379,6 +382,11 @@ def test_acl_file_defines_the_users() -> None:
     assert users[DEFAULT].unrestricted
     only = acl().parsed("f", b"user default on nopass ~* +@all")
     assert not only[DEFAULT].selectors[0].all_channels
+
+
+def test_an_acl_file_may_have_comments() -> None:
+    users = Acl(TABLE, Config()).parsed("f", b"# user a\n  #\nuser b on\n")
+    assert sorted(users) == [b"b", b"default"]
 
 
 def test_configuration_file_defines_users() -> None:

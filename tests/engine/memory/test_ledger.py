@@ -136,7 +136,7 @@ def test_ledger_equals_a_full_recount(before: Any, during: Any, after: Any) -> N
         client(*command)
         for db in client.engine.ks.dbs:
             if db.ledger.pending:
-                db.ledger.walk(db.data, 1)
+                db.ledger.walk(1)
     while not account.run_initial_scan(1):
         pass
     account._check()
@@ -227,7 +227,7 @@ def test_census_runs_in_slices() -> None:
     account = client.node.account
     account.enable()
     db = client.engine.ks.dbs[0]
-    db.ledger.walk(db.data, 1000)
+    db.ledger.walk(1000)
     assert not account.complete
     client("SET", "key 5", "another length")
     client("DEL", "key 2999", "key 7")

@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from compat.omissions import MISSING_FIELDS
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.weight import string_bytes
 from pyredis.engine.host import Host, MemoryUse
@@ -121,7 +120,7 @@ def test_stats_has_the_fields_of_redis(twin: Twin) -> None:
     for client in (twin.real, twin.ours):
         client("SET", "k", "v", "PX", 1000000)
     theirs, ours = (each("MEMORY", "STATS") for each in (twin.real, twin.ours))
-    assert ours[::2] == [name for name in theirs[::2] if name.decode() not in MISSING_FIELDS]
+    assert ours[::2] == theirs[::2]
     of_theirs, of_ours = (stats[stats.index(b"db.0") + 1][::2] for stats in (theirs, ours))
     assert of_ours == of_theirs
 

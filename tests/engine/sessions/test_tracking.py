@@ -256,6 +256,14 @@ def test_noloop_suppresses_own_invalidations(peer: NewPeer) -> None:
     assert one.invalidated() == [None]
 
 
+def test_a_synchronous_flush_invalidates_before_it_replies(client: EngineClient) -> None:
+    client("HELLO", 3)
+    client("CLIENT", "TRACKING", "ON")
+    push = b">2\r\n$10\r\ninvalidate\r\n_\r\n"
+    assert client.raw(b"FLUSHDB\r\n") == push + b"+OK\r\n"
+    assert client.raw(b"FLUSHDB ASYNC\r\n") == b"+OK\r\n" + push
+
+
 def test_resp2_client_needs_a_redirect_to_receive_invalidations(peer: NewPeer) -> None:
     reader, writer = peer(2).run("CLIENT TRACKING ON").run("GET a"), peer()
     writer.run("SET a 1").run("FLUSHALL")

@@ -179,7 +179,7 @@ def test_promoted_cluster_node_reports_the_failover() -> None:
 def test_names_labels_and_values_are_those_of_the_exporter() -> None:
     port = local.free_port()
     command = ["prometheus-redis-exporter", "-web.listen-address", f"{local.HOST}:{port}"]
-    command += ["-redis.addr", ""]
+    command += ["-redis.addr", "", "-include-system-metrics"]
     with (
         sentinel_group("appendonly yes", "maxmemory 50mb") as group,
         local.Cluster([[metered(local.PYREDIS)]]) as cluster,

@@ -17,9 +17,9 @@ from typing import Any
 
 import pytest
 import trustme
-import uvloop
 
 from pyredis.base.interfaces.machine import (
+    UNPROVEN_MAX,
     Address,
     Close,
     Connect,
@@ -36,6 +36,9 @@ from pyredis.server.net.driver import Driver
 from pyredis.server.net.listeners import Listener
 from pyredis.server.net.poller import SMALL_BATCH
 from tests.support import Node, RealRedis, WireClient, free_port
+from tests.support.systems import unix_module
+
+uvloop = unix_module("uvloop")
 
 
 def local_host(event: Event) -> str:
@@ -113,7 +116,7 @@ class Bench:
         self.loop.close()
 
 
-LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
+LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": lambda: uvloop.new_event_loop()}
 
 
 @pytest.fixture(params=LOOPS)
@@ -390,6 +393,7 @@ def test_machine_may_close_its_link_while_handling_input(bench: Bench) -> None:
     assert len(bench.events) == 3
 
 
+@pytest.mark.linux("uses a second loopback address")
 def test_the_source_address_can_be_chosen(bench: Bench) -> None:
     bench.config.set([("bind-source-addr", "127.0.0.3")])
     bench.driver.perform([Connect(1, "127.0.0.1", bench.port)])
@@ -483,6 +487,19 @@ def test_link_carries_data_over_tls(tls_bench: Bench, authority: trustme.CA) -> 
     assert local_host(tls_bench.events[0]) == "127.0.0.1"
     tls_bench.peers[0].close()
     tls_bench.run(lambda: isinstance(tls_bench.events[-1], Lost))
+
+
+def test_a_silent_peer_makes_room_for_later_ones(tls_bench: Bench, monkeypatch: Any) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    monkeypatch.setattr("pyredis.server.net.driver.server_context", lambda *_, **__: context)
+    sock = socket.create_server(("127.0.0.1", 0), backlog=UNPROVEN_MAX + 1)
+    sock.setblocking(False)
+    tls_bench.driver.listen([Listener(sock, tls=True)])
+    peers = [socket.create_connection(sock.getsockname(), 10) for _ in range(UNPROVEN_MAX + 1)]
+    tls_bench.peers += peers
+    assert isinstance(tls_bench.until(1), Lost)
+    assert peers[0].recv(1) == b""
+    assert len(tls_bench.driver.sockets()) == 1 + UNPROVEN_MAX
 
 
 def test_tls_shuts_down_cleanly_on_both_sides(tls_bench: Bench, authority: trustme.CA) -> None:

@@ -128,6 +128,7 @@ with_both_pollers = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.linux("counts the cycles of the epoll poller")
 def test_traffic_and_time_are_counted(start: Callable[..., Rig]) -> None:
     rig = start(hz=4)
     client, stats = rig.connect(), rig.engine.stats
@@ -211,6 +212,7 @@ def test_a_tcp_client_has_its_addresses_and_socket_options(
     assert bool(sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)) == (nagle == "no")
 
 
+@pytest.mark.unix("uses a Unix socket")
 def test_shutdown_sends_earlier_replies_and_releases_everything(
     start: Callable[..., Rig], tmp_path: Path
 ) -> None:
@@ -250,8 +252,10 @@ def test_output_for_a_slow_reader_is_accounted_until_it_is_sent(start: Callable[
     rig.until(lambda: slow.session.closing)
     total = 3_000_012 + len(b"+PONG\r\n+OK\r\n")
     assert rig.engine.stats.output_bytes + slow.session.unsent_bytes == total
+    before = slow.session.unsent_bytes  # the kernel may accept more at any turn of the loop
     line = other(f"CLIENT LIST ID {slow.session.id}")
-    assert b" oll=3 omem=%d " % slow.session.unsent_bytes in line
+    reported = int(line.partition(b" oll=3 omem=")[2].split()[0])
+    assert before >= reported >= slow.session.unsent_bytes > 0
     assert b" events=rw " in line
     data = b"".join(iter(slow.receive, b""))
     assert (len(data), data[-15:]) == (total, b"x\r\n+PONG\r\n+OK\r\n")
@@ -358,6 +362,7 @@ def test_clients_are_answered_while_the_data_is_loaded(
     rig.node.saver.connect(disk)
     client, ready = rig.connect(), []
     load_data(rig.loop, rig.server, rig.node, rig.note, lambda: ready.append(True))
+    assert rig.node.engine.loading  # before the loop can serve anybody
     rig.wait(3, 1)
     if not damage:
         assert client("DBSIZE").startswith(b"LOADING")

@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import errno
 import os
-import resource
 import selectors
 import socket
 import stat
@@ -17,6 +16,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from pyredis.base.interfaces.machine import Address
+from pyredis.base.system.processes import terminate
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.net.connection import Connection
@@ -24,8 +24,11 @@ from pyredis.server.net.listeners import ListenError, listen_tcp, listen_unix
 from pyredis.server.net.poller import READABLE, WRITABLE
 from pyredis.server.net.server import Server
 from pyredis.server.net.startup import load_data
-from tests.support import Node, Status, WireClient, free_port, new_node, parse_reply
+from tests.support import Node, Status, WireClient, free_port, new_client, new_node, parse_reply
 from tests.support.simserver import SimServer
+from tests.support.systems import unix_module
+
+resource = unix_module("resource")
 
 
 @contextlib.contextmanager
@@ -94,9 +97,11 @@ def test_http_request_closes_the_connection() -> None:
         ):
             client = node.client()
             client.socket.sendall(data)
-            assert until_closed(client) == b""
+            # On a busy machine, the pipeline's time slice may end after the PING.
+            early = b"+PONG\r\n" if data.startswith(b"PING") else b""
+            assert until_closed(client) in (b"", early)
         assert node.client()("EXISTS", "a") == 0
-        node.process.terminate()
+        terminate(node.process)
         node.finish()
         assert node.log.count("Possible SECURITY ATTACK detected") == 1
 
@@ -149,6 +154,21 @@ def test_output_waits_until_the_socket_is_writable() -> None:
         received += len(far.recv(1 << 20))
     connection.close()
     far.close()
+
+
+@pytest.mark.parametrize("other", ["large", "small"])
+def test_a_value_that_a_reply_repeats_is_not_copied(other: str) -> None:
+    client = new_client()
+    client("MSET", "large", b"x" * (1 << 20), "small", "y")
+    client.send("MGET", *["large", other] * 20)
+    near, far = socket.socketpair()
+    with near, far:
+        near.setblocking(False)
+        connection = Connection(near, client.session)
+        assert connection.flush() > 0
+        assert far.recv(16) == b"*40\r\n$1048576\r\nx"
+        value = client.engine.ks.dbs[0].data[b"large"]
+        assert sum(piece is value for piece in connection.unsent) >= 18
 
 
 def test_maxclients_rejects_further_connections(node: Node) -> None:
@@ -261,6 +281,7 @@ def test_accepts_per_loop_iteration_are_limited() -> None:
     loop.close()
 
 
+@pytest.mark.unix("uses a Unix socket")
 def test_unix_socket_is_served_with_the_configured_mode(tmp_path: Path) -> None:
     path = tmp_path / "redis.sock"
     with running("--unixsocket", str(path), "--unixsocketperm", "700", "--port", "0") as node:
@@ -273,6 +294,7 @@ def test_unix_socket_is_served_with_the_configured_mode(tmp_path: Path) -> None:
         assert "Ready to accept connections unix" in node.log
 
 
+@pytest.mark.unix("uses a Unix socket")
 @pytest.mark.parametrize("kind", ["file", "fifo", "link", "socket"])
 def test_existing_file_at_the_unix_socket_path_is_replaced(kind: str, tmp_path: Path) -> None:
     path = tmp_path / "redis.sock"
@@ -315,6 +337,7 @@ def test_unusable_unix_socket_path_stops_the_server(tmp_path: Path) -> None:
             end.close()
 
 
+@pytest.mark.linux("uses several loopback addresses")
 def test_server_binds_several_addresses_and_changes_its_port() -> None:
     with running("--bind", "127.0.0.1 127.0.0.2 -127.0.0.3") as node:
         for host in ("127.0.0.1", "127.0.0.2", "127.0.0.3"):

@@ -14,6 +14,7 @@ import pytest
 import redis.asyncio
 import trustme
 
+from pyredis.base.system.processes import terminate
 from pyredis.local.waiting import wait_until
 from pyredis.server.net.tls import user_names
 from tests.support import Node, WireClient, free_port
@@ -202,7 +203,7 @@ def test_server_sends_close_notify_before_closing_tcp(
         number = killed("CLIENT", "ID")
         assert left("CLIENT", "KILL", "ID", number) == 1
         assert killed.socket.recv(1) == b""
-        node.process.terminate()
+        terminate(node.process)
         assert left.socket.recv(1) == b""
     finally:
         node.close()

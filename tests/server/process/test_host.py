@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import faulthandler
 import os
-import resource
 import signal
 import socket
 import socketserver
@@ -24,6 +23,9 @@ from pyredis.config.config import Config, ConfigError
 from pyredis.server.process import process
 from pyredis.server.process.host import ProcessHost, TcpLine
 from pyredis.server.process.programs import Programs
+from tests.support.systems import unix_module
+
+resource = unix_module("resource")
 
 WAITS = ["sh", "-c", "exec sleep 100"]
 
@@ -79,6 +81,7 @@ def test_a_crash_is_logged_before_the_process_ends(
     assert handle.mock_calls == ([call(end, signal.SIG_DFL)] if how in "segfault panic" else [])
 
 
+@pytest.mark.unix("replaces the process")
 def test_a_restart_waits_and_starts_where_the_first_process_did(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -111,6 +114,7 @@ def test_a_peer_has_one_step_of_time_for_each_64_kb_and_each_line() -> None:
     assert sock.settimeout.mock_calls == [call(2), call(1)]
 
 
+@pytest.mark.unix("runs a shell, and sends signals")
 def test_programs_report_their_status_or_their_signal() -> None:
     ends: dict[int, tuple[int, int]] = {}
 
@@ -161,6 +165,7 @@ def test_a_process_limits_itself_as_far_as_it_can(monkeypatch: pytest.MonkeyPatc
 
     found: dict[int, tuple[int, int]] = {}
     monkeypatch.setattr(resource, "setrlimit", set_limit)
+    monkeypatch.setattr(limits, "_confine", list)  # nothing could undo it
     assert limits.limit_self(5, 3) == ["cpu", "writes", "processes"]
     assert found.pop(resource.RLIMIT_CPU) == (5, 6)
     assert found.pop(resource.RLIMIT_AS) == (3 << 20, 3 << 20)
@@ -169,6 +174,7 @@ def test_a_process_limits_itself_as_far_as_it_can(monkeypatch: pytest.MonkeyPatc
     assert [limits.exceeded_cpu_limit(MagicMock(returncode=each)) for each in ends] == [True, False]
 
 
+@pytest.mark.unix("runs a shell, and sends signals")
 def test_a_detached_process_can_be_suspended_and_killed(tmp_path: Path) -> None:
     with (tmp_path / "errors").open("wb") as errors:
         child = processes.start_detached(WAITS, errors)
@@ -183,6 +189,7 @@ def test_a_detached_process_can_be_suspended_and_killed(tmp_path: Path) -> None:
     assert child.returncode == -signal.SIGKILL
 
 
+@pytest.mark.unix("runs a shell, and sends signals")
 def test_the_watchdog_removes_its_processes_and_its_directory(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     watchdog = Watchdog(tmp_path / "data")

@@ -32,6 +32,7 @@ def test_an_entry_is_one_line(tmp_path: Path, text: str, shown: str) -> None:
     assert written.count("\n") == 1
 
 
+@pytest.mark.unix("uses syslog")
 def test_syslog_accepts_arbitrary_bytes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     taken: list[str] = []
     monkeypatch.setattr("syslog.syslog", lambda level, text: taken.append(text.encode().decode()))

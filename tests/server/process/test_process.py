@@ -109,6 +109,7 @@ main(["--port", "0"])
 """
 
 
+@pytest.mark.unix("sends signals")
 def test_interrupt_during_startup_is_silent() -> None:
     end = subprocess.run(
         [sys.executable, "-c", INTERRUPTED], capture_output=True, cwd=ROOT, timeout=30, check=False
@@ -124,6 +125,7 @@ def test_small_maxmemory_still_holds_data() -> None:
         assert 10 < client("DBSIZE") < 20
 
 
+@pytest.mark.unix("sends signals")
 def test_sigalrm_logs_the_stacks() -> None:
     with running("--save", "") as node:
         os.kill(node.process.pid, signal.SIGALRM)
@@ -132,6 +134,7 @@ def test_sigalrm_logs_the_stacks() -> None:
         assert node.client()("PING") == b"PONG"
 
 
+@pytest.mark.linux("only Linux has an OOM score")
 def test_the_oom_score_follows_its_directives(tmp_path: Path) -> None:
     file, lines = tmp_path / "score", []
     file.write_text("7")
@@ -227,6 +230,7 @@ def test_rewrite_keeps_the_file_and_adds_what_changed(tmp_path: Path) -> None:
     assert "maxmemory 5mb" in text
 
 
+@pytest.mark.unix("sends signals")
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
 def test_signals_shut_down_gracefully(name: str) -> None:
     with running("--save", "") as node:
@@ -237,6 +241,7 @@ def test_signals_shut_down_gracefully(name: str) -> None:
         assert "ready to exit, bye bye" in node.log
 
 
+@pytest.mark.unix("sends signals")
 def test_signal_after_shutdown_does_nothing() -> None:
     """A signal has no effect on a process that has shut down and is waiting to restart."""
     with running("--save", "") as node:
@@ -247,6 +252,7 @@ def test_signal_after_shutdown_does_nothing() -> None:
         assert node.log.endswith("bye bye...\n")
 
 
+@pytest.mark.unix("sends signals")
 def test_server_survives_sigstop_and_sigcont() -> None:
     with running("--save", "") as node:
         client = node.client()
@@ -268,6 +274,7 @@ def test_shutdown_ends_the_process_without_a_reply() -> None:
         assert node.finish() == 0
 
 
+@pytest.mark.unix("sends signals")
 def test_log_file_is_relative_to_dir_and_pid_file_is_written(tmp_path: Path) -> None:
     with running(
         "--dir", str(tmp_path), "--pidfile", "node.pid", "--save", "", "--loglevel", "verbose"
@@ -279,6 +286,7 @@ def test_log_file_is_relative_to_dir_and_pid_file_is_written(tmp_path: Path) -> 
         assert not pid_file.exists()
 
 
+@pytest.mark.unix("forks")
 def test_daemonize_detaches_the_server(tmp_path: Path) -> None:
     port = free_port()
     result = run(
@@ -301,6 +309,7 @@ def test_daemonize_detaches_the_server(tmp_path: Path) -> None:
         client.read()
 
 
+@pytest.mark.unix("uses a Unix socket")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("mode", ["systemd", "auto"])
 def test_systemd_is_notified(mode: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -331,6 +340,7 @@ def test_missing_supervisor_is_tolerated(mode: str, monkeypatch: pytest.MonkeyPa
         assert ("supervision requested, but" in node.log) == (mode != "auto")
 
 
+@pytest.mark.unix("sends signals")
 def test_upstart_sees_the_server_stop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("UPSTART_JOB", "redis")
     with running("--supervised", "auto", "--save", "") as node:
@@ -340,6 +350,7 @@ def test_upstart_sees_the_server_stop(monkeypatch: pytest.MonkeyPatch) -> None:
         assert node.client()("PING") == b"PONG"
 
 
+@pytest.mark.unix("sends signals")
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("second", ["SIGTERM", "SHUTDOWN"])
 def test_the_final_save_is_made_once(second: str) -> None:
@@ -358,6 +369,7 @@ def test_the_final_save_is_made_once(second: str) -> None:
         assert node.log.count("DB saved on disk") == 1
 
 
+@pytest.mark.unix("sends signals")
 def test_a_crash_leaves_a_report_with_a_stack_trace(tmp_path: Path) -> None:
     with running("--save", "") as node:
         os.kill(node.process.pid, signal.SIGSEGV)
@@ -366,6 +378,7 @@ def test_a_crash_leaves_a_report_with_a_stack_trace(tmp_path: Path) -> None:
         assert "serve" in node.log
 
 
+@pytest.mark.unix("sends signals")
 def test_second_interrupt_kills_at_once() -> None:
     with running("--save", "", "--busy-reply-threshold", "10") as node:
         client = node.client()
@@ -379,6 +392,7 @@ def test_second_interrupt_kills_at_once() -> None:
         assert "You insist" in node.log
 
 
+@pytest.mark.unix("sends signals")
 def test_a_second_interrupt_leaves_no_temporary_file() -> None:
     with running("--save", "900 1") as node:
         client = node.client()
@@ -393,6 +407,7 @@ def test_a_second_interrupt_leaves_no_temporary_file() -> None:
         assert not file.exists()
 
 
+@pytest.mark.unix("sends signals")
 def test_interrupt_after_an_aborted_shutdown_counts_as_the_first() -> None:
     with running("--save", "") as node:
         client, replica = node.client(), node.client()

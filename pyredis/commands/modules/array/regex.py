@@ -50,8 +50,8 @@ def compile_regex(pattern: bytes, nocase: bool) -> Any:
         import re2
     except ImportError:
         raise Error(
-            "ERR regular expressions need an extra on the server: "
-            "pip install 'pyredis-server[regex]'"
+            "ERR regular expressions need a library in the server's environment: "
+            "pip install google-re2"
         ) from None
     options = re2.Options()
     options.encoding = re2.Options.Encoding.LATIN1

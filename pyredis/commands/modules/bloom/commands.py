@@ -7,7 +7,7 @@ from typing import Final
 
 from pyredis.commands.args import double
 from pyredis.commands.modules import filters
-from pyredis.commands.modules.bloom.filter import BloomFilter
+from pyredis.commands.modules.bloom.filter import HASH_64, BloomFilter
 from pyredis.commands.modules.family import FamilyCommands, arity_error, info_reply
 from pyredis.commands.modules.filters import (
     CAPACITY_MAX,
@@ -16,6 +16,7 @@ from pyredis.commands.modules.filters import (
     existing,
     parse_options,
 )
+from pyredis.commands.modules.sketches import check_work
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
 
@@ -27,40 +28,41 @@ _SCALING: Final = {b"EXPANSION": True, b"NONSCALING": False}
 _INFO_FIELDS: Final = (b"CAPACITY", b"SIZE", b"FILTERS", b"ITEMS", b"EXPANSION")
 
 
-def _parameters(options: Mapping[bytes, bytes]) -> tuple[float, int, int]:
-    """Return the error rate, capacity and expansion of a new filter, with Redis' defaults."""
+Parameters = tuple[float, int, int, bool]
+"""The arguments of ``BloomFilter.create``."""
+
+
+def _parameters(options: Mapping[bytes, bytes]) -> Parameters:
+    """Return the parameters of a new filter, with Redis' defaults."""
     error = double(options.get(b"ERROR", b"0.01"), "ERR bad error rate")
     if not 0 < error < 1:
         raise Error("ERR error rate must be in the range (0.000000, 1.000000)")
     capacity = bounded(options.get(b"CAPACITY", b"100"), "capacity", 1, CAPACITY_MAX)
-    default = b"0" if b"NONSCALING" in options else b"2"
-    expansion = bounded(options.get(b"EXPANSION", default), "expansion", 0, EXPANSION_MAX)
-    if expansion and b"NONSCALING" in options:
+    expansion = bounded(options.get(b"EXPANSION", b"2"), "expansion", 0, EXPANSION_MAX)
+    if expansion and b"NONSCALING" in options and b"EXPANSION" in options:
         raise Error("Nonscaling filters cannot expand")
-    return error, capacity, expansion
+    return error, capacity, expansion, expansion > 0 and b"NONSCALING" not in options
 
 
 _DEFAULTS: Final = _parameters({})
 
 
-def _create(ctx: Context, key: bytes, error: float, capacity: int, expansion: int) -> BloomFilter:
-    value = BloomFilter(error, expansion)
-    value.grow(capacity)
-    ctx.db.put(key, value)
-    return value
-
-
 def _add(
-    ctx: Context, key: bytes, items: Sequence[bytes], parameters: tuple[float, int, int] = _DEFAULTS
+    ctx: Context, key: bytes, items: Sequence[bytes], parameters: Parameters = _DEFAULTS
 ) -> list[bool | Error]:
     """Add items until the filter is full; then the last result is an error."""
-    value = ctx.db.write_as(key, BloomFilter)
-    if value is None:
-        value = _create(ctx, key, *parameters)
+    found = ctx.db.write_as(key, BloomFilter)
+    value = BloomFilter.create(*parameters) if found is None else found
+    if len(items) > 1:
+        check_work(ctx, value.steps(list(set(items)), adds=True))
+    if found is None:
+        ctx.db.put(key, value)
     results: list[bool | Error] = []
+    seen: set[bytes] = set()
     try:
         for item in items:
-            results.append(value.add(item))
+            results.append(item not in seen and value.add(item))
+            seen.add(item)
     except Error as error:
         results.append(error.caught())
     if added := results.count(True):
@@ -80,7 +82,7 @@ def bf_reserve(ctx: Context, key: bytes, error: bytes, capacity: bytes, *words: 
     parameters = _parameters({**options, b"ERROR": error, b"CAPACITY": capacity})
     if ctx.db.write_as(key, BloomFilter) is not None:
         raise Error(filters.EXISTS)
-    _create(ctx, key, *parameters)
+    ctx.db.put(key, BloomFilter.create(*parameters))
     ctx.db.changed(key, "bf.reserve")
     return OK
 
@@ -128,7 +130,12 @@ def bf_exists(ctx: Context, key: bytes, item: bytes) -> Reply:
 def bf_mexists(ctx: Context, key: bytes, *items: bytes) -> Reply:
     """Returns for each item whether a Bloom filter may contain it."""
     value = ctx.db.read_as(key, BloomFilter)
-    return [value is not None and item in value for item in items]
+    if value is None:
+        return [False] * len(items)
+    distinct = list(set(items))
+    check_work(ctx, value.steps(distinct, adds=False))
+    found = set(filter(value.__contains__, distinct))
+    return [item in found for item in items]
 
 
 @command.read("BF.CARD", 2, "key", "O(1)", flags="fast", since="2.4.4")
@@ -162,9 +169,11 @@ def bf_info(ctx: Context, key: bytes, *field: bytes) -> Reply:
 def bf_debug(ctx: Context, key: bytes) -> Reply:
     """Describes each table of a Bloom filter."""
     value = existing(ctx, key, BloomFilter)
-    line = b"bytes:%d bits:%d hashes:%d capacity:%d size:%d"
+    width = 64 if value.options & HASH_64 else 32
+    line = b"bytes:%d bits:%d hashes:%d hashwidth:%d capacity:%d size:%d ratio:%g"
     return [b"size:%d" % len(value)] + [
-        line % (each.size_bytes, 8 * each.size_bytes, each.hashes, each.capacity, each.count)
+        line
+        % (each.size_bytes, each.bits, each.hashes, width, each.capacity, each.count, each.error)
         for each in value.layers
     ]
 
@@ -172,7 +181,7 @@ def bf_debug(ctx: Context, key: bytes) -> Reply:
 @command.read("BF.SCANDUMP", 3, "key iterator:integer", "O(M) where M is the size of the chunk")
 def bf_scandump(ctx: Context, key: bytes, cursor: bytes) -> Reply:
     """Returns the next chunk of a Bloom filter, for BF.LOADCHUNK."""
-    return filters.scan_dump(ctx, key, BloomFilter, cursor)
+    return list(filters.scan_dump(existing(ctx, key, BloomFilter), cursor))
 
 
 @command.write(

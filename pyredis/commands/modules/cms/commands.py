@@ -10,7 +10,7 @@ from typing import Final
 from pyredis.commands.args import INT64_MAX, double, integer, integer_in
 from pyredis.commands.modules.cms.sketch import COUNT_MAX, COUNTER_BYTES, DEPTH_MAX, CountMin
 from pyredis.commands.modules.family import FamilyCommands, arity_error, info_reply
-from pyredis.commands.modules.sketches import check_size
+from pyredis.commands.modules.sketches import UINT32_MAX, check_size, check_work
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.protocol.specs.registry import counted, first
@@ -19,7 +19,8 @@ command = FamilyCommands("cms", since="2.0.0")
 
 _PER_ITEM: Final = "O(D) for each item, where D is the depth"
 _BY_SIZE: Final = "O(W * D) for each sketch of width W and depth D"
-_MERGED_BYTES_MAX: Final = 64 << 20
+_OVERFLOW: Final = "CMS: INCRBY overflow"
+_MERGED_BYTES_MAX: Final = 16 << 20
 
 
 def _existing(value: CountMin | None) -> CountMin:
@@ -34,7 +35,7 @@ def _create(ctx: Context, key: bytes, width: int, depth: int) -> Reply:
     check_size(COUNTER_BYTES * width * depth)
     if ctx.db.write(key) is not None:
         raise Error("CMS: key already exists")
-    ctx.db.put(key, CountMin(width, depth, array("Q", [0]) * (width * depth)))
+    ctx.db.put(key, CountMin(width, depth, array("I", [0]) * (width * depth)))
     ctx.db.changed(key, "cms.init")
     return OK
 
@@ -71,20 +72,23 @@ def cms_incrby(ctx: Context, key: bytes, *pairs: bytes) -> Reply:
     if len(pairs) % 2:
         raise arity_error("CMS.INCRBY")
     sketch = _existing(ctx.db.write_as(key, CountMin))
+    check_work(ctx, sketch.steps(pairs[::2]))
     increments = [integer(word, "CMS: Cannot parse number") for word in pairs[1::2]]
     if min(increments) < 0:
         raise Error("CMS: Number cannot be negative")
     if sketch.count + sum(increments) > COUNT_MAX:
-        raise Error("CMS: INCRBY overflow")
+        raise Error(_OVERFLOW)
     estimates = list(map(sketch.add, pairs[::2], increments))
     ctx.db.changed(key, "cms.incrby", len(estimates))
-    return estimates
+    return [Error(_OVERFLOW) if each == UINT32_MAX else each for each in estimates]
 
 
 @command.read("CMS.QUERY", -3, "key item [item ...]", _PER_ITEM)
 def cms_query(ctx: Context, key: bytes, *items: bytes) -> Reply:
     """Returns the estimated counts of items in a count-min sketch."""
-    return list(map(_existing(ctx.db.read_as(key, CountMin)).estimate, items))
+    sketch = _existing(ctx.db.read_as(key, CountMin))
+    check_work(ctx, sketch.steps(items))
+    return list(map(sketch.estimate, items))
 
 
 @command.write(

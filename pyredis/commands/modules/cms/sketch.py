@@ -1,17 +1,21 @@
-"""The count-min sketch, and its data type record."""
+"""The count-min sketch, and its data type record.
+
+The saved fields are those of Redis: width, depth, total count, and the counters as a string.
+"""
 
 from __future__ import annotations
 
 from array import array
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from pyredis.commands.modules.family import OpaqueType
 from pyredis.commands.modules.sketches import (
     OBJECT_BYTES,
-    cells_of,
+    UINT32_MAX,
     from_bytes,
-    hash_of,
+    hashing_steps,
+    murmur32,
     require,
     to_bytes,
 )
@@ -21,46 +25,58 @@ from pyredis.data.datatypes.registry import register
 
 DEPTH_MAX: Final = 32
 COUNT_MAX: Final = (1 << 63) - 1
-COUNTER_BYTES: Final = 8
+COUNTER_BYTES: Final = 4
 
 
 class CountMin:
-    """A count-min sketch. Each row adds up to ``count``, so no counter overflows before it does."""
+    """A count-min sketch. ``count`` is the total of all increments. Counters stop at 2^32 - 1."""
 
     __slots__ = ("count", "counters", "depth", "width")
 
     def __init__(self, width: int, depth: int, counters: array[int], count: int = 0) -> None:
         self.width, self.depth, self.counters, self.count = width, depth, counters, count
 
+    def _cells(self, item: bytes) -> list[int]:
+        """Return the index of the item's counter in each row. The seed of a row is its number."""
+        width, hashes = self.width, murmur32(range(self.depth))(item)
+        return [row * width + number % width for row, number in enumerate(hashes)]
+
     def add(self, item: bytes, increment: int) -> int:
         """Count an item, and return its new estimate."""
-        counters, cells = self.counters, cells_of(hash_of(item), self.width, self.depth)
-        for cell in cells:
-            counters[cell] += increment
+        counters, estimate = self.counters, UINT32_MAX
+        for cell in self._cells(item):
+            count = counters[cell] + increment
+            counters[cell] = count if count < UINT32_MAX else UINT32_MAX
+            if count < estimate:
+                estimate = count
         self.count += increment
-        return min(map(counters.__getitem__, cells))
+        return estimate
 
     def estimate(self, item: bytes) -> int:
         """Return an upper bound of an item's count."""
-        return min(map(self.counters.__getitem__, cells_of(hash_of(item), self.width, self.depth)))
+        return min(map(self.counters.__getitem__, self._cells(item)))
+
+    def steps(self, items: Sequence[bytes]) -> float:
+        """Estimate the work of counting or looking up items."""
+        return hashing_steps(items, 4 + 0.4 * self.depth, 0.1 + 0.003 * self.depth)
 
     def assign_sum(self, weights: Mapping[CountMin, int]) -> None:
         """Become the weighted sum of sketches with the same dimensions.
 
-        Raises OverflowError, and changes nothing, if a counter could be too large or is negative.
+        Raises OverflowError, and changes nothing, if a counter would be too large or negative.
         """
-        if sum(abs(weight) * each.count for each, weight in weights.items()) > COUNT_MAX:
+        count = sum(weight * each.count for each, weight in weights.items())
+        if not 0 <= count <= COUNT_MAX or sum(map(abs, weights.values())) > UINT32_MAX:
             raise OverflowError
         # As digits of one long integer in base 2^64, all counters are added in a single operation.
-        total = sum(
-            weight * int.from_bytes(to_bytes(each.counters), "little")
-            for each, weight in weights.items()
-        )
-        data = total.to_bytes(COUNTER_BYTES * len(self.counters), "little")
-        if not data[COUNTER_BYTES - 1 :: COUNTER_BYTES].isascii():  # a sign bit is set
+        digits, total = array("I", [0, 0]) * len(self.counters), 0
+        for each, weight in weights.items():
+            digits[::2] = each.counters
+            total += weight * int.from_bytes(to_bytes(digits), "little")
+        digits = from_bytes("I", total.to_bytes(COUNTER_BYTES * len(digits), "little"))
+        if digits[1::2].tobytes().strip(b"\0"):  # a carry or a borrow
             raise OverflowError
-        self.count = sum(weight * each.count for each, weight in weights.items())
-        self.counters = from_bytes("Q", data)
+        self.count, self.counters = count, digits[::2]
 
     def info(self) -> dict[bytes, int]:
         """Return the fields of CMS.INFO."""
@@ -69,7 +85,6 @@ class CountMin:
 
 class CountMinType(OpaqueType[CountMin]):
     name = b"CMSk-TYPE"
-    stored_name = "pyr-cmsk-"
     classes = (CountMin,)
 
     def length(self, value: CountMin) -> int:
@@ -86,10 +101,9 @@ class CountMinType(OpaqueType[CountMin]):
 
     def load(self, fields: FieldReader, version: int) -> CountMin:
         width, depth, count = fields.unsigned(), fields.unsigned(), fields.unsigned()
-        counters = from_bytes("Q", fields.string())
-        require(depth <= DEPTH_MAX and 0 < width * depth == len(counters), "dimensions of a sketch")
-        sums = {sum(counters[row : row + width]) for row in range(0, len(counters), width)}
-        require(sums == {count} and count <= COUNT_MAX, "total count of a sketch")
+        counters = from_bytes("I", fields.string())
+        require(0 < width * depth == len(counters) and depth < 1 << 16, "dimensions of a sketch")
+        require(count <= COUNT_MAX, "total count of a sketch")
         return CountMin(width, depth, counters, count)
 
     def to_json(self, value: CountMin, text: Text) -> Any:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Final
 
 from pyredis.commands.modules import filters
-from pyredis.commands.modules.cuckoo.filter import CuckooFilter, power_of_two
+from pyredis.commands.modules.cuckoo.filter import TABLES_MAX, CuckooFilter, power_of_two
 from pyredis.commands.modules.family import FamilyCommands, info_reply
 from pyredis.commands.modules.filters import (
     CAPACITY_MAX,
@@ -15,7 +16,7 @@ from pyredis.commands.modules.filters import (
     existing,
     parse_options,
 )
-from pyredis.commands.modules.sketches import check_size
+from pyredis.commands.modules.sketches import check_size, check_work, hashing_steps
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
 
@@ -25,9 +26,8 @@ _LOOKUP: Final = "O(K) for each item, where K is the number of tables"
 _INSERTION: Final = "O(K + I) for each item, with K tables and at most I iterations"
 _INSERT_USAGE: Final = "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item [item ...]"
 _FULL: Final = -1
-_MOVES_BASE: Final = 65535
-_MOVES_PER_ITEM: Final = 20
-_COMPACTION_PROBES_MAX: Final = 30_000
+_MOVES_BASE: Final = 20_000
+_MOVES_PER_ITEM: Final = 1
 
 
 def _empty(options: Mapping[bytes, bytes]) -> CuckooFilter:
@@ -41,26 +41,48 @@ def _empty(options: Mapping[bytes, bytes]) -> CuckooFilter:
     return CuckooFilter(buckets, bucket_size, max_moves, power_of_two(expansion))
 
 
+def _steps(value: CuckooFilter, items: Sequence[bytes], if_new: bool) -> float:
+    """Estimate the work of adding items, with the tables that they add."""
+    copies, slots = Counter(items), 2 * value.bucket_size  # the slots for one item in a table
+    added = 3 * len(copies) // (2 * len(value.tables[-1]))  # a table fills to about two thirds
+    if value.expansion != 1:
+        added = added.bit_length() * bool(value.expansion)
+    added += 0 if if_new else max(copies.values()) // slots
+    tables = min(len(value.tables) + added, TABLES_MAX)
+    # Most items fit into the newest table. In a full filter each searches all of them.
+    per_item = 5 + tables * (1.2 if tables == TABLES_MAX else 0.2) + if_new * (2 + 0.4 * tables)
+    tries = [item for item, count in copies.items() for _ in range(min(count, slots * tables + 1))]
+    return hashing_steps(tries, per_item, 0.1 + 0.1 * if_new)
+
+
 def _add(
     ctx: Context, key: bytes, items: Sequence[bytes], if_new: bool, options: Mapping[bytes, bytes]
 ) -> list[int]:
     """Return for each item 1 if it was added, 0 if it was not new, and -1 if there was no room."""
-    value = ctx.db.write_as(key, CuckooFilter)
+    value = found = ctx.db.write_as(key, CuckooFilter)
     if value is None:
         if b"NOCREATE" in options:
             raise Error(filters.NOT_FOUND)
         value = _empty(options)
         value.grow()
+    if len(value.tables) >= TABLES_MAX:
+        raise Error("Maximum expansions reached")
+    if len(items) > 1:
+        check_work(ctx, _steps(value, items, if_new))
+    if found is None:
         ctx.db.put(key, value)
     # In a full filter every item uses all of MAXITERATIONS, so the items share an allowance.
-    moves_left, results = _MOVES_BASE, []
+    moves_left, results = max(_MOVES_BASE, value.max_moves), []
+    refused: dict[bytes, int] = {}  # the result for each item that is not worth another try
     for item in items:
-        if if_new and value.occurrences(item):
-            results.append(0)
-            continue
-        is_added, moves = value.add(item, moves_left)
-        moves_left += _MOVES_PER_ITEM - moves
-        results.append(1 if is_added else _FULL)
+        if item not in refused and if_new and value.occurrences(item):
+            refused[item] = 0
+        if item not in refused:
+            is_added, moves = value.add(item, moves_left)
+            moves_left += _MOVES_PER_ITEM - moves
+            if not is_added:
+                refused[item] = _FULL
+        results.append(refused.get(item, 1))
     if added := results.count(1):
         ctx.db.changed(key, "cf.add", added)
     return results
@@ -141,14 +163,19 @@ def cf_compact(ctx: Context, key: bytes) -> Reply:
     value = ctx.db.write_as(key, CuckooFilter)
     if value is None:
         raise Error("Cuckoo filter was not found")
-    value.compact(_COMPACTION_PROBES_MAX)
+    value.compact(is_thorough=True)
     ctx.db.changed(key, "cf.compact")
     return OK
 
 
 def _occurrences(ctx: Context, key: bytes, items: Sequence[bytes]) -> list[int]:
     value = ctx.db.read_as(key, CuckooFilter)
-    return [0 if value is None else value.occurrences(item) for item in items]
+    if value is None:
+        return [0] * len(items)
+    distinct = list(set(items))
+    check_work(ctx, hashing_steps(distinct, 3 + 0.65 * len(value.tables), 0.1))
+    counts = {item: value.occurrences(item) for item in distinct}
+    return [counts[item] for item in items]
 
 
 @command.read("CF.EXISTS", 3, "key item", _LOOKUP)
@@ -189,7 +216,9 @@ def cf_debug(ctx: Context, key: bytes) -> Reply:
 @command.read("CF.SCANDUMP", 3, "key iterator:integer", "O(M) where M is the size of the chunk")
 def cf_scandump(ctx: Context, key: bytes, cursor: bytes) -> Reply:
     """Returns the next chunk of a Cuckoo filter, for CF.LOADCHUNK."""
-    return filters.scan_dump(ctx, key, CuckooFilter, cursor)
+    value = existing(ctx, key, CuckooFilter)
+    following, data = filters.scan_dump(value, cursor)
+    return [following, data] if following and value.count else [0, None]
 
 
 @command.write(

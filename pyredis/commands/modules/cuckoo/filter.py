@@ -1,13 +1,20 @@
-"""The Cuckoo filter, and its data type record."""
+"""The Cuckoo filter, and its data type record. The saved fields are those of Redis:
+
+    tables; buckets; items; since version 4: deletions, bucket size, iterations, expansion
+    for each table: its buckets (since version 4), the slots as a string
+
+Slots are chosen in the same order as in Redis, so the same commands give the same tables.
+"""
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final, Self
 
 from pyredis.commands.modules.filters import EXPANSION_MAX, Filter, FilterType
-from pyredis.commands.modules.sketches import MODULUS, MULTIPLIER, SIZE_MAX, hash_of, require
+from pyredis.commands.modules.sketches import MIX_32, SIZE_MAX, murmur64, require
+from pyredis.data.codec.module_data import Field, FieldReader
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
 
@@ -16,7 +23,8 @@ TABLES_MAX: Final = 32
 COUNT_MAX: Final = 1 << 62
 """The counters stop here. Only a forged filter gets so far, but it must stay loadable."""
 
-_HEADER: Final = struct.Struct("<IBHHQQB")
+_HEADER: Final = struct.Struct("<QQQQHHH")
+_PROBES_MAX: Final = 30_000  # the searches of a table in one compaction
 _SPARSE_TABLE_MAX: Final = 4 << 20
 _EMPTY: Final = 0
 _EMPTY_BLOCK: Final = bytes(4096)
@@ -30,7 +38,7 @@ def power_of_two(number: int) -> int:
 
 def _other(bucket: int, fingerprint: int) -> int:
     """Return the other bucket of a fingerprint, before reduction to the size of a table."""
-    return bucket ^ fingerprint * 0x5BD1E995
+    return bucket ^ fingerprint * MIX_32
 
 
 class CuckooFilter(Filter):
@@ -66,62 +74,66 @@ class CuckooFilter(Filter):
     def __len__(self) -> int:
         return self.count
 
-    def _buckets(self, bucket: int, fingerprint: int) -> Iterator[tuple[bytearray, int]]:
-        """Yield the table and the offset of each bucket of an item, from the newest table."""
-        size, other = self.bucket_size, _other(bucket, fingerprint)
-        for table in reversed(self.tables):
-            mask = len(table) // size - 1
-            yield table, (bucket & mask) * size
-            if (bucket ^ other) & mask:
-                yield table, (other & mask) * size
-
-    def _replace(self, bucket: int, fingerprint: int, old: int, new: int) -> bool:
-        """Overwrite one slot that has ``old`` in the buckets of an item, if there is one."""
-        for table, start in self._buckets(bucket, fingerprint):
-            at = table.find(old, start, start + self.bucket_size)
-            if at >= 0:
-                table[at] = new
-                return True
+    def _replace(
+        self, tables: Iterable[bytearray], bucket: int, fingerprint: int, old: int, new: int
+    ) -> bool:
+        """Overwrite the first slot that has ``old`` in the buckets of an item, if there is one."""
+        size = self.bucket_size
+        one, other = bucket * size, _other(bucket, fingerprint) * size
+        for table in tables:
+            for start in one % len(table), other % len(table):
+                if (at := table.find(old, start, start + size)) >= 0:
+                    table[at] = new
+                    return True
         return False
 
     def occurrences(self, item: bytes) -> int:
-        """Return how often an item may have been added; never less than the true number."""
+        """Return how often an item may have been added; never less than the true number.
+
+        As in Redis, a bucket counts twice if it is both buckets of the item.
+        """
         bucket, fingerprint = _split(item)
-        size, places = self.bucket_size, self._buckets(bucket, fingerprint)
-        return sum(table.count(fingerprint, start, start + size) for table, start in places)
+        size, total = self.bucket_size, 0
+        one, other = bucket * size, _other(bucket, fingerprint) * size
+        for table in self.tables:
+            for start in one % len(table), other % len(table):
+                total += table.count(fingerprint, start, start + size)
+        return total
 
     def delete(self, item: bytes) -> bool:
         """Remove one occurrence of an item, and return whether there was one."""
         bucket, fingerprint = _split(item)
-        if not self._replace(bucket, fingerprint, fingerprint, _EMPTY):
+        if not self._replace(reversed(self.tables), bucket, fingerprint, fingerprint, _EMPTY):
             return False
         self.count = max(0, self.count - 1)  # a loaded filter may have an untrue count
         self.deleted = min(self.deleted + 1, COUNT_MAX)
+        if len(self.tables) > 1 and self.deleted > 0.1 * self.count:
+            self.compact(is_thorough=False)
         return True
 
     def add(self, item: bytes, moves_max: int) -> tuple[bool, int]:
         """Add an item. Return whether there was room, and the number of moves that were tried."""
         bucket, fingerprint = _split(item)
-        is_added, moves = self._replace(bucket, fingerprint, _EMPTY, fingerprint), 0
+        is_added = self._replace(reversed(self.tables), bucket, fingerprint, _EMPTY, fingerprint)
+        moves = 0
         if not is_added:
             is_added, moves = self._displace(bucket, fingerprint, min(moves_max, self.max_moves))
         if not is_added and self.grow():
-            is_added = self._replace(bucket, fingerprint, _EMPTY, fingerprint)
+            is_added = self._replace(self.tables[-1:], bucket, fingerprint, _EMPTY, fingerprint)
         self.count = min(self.count + is_added, COUNT_MAX)
         return is_added, moves
 
     def _displace(self, bucket: int, fingerprint: int, moves_max: int) -> tuple[bool, int]:
-        """Make room in the newest table by a pseudorandom walk; if that fails, undo it."""
+        """Make room in the newest table by moving fingerprints; if that fails, undo it."""
         table, size = self.tables[-1], self.bucket_size
-        mask, state = len(table) // size - 1, bucket + 1
+        start = bucket * size % len(table)
         trail: list[int] = []
-        while len(trail) < moves_max:
-            state = state * MULTIPLIER % MODULUS
-            at = (bucket & mask) * size + state % size
+        for move in range(moves_max):
+            at = start + move % size
             trail.append(at)
             fingerprint, table[at] = table[at], fingerprint
             bucket = _other(bucket, fingerprint)
-            start = (bucket & mask) * size
+            start = bucket * size % len(table)
             free = table.find(_EMPTY, start, start + size)
             if free >= 0:
                 table[free] = fingerprint
@@ -130,21 +142,25 @@ class CuckooFilter(Filter):
             fingerprint, table[at] = table[at], fingerprint
         return False, len(trail)
 
-    def compact(self, probes_max: int) -> None:
-        """Move fingerprints from the newest table to older ones, and drop each table that empties.
+    def compact(self, is_thorough: bool) -> None:
+        """Move fingerprints to older tables, and drop the newest table as long as it empties.
 
-        Stop at a fingerprint that finds no room, or after searching tables ``probes_max`` times.
+        Unless ``is_thorough``, stop after a table that does not. The work is bounded.
         """
-        self.deleted = 0
-        while len(self.tables) > 1:
-            newest = self.tables.pop()
-            for at in _occupied(newest):
-                probes_max -= len(self.tables)
-                bucket, fingerprint = at // self.bucket_size, newest[at]
-                if probes_max < 0 or not self._replace(bucket, fingerprint, _EMPTY, fingerprint):
-                    self.tables.append(newest)
+        self.deleted, probes = 0, 0
+        for number in range(len(self.tables) - 1, 0, -1):
+            table, older, is_empty = self.tables[number], self.tables[:number], True
+            for at in _occupied(table):
+                if (probes := probes + number) > max(_PROBES_MAX, number):
                     return
-                newest[at] = _EMPTY
+                if self._replace(older, at // self.bucket_size, table[at], _EMPTY, table[at]):
+                    table[at] = _EMPTY
+                else:
+                    is_empty = False
+            if is_empty and table is self.tables[-1]:
+                self.tables.pop()
+            elif not is_thorough:
+                return
 
     def info(self) -> dict[bytes, int]:
         """Return the fields of CF.INFO."""
@@ -160,20 +176,24 @@ class CuckooFilter(Filter):
         }
 
     def header(self) -> bytes:
-        parameters = self.buckets, self.bucket_size, self.max_moves, self.expansion
-        return _HEADER.pack(*parameters, self.count, self.deleted, len(self.tables))
+        counts = self.count, self.buckets, self.deleted, len(self.tables)
+        return _HEADER.pack(*counts, self.bucket_size, self.max_moves, self.expansion)
 
     @classmethod
     def from_header(cls, header: bytes) -> tuple[Self, list[int]]:
-        *parameters, count, deleted, tables = _HEADER.unpack(header)
-        value = cls(*parameters)
+        count, buckets, deleted, tables, *parameters = _HEADER.unpack(header)
+        value = cls(buckets, *parameters)
         value.count, value.deleted = count, deleted
-        require(value.buckets == power_of_two(value.buckets), "number of buckets")
-        require(value.expansion == power_of_two(value.expansion) <= EXPANSION_MAX, "expansion")
-        require(max(count, deleted) <= COUNT_MAX, "number of items")
-        sizes = [value._table_size(number) for number in range(tables)]
-        require(tables <= TABLES_MAX and all(sizes), "number of tables")
-        return value, sizes
+        return value, value.checked_sizes(tables)
+
+    def checked_sizes(self, tables: int) -> list[int]:
+        """Return the sizes of a loaded filter's tables. Raises ValueError unless it is valid."""
+        require(0 < self.buckets == power_of_two(self.buckets), "number of buckets")
+        require(0 < self.bucket_size < 1 << 8 and 0 < self.max_moves < 1 << 16, "Cuckoo filter")
+        require(self.expansion == power_of_two(self.expansion) <= EXPANSION_MAX, "expansion")
+        require(max(self.count, self.deleted) <= COUNT_MAX, "number of items")
+        require(0 < tables <= {0: 1, 1: 0xFFFF}.get(self.expansion, 64), "number of tables")
+        return list(map(self._table_size, range(tables)))
 
 
 def _occupied(table: bytearray) -> Iterator[int]:
@@ -187,14 +207,32 @@ def _occupied(table: bytearray) -> Iterator[int]:
 
 def _split(item: bytes) -> tuple[int, int]:
     """Return an item's first bucket and its fingerprint, from 1 to 255."""
-    bucket, remainder = divmod(hash_of(item), 255)
-    return bucket, remainder + 1
+    number = murmur64(item, 0)
+    return number, number % 255 + 1
 
 
 class CuckooType(FilterType[CuckooFilter]):
     name = b"MBbloomCF"
-    stored_name = "pyr-cucko"
+    version = 4
     classes = (CuckooFilter,)
+
+    def save(self, value: CuckooFilter) -> Iterator[Field]:
+        yield from (len(value.tables), value.buckets, value.count, value.deleted)
+        yield from (value.bucket_size, value.max_moves, value.expansion)
+        for table in value.tables:
+            yield from (len(table) // value.bucket_size, bytes(table))
+
+    def load(self, fields: FieldReader, version: int) -> CuckooFilter:
+        tables, buckets, count = fields.unsigneds(3)
+        deleted, *parameters = fields.unsigneds(4) if version >= 4 else (0, 2, 20, 1)
+        value = CuckooFilter(buckets, *parameters)
+        value.count, value.deleted = count, deleted
+        for size in value.checked_sizes(tables):
+            if version >= 4:
+                require(fields.unsigned() * value.bucket_size == size, "number of buckets")
+            value.tables.append(bytearray(fields.string()))
+            require(len(value.tables[-1]) == size, "size of a table")
+        return value
 
     def to_json(self, value: CuckooFilter, text: Text) -> Any:
         return {text(name): number for name, number in value.info().items()}

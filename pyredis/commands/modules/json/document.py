@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from pyredis.commands.modules.family import OpaqueType
+from pyredis.commands.modules.json import cbor
 from pyredis.commands.modules.json.text import (
+    SIZE_MAX,
     VALUE_BYTES,
     Json,
     clone,
@@ -14,9 +17,9 @@ from pyredis.commands.modules.json.text import (
     serialize,
     size_of,
 )
+from pyredis.data.codec.encoding import Unsupported
 from pyredis.data.codec.module_data import Field, FieldReader
 from pyredis.data.datatypes.base import Text
-from pyredis.data.datatypes.module_type import ModuleType
 from pyredis.data.datatypes.registry import register
 from pyredis.protocol.resp import Error, encode_command
 
@@ -102,11 +105,12 @@ class Document:
                 self.remove(member)
 
 
-class DocumentType(ModuleType[Document]):
-    """Documents are saved as JSON text."""
+class DocumentType(OpaqueType[Document]):
+    """Documents are saved as JSON text, which is Redis' version 3. Version 4 is CBOR."""
 
     name = b"ReJSON-RL"
-    stored_name = "pyr-json-"
+    version = 3
+    newest_version = 4
     classes = (Document,)
 
     def length(self, value: Document) -> int:
@@ -128,13 +132,21 @@ class DocumentType(ModuleType[Document]):
         yield serialize(value.root)
 
     def load(self, fields: FieldReader, version: int) -> Document:
+        if version < self.version:
+            raise Unsupported(f"version {version} of the type ReJSON-RL cannot be read")
         try:
-            return Document(*parse(fields.string()))
+            if version == self.version:
+                return Document(*parse(fields.string(), is_limited=False))
+            root = cbor.decode(fields.string())
+            return Document(root, size_of(root))
         except Error as error:
             raise ValueError(f"invalid JSON document: {error.text[4:].decode()}") from None
 
     def commands(self, key: bytes, value: Document) -> Iterator[bytes]:
-        yield encode_command((b"JSON.SET", key, b"$", serialize(value.root)))
+        if value.size > SIZE_MAX:  # it was loaded, and JSON.SET would refuse it
+            yield from super().commands(key, value)
+        else:
+            yield encode_command((b"JSON.SET", key, b"$", serialize(value.root)))
 
     def to_json(self, value: Document, text: Text) -> Any:
         return value.root

@@ -87,7 +87,7 @@ class Edit:
 
     def check_growth(self, growth: int) -> None:
         """Raise Error unless the document may grow by this many bytes."""
-        if self.document.size + growth > SIZE_MAX:
+        if growth > 0 and self.document.size + growth > SIZE_MAX:  # a loaded one may be larger
             raise Error(TOO_LARGE)
 
     def apply(

@@ -48,8 +48,8 @@ class Path(NamedTuple):
             from pyredis.commands.modules.json import queries
         except ImportError:
             raise Error(
-                "ERR paths with wildcards, slices or filters need an extra on the server: "
-                "pip install 'pyredis-server[json]'"
+                "ERR paths with wildcards, slices or filters need libraries in the server's "
+                "environment: pip install python-jsonpath google-re2"
             ) from None
         return queries.select(self.text, document, budget)
 

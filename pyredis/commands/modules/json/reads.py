@@ -74,10 +74,36 @@ def _laid_out(value: Json, layout: Layout, budget: Budget) -> bytes:
     return b"".join(pieces)
 
 
+def expanded(value: Json) -> Reply:
+    """Return a value in the types of RESP3. Its integers have a sign and 64 bits."""
+    if type(value) is dict:
+        return {name.encode(): expanded(each) for name, each in value.items()}
+    if type(value) is list:
+        return list(map(expanded, value))
+    if type(value) is str:
+        return value.encode()
+    return float(value) if type(value) is int and value > INT64_MAX else value
+
+
+def _expanded_once(value: Json) -> Reply:
+    return serialize(value) if type(value) in (str, list, dict) else expanded(value)
+
+
+def reply_format(ctx: Context, name: bytes, plain: bytes) -> Callable[[Json], Reply] | None:
+    """Return the conversion of a match for the option FORMAT; None for the default, ``plain``."""
+    if not ctx.resp3:
+        raise Error("ERR FORMAT argument is not supported on RESP2")
+    formats = {plain: None, b"EXPAND1": _expanded_once, b"EXPAND": expanded}
+    if name.upper() not in formats:
+        raise Error("ERR wrong reply format")
+    return formats[name.upper()]
+
+
 @command.read(
     "JSON.GET",
     -2,
-    "key [INDENT indent] [NEWLINE newline] [SPACE space] [path [path ...]]",
+    "key [INDENT indent] [NEWLINE newline] [SPACE space] "
+    "[FORMAT format=<STRING | EXPAND1 | EXPAND>] [path [path ...]]",
     BY_SIZE,
 )
 def json_get(ctx: Context, key: bytes, *words: bytes) -> Reply:
@@ -91,17 +117,21 @@ def json_get(ctx: Context, key: bytes, *words: bytes) -> Reply:
     paths: dict[bytes, Path] = {}
     left = iter(words)
     for word in left:
-        if word.upper() in (b"INDENT", b"NEWLINE", b"SPACE"):
+        if word.upper() in (b"INDENT", b"NEWLINE", b"SPACE", b"FORMAT"):
             if (value := next(left, None)) is None:
                 raise arity_error("JSON.GET")
             options[word.decode().lower()] = value
         elif word.upper() != b"NOESCAPE":  # obsolete: text is never escaped
             paths[word] = parse_path(word)
+    convert = reply_format(ctx, options.pop("format"), b"STRING") if "format" in options else None
     document = ctx.db.read_as(key, Document)
     if document is None:
         return None
     budget = Budget()
     paths = paths or {_ROOT: parse_path(_ROOT)}
+    if convert is not None:  # a list of matches for each path, also for a legacy path
+        matches = (_values(path.select(document, budget), budget, False) for path in paths.values())
+        return [list(map(convert, values)) for values in matches]
     is_legacy = all(path.is_legacy for path in paths.values())
     found = {
         word.decode(): _selected(document, path, budget, is_legacy) for word, path in paths.items()

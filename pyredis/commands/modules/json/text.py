@@ -18,7 +18,7 @@ from pyredis.protocol.resp import Error
 Json = Any
 """None, bool, int, float, str, or a list or dict of these."""
 
-DEPTH_MAX: Final = 128
+DEPTH_MAX: Final = 127
 """The most containers that may be nested, as in Redis."""
 SIZE_MAX: Final = 64 << 20
 """The largest ``size_of`` a document, which bounds the time that one command can take."""
@@ -41,7 +41,7 @@ def size_of(value: Json, levels: int = DEPTH_MAX) -> int:
     """
     kind = type(value)
     if kind is str:
-        return _STRING_BYTES + (len(value) if value.isascii() else 2 * len(value))
+        return _STRING_BYTES + _text_size(value)
     if kind is not list and kind is not dict:
         return VALUE_BYTES
     if levels <= 0:
@@ -49,7 +49,9 @@ def size_of(value: Json, levels: int = DEPTH_MAX) -> int:
     if kind is list:
         size = _ARRAY_BYTES
     else:
-        size = _OBJECT_BYTES + len(value) * _NAME_BYTES + sum(map(len, value))
+        names = "".join(value)
+        size = _OBJECT_BYTES + len(value) * _NAME_BYTES
+        size += len(names) if names.isascii() else sum(map(_text_size, value))
         value = value.values()
     for each in value:  # the common cases are inline, because every write comes here
         kind = type(each)
@@ -64,7 +66,15 @@ def size_of(value: Json, levels: int = DEPTH_MAX) -> int:
 
 def name_size(name: str) -> int:
     """Return the memory that an object uses for a member, apart from the member's value."""
-    return _NAME_BYTES + len(name)
+    return _NAME_BYTES + _text_size(name)
+
+
+def _text_size(text: str) -> int:
+    """Return the memory of the characters. Python gives each the size of the largest."""
+    if text.isascii():
+        return len(text)
+    is_narrow = len(text.encode("utf-16-le", "surrogatepass")) == 2 * len(text)
+    return len(text) * (2 if is_narrow else 4)
 
 
 def clone(value: Json) -> Json:
@@ -112,9 +122,13 @@ class Parsed(NamedTuple):
     size: int
 
 
-def parse(text: bytes) -> Parsed:
-    """Parse JSON text in UTF-8. Raises Error if it is invalid, too deep or too large."""
-    if len(text) > _VALUES_MAX and _is_crowded(text) and _is_crowded(_STRING.sub(b"", text)):
+def parse(text: bytes, is_limited: bool = True) -> Parsed:
+    """Parse JSON text in UTF-8. Raises Error if it is invalid, too deep or too large.
+
+    Without ``is_limited``, it may have any size.
+    """
+    is_long = is_limited and len(text) > _VALUES_MAX
+    if is_long and _is_crowded(text) and _is_crowded(_STRING.sub(b"", text)):
         raise Error(TOO_LARGE)
     try:
         string = text.decode()
@@ -132,7 +146,7 @@ def parse(text: bytes) -> Parsed:
         raise Error("ERR the JSON text is not valid Unicode") from None
     except RecursionError:
         raise Error(TOO_DEEP) from None
-    if size > SIZE_MAX:
+    if is_limited and size > SIZE_MAX:
         raise Error(TOO_LARGE)
     return Parsed(value, size)
 
@@ -159,11 +173,11 @@ def with_float_arrays(value: Json, kind: str, spend: Callable[[int], None]) -> J
         return value
     if all(type(each) in (int, float) for each in value):
         spend(_STEPS_PER_ROUNDING * len(value))
-        return [_shortest(float(each), kind) for each in value]
+        return [shortest(float(each), kind) for each in value]
     return [with_float_arrays(each, kind, spend) for each in value]
 
 
-def _shortest(number: float, kind: str) -> float:
+def shortest(number: float, kind: str) -> float:
     """Round to the type, and return the shortest decimal that identifies the result."""
     if kind == "F64":
         return number

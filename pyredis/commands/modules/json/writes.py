@@ -15,7 +15,14 @@ from pyredis.commands.modules.json.budget import Budget
 from pyredis.commands.modules.json.document import Document, Node
 from pyredis.commands.modules.json.editing import Edit
 from pyredis.commands.modules.json.paths import Path, parse_path
-from pyredis.commands.modules.json.reads import BY_SIZE, PER_MATCH, optional_path, wrong_type
+from pyredis.commands.modules.json.reads import (
+    BY_SIZE,
+    PER_MATCH,
+    expanded,
+    optional_path,
+    reply_format,
+    wrong_type,
+)
 from pyredis.commands.modules.json.text import (
     FLOAT_TYPES,
     SIZE_MAX,
@@ -240,13 +247,17 @@ def _power(base: float, exponent: float) -> float:
     return int(base**exponent)
 
 
-def _computed(operation: Operation, value: float, operand: float) -> float:
+def _computed(operation: Operation, node: Node, operand: float) -> float:
     """Return an integer if both numbers are integers, otherwise a float."""
+    value = node.value
+    # Redis stores an array with such an element as unsigned numbers, and computes in that type.
+    is_unsigned = isinstance(node.key, int) and node.parent is not None and value > INT64_MAX
+    low, high = (0, (1 << 64) - 1) if is_unsigned else (INT64_MIN, INT64_MAX)
     try:
         result = operation(value, operand)
     except (OverflowError, ValueError):
         result = math.nan
-    if type(result) is int and not INT64_MIN <= result <= INT64_MAX:
+    if type(result) is int and not low <= result <= high:
         raise Error(_OVERFLOW)
     if not math.isfinite(result):
         raise Error("ERR result is not a number")
@@ -263,10 +274,10 @@ def _arithmetic(
     # In RESP3 a legacy path gets the reply of a JSONPath.
     edit = Edit.of(ctx, key, path._replace(is_legacy=False) if ctx.resp3 else path)
     edit.restrict([int, float], "or does not contains a number")
-    numbers = {node: _computed(operation, node.value, operand) for node in edit.targets}
+    numbers = {node: _computed(operation, node, operand) for node in edit.targets}
     edit.apply(name, [text], lambda node: edit.document.put(node, numbers[node]))
     results = [numbers.get(node) for node in edit.matches]
-    return results if ctx.resp3 else serialize(edit.reply(results))
+    return list(map(expanded, results)) if ctx.resp3 else serialize(edit.reply(results))
 
 
 @command.write("JSON.NUMINCRBY", 4, "key path value:double", PER_MATCH, flags="")
@@ -356,21 +367,31 @@ def json_arrinsert(ctx: Context, key: bytes, where: bytes, position: bytes, *tex
     return edit.reply(edit.apply(b"JSON.ARRINSERT", [position, *texts], insert))
 
 
-@command.write("JSON.ARRPOP", -2, "key [position=<path [index]>]", BY_SIZE, flags="")
+@command.write(
+    "JSON.ARRPOP",
+    -2,
+    "key [FORMAT format=<STRINGS | EXPAND1 | EXPAND>] [position=<path [index]>]",
+    BY_SIZE,
+    flags="",
+)
 def json_arrpop(ctx: Context, key: bytes, *rest: bytes) -> Reply:
     """Removes an element, by default the last, of the arrays at a path; returns it as JSON text."""
+    convert: Callable[[Json], Reply] = serialize
+    if len(rest) > 1 and rest[0].upper() == b"FORMAT":
+        convert, rest = reply_format(ctx, rest[1], b"STRINGS") or serialize, rest[2:]
     if len(rest) > 2:
         raise arity_error("JSON.ARRPOP")
     index = integer(rest[1]) if len(rest) == 2 else -1
-    edit = _arrays(ctx, key, optional_path("JSON.ARRPOP", rest[:1]))
+    path = optional_path("JSON.ARRPOP", rest[:1])
+    edit = _arrays(ctx, key, path if convert is serialize else path._replace(is_legacy=False))
     arrays = edit.targets
 
-    def pop(node: Node) -> bytes:
+    def pop(node: Node) -> Reply:
         length = len(node.value)
         at = max(0, length + index) if index < 0 else min(index, length - 1)
-        text = serialize(node.value[at])
+        element = convert(node.value[at])
         edit.document.splice(node.value, at, at + 1, [])
-        return text
+        return element
 
     edit.targets = [node for node in arrays if node.value]
     results = edit.apply(b"JSON.ARRPOP", [b"%d" % index], pop)

@@ -9,6 +9,7 @@ from typing import Final
 
 from pyredis.commands.args import INT64_MAX, double, integer, integer_in
 from pyredis.commands.modules.family import FamilyCommands, arity_error, info_reply
+from pyredis.commands.modules.sketches import check_work
 from pyredis.commands.modules.tdigest.sketch import COMPRESSION_MAX, COUNT_MAX, TDigest
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
@@ -21,7 +22,7 @@ _VALUES: Final = "key value:double [value:double ...]"
 _RANKS: Final = "key rank [rank ...]"
 _OVERFLOW: Final = "ERR T-Digest: overflow detected"
 _WRONG_KEYWORD: Final = "ERR T-Digest: wrong keyword"
-_MERGED_NODES_MAX: Final = 500_000
+_MERGED_NODES_MAX: Final = 120_000
 
 
 def _existing(value: TDigest | None) -> TDigest:
@@ -31,6 +32,7 @@ def _existing(value: TDigest | None) -> TDigest:
 
 
 def _read(ctx: Context, key: bytes) -> TDigest:
+    check_work(ctx, 3.5 * len(ctx.argv))  # each argument is one search
     return _existing(ctx.db.read_as(key, TDigest))
 
 
@@ -69,7 +71,9 @@ def tdigest_reset(ctx: Context, key: bytes) -> Reply:
 @command.write("TDIGEST.ADD", -3, _VALUES, "O(log C) amortized for each value, for compression C")
 def tdigest_add(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Adds observations to a t-digest."""
-    digest, values = _existing(ctx.db.write_as(key, TDigest)), _numbers(words, "val parameter")
+    digest = _existing(ctx.db.write_as(key, TDigest))
+    check_work(ctx, len(words) * (2 + 3 / digest.compression))
+    values = _numbers(words, "val parameter")
     if not all(map(math.isfinite, values)):
         raise Error("ERR T-Digest: val parameter needs to be a finite number")
     if digest.count + len(values) > COUNT_MAX:

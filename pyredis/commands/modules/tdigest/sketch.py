@@ -1,17 +1,26 @@
-"""The merging t-digest, and its data type record."""
+"""The merging t-digest, and its data type record. The saved fields are those of Redis:
+
+    compression, minimum, maximum; capacity, merged and unmerged nodes, number of merges
+    merged and unmerged weight; the mean of each merged node; the weight of each
+
+There is no room for unmerged nodes, so buffered values are saved as nodes of weight 1. A merge
+depends only on the nodes of both kinds together, so a loaded copy changes as the original does.
+"""
 
 from __future__ import annotations
 
 import copy
 import math
+import sys
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, repeat
+from operator import itemgetter
 from typing import Any, Final
 
 from pyredis.commands.modules.family import OpaqueType
-from pyredis.commands.modules.sketches import OBJECT_BYTES, from_bytes, require, to_bytes
+from pyredis.commands.modules.sketches import OBJECT_BYTES, require
 from pyredis.data.codec.module_data import Field, FieldReader
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
@@ -23,6 +32,7 @@ COUNT_MAX: Final = 1 << 52
 Centroid = tuple[float, int]
 """A mean and a weight."""
 
+_MEAN: Final = itemgetter(0)
 _NODE_BYTES: Final = 48  # with up to two points of the cached curve
 
 
@@ -46,22 +56,27 @@ class TDigest:
         self._curve: tuple[array[float], array[float]] | None = None
 
     @property
-    def buffer_max(self) -> int:
-        """The number of values at which the buffer is merged."""
-        return 5 * self.compression + 10
+    def capacity(self) -> int:
+        """The number of nodes that Redis allocates. They are merged when only one is left."""
+        return 6 * self.compression + 10
 
-    def centroids(self) -> Iterator[Centroid]:
-        """Iterate over the centroids and the buffered values, unsorted."""
-        return chain(zip(self.means, self.weights, strict=True), zip(self.buffer, repeat(1)))
+    def centroids(self) -> list[Centroid]:
+        """Return the centroids and the buffered values, by mean, and otherwise oldest first."""
+        nodes = chain(zip(self.means, self.weights, strict=True), zip(self.buffer, repeat(1)))
+        return sorted(nodes, key=_MEAN)
 
-    def add(self, values: Iterable[float]) -> None:
+    def add(self, values: Sequence[float]) -> None:
         """Add observations."""
         self._curve = None
-        for value in values:
-            self.buffer.append(value)
-            self.count += 1
-            self.low, self.high = min(self.low, value), max(self.high, value)
-            if len(self.buffer) >= self.buffer_max:
+        self.low, self.high = min(self.low, min(values)), max(self.high, max(values))
+        at = 0
+        while at < len(values):
+            room = max(1, self.capacity - 1 - len(self.means) - len(self.buffer))
+            part = values[at : at + room]
+            self.buffer.extend(part)
+            self.count += len(part)
+            at += room
+            if len(part) == room:
                 self._merge(self.centroids())
 
     @classmethod
@@ -71,18 +86,19 @@ class TDigest:
         result.count = sum(source.count * times for source, times in sources.items())
         result.low = min(source.low for source in sources)
         result.high = max(source.high for source in sources)
-        result._merge(
+        nodes = (
             (mean, weight * times)
             for source, times in sources.items()
             for mean, weight in source.centroids()
         )
+        result._merge(sorted(nodes, key=_MEAN))
         return result
 
     def _merge(self, centroids: Iterable[Centroid]) -> None:
-        """Replace the content with these centroids, joining neighbors while the bound allows."""
+        """Replace the content with sorted centroids, joining neighbors while the bound allows."""
         means, weights = array("d"), array("Q")
         scale, total, before = math.pi / self.compression, self.count, 0
-        for mean, weight in sorted(centroids):
+        for mean, weight in centroids:
             if weights:
                 joined = weights[-1] + weight
                 after = before + joined
@@ -101,7 +117,7 @@ class TDigest:
         """Return the positions and values of the points of the quantile function, both sorted."""
         if self._curve is None:
             positions, values, before = array("d", [0]), array("d", [self.low]), 0
-            for mean, weight in sorted(self.centroids()):
+            for mean, weight in self.centroids():
                 # A single observation is exact, so it is a step, and is not interpolated.
                 ends = (before, before + 1) if weight == 1 else (before + weight / 2,)
                 positions.extend(ends)
@@ -137,7 +153,7 @@ class TDigest:
     def mean_between(self, start: int, stop: int) -> float:
         """Estimate the mean of the observations between two different positions."""
         result, seen, before = 0.0, 0, 0
-        for mean, weight in sorted(self.centroids()):
+        for mean, weight in self.centroids():
             inside = min(stop, before + weight) - max(start, before)
             before += weight
             if inside > 0:
@@ -154,7 +170,7 @@ class TDigest:
         """Return the fields of TDIGEST.INFO."""
         return {
             b"Compression": self.compression,
-            b"Capacity": self.compression + self.buffer_max,
+            b"Capacity": self.capacity,
             b"Merged nodes": len(self.means),
             b"Unmerged nodes": len(self.buffer),
             b"Merged weight": self.count - len(self.buffer),
@@ -167,7 +183,6 @@ class TDigest:
 
 class TDigestType(OpaqueType[TDigest]):
     name = b"TDIS-TYPE"
-    stored_name = "pyr-tdig-"
     classes = (TDigest,)
 
     def length(self, value: TDigest) -> int:
@@ -182,28 +197,34 @@ class TDigestType(OpaqueType[TDigest]):
         return value.memory_bytes
 
     def save(self, value: TDigest) -> Iterator[Field]:
-        yield from (value.compression, value.merges, value.low, value.high)
-        yield from (to_bytes(value.means), to_bytes(value.weights), to_bytes(value.buffer))
+        nodes, largest = value.centroids(), sys.float_info.max
+        yield from (float(value.compression), min(value.low, largest), max(value.high, -largest))
+        yield from (value.capacity, len(nodes), 0, value.merges, float(value.count), 0.0)
+        yield from (mean for mean, _ in nodes)
+        yield from (float(weight) for _, weight in nodes)
 
     def load(self, fields: FieldReader, version: int) -> TDigest:
-        value = TDigest(fields.unsigned())
-        value.merges, value.low, value.high = fields.unsigned(), fields.double(), fields.double()
-        value.means, value.weights, value.buffer = (
-            from_bytes(typecode, fields.string()) for typecode in "dQd"
-        )
-        require(0 < value.compression <= COMPRESSION_MAX, "compression of a t-digest")
-        require(len(value.means) == len(value.weights) <= value.buffer_max + 100, "t-digest size")
-        require(len(value.buffer) < value.buffer_max and all(value.weights), "t-digest size")
-        value.count = sum(value.weights) + len(value.buffer)
-        require(max(value.count, value.merges) <= COUNT_MAX, "weight of a t-digest")
-        low, high = value.low, value.high
-        is_finite = math.isfinite(low) and math.isfinite(high)
-        require(is_finite if value.count else (low, high) == (math.inf, -math.inf), "extremes")
-        require(all(low <= mean <= high for mean, _ in value.centroids()), "t-digest centroid")
+        compression, low, high = fields.double(), fields.double(), fields.double()
+        require(1 <= compression < 1 << 31 and compression.is_integer(), "compression")
+        value = TDigest(int(compression))
+        capacity, nodes, unmerged, value.merges = fields.unsigneds(4)
+        # With a compression of 1 or 2, a merge of very many values may exceed the capacity.
+        require(capacity == value.capacity and nodes <= capacity + 100, "size of a t-digest")
+        count, unmerged_count = fields.double(), fields.double()
+        value.means = array("d", [fields.double() for _ in range(nodes)])
+        weights = [fields.double() for _ in range(nodes)]
+        require(all(weight >= 1 and weight.is_integer() for weight in weights), "weight of a node")
+        require(sum(weights) == count <= COUNT_MAX, "weight of a t-digest")
+        require(unmerged == unmerged_count == 0 and value.merges <= COUNT_MAX, "t-digest")
+        value.weights, value.count = array("Q", map(int, weights)), int(count)
+        if nodes:
+            require(math.isfinite(low) and math.isfinite(high), "extremes of a t-digest")
+            require(all(low <= mean <= high for mean in value.means), "mean of a node")
+            value.low, value.high = low, high
         return value
 
     def to_json(self, value: TDigest, text: Text) -> Any:
-        centroids = [list(centroid) for centroid in sorted(value.centroids())]
+        centroids = [list(centroid) for centroid in value.centroids()]
         return {"compression": value.compression, "centroids": centroids}
 
 

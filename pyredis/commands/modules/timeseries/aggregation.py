@@ -112,12 +112,14 @@ class Aggregation(NamedTuple):
         Without ``with_empty``, a bucket is skipped if it has nothing that an aggregator counts.
         """
         run, low_ms, high_ms, (duration_ms, _) = self
-        keeps_all = with_empty or b"countnan" in names or b"countall" in names
+        keeps_all = with_empty or b"countall" in names
+        counts_nan, counts_numbers = b"countnan" in names, set(names) != {b"countnan"}
         for start_ms in starts:
             from_ms, end_ms = max(start_ms, low_ms), start_ms + duration_ms
             begin, end = run.indexes(from_ms, min(end_ms - 1, high_ms))
             numbers = numbers_in(run.values[begin:end]) if begin < end else []
-            if not numbers and not keeps_all:
+            has_nan = len(numbers) < end - begin
+            if not (keeps_all or (counts_numbers and numbers) or (counts_nan and has_nan)):
                 continue
             row = dict.fromkeys(names, nan)  # a repeated aggregator is computed once
             for name in row:
@@ -132,8 +134,10 @@ class Aggregation(NamedTuple):
             yield start_ms, [row[name] for name in names]
 
 
-def _interpolate(left: Sample, right: Sample, time_ms: int) -> Sample:
-    return time_ms, left[1] + (right[1] - left[1]) * (time_ms - left[0]) / (right[0] - left[0])
+def interpolate(left: Sample, right: Sample, time_ms: int) -> Sample:
+    """Return the point at a time on the line through two samples."""
+    span_ms = right[0] - left[0] or 1  # the loaded state of a rule may have any time
+    return time_ms, left[1] + (right[1] - left[1]) * (time_ms - left[0]) / span_ms
 
 
 def _weighted_average(run: Run, begin: int, end: int, from_ms: int, to_ms: int) -> float:
@@ -148,8 +152,8 @@ def _weighted_average(run: Run, begin: int, end: int, from_ms: int, to_ms: int) 
     points = [(times[at], values[at]) for at in indexes if not isnan(values[at])]
     if not points or (len(points) == 1 and (before or after)):
         return nan
-    first = _interpolate(points[0], points[1], from_ms) if before else points[0]
-    last = _interpolate(points[-2], points[-1], to_ms) if after else points[-1]
+    first = interpolate(points[0], points[1], from_ms) if before else points[0]
+    last = interpolate(points[-2], points[-1], to_ms) if after else points[-1]
     if first[0] == last[0]:
         return first[1]
     points[0], points[-1] = first, last

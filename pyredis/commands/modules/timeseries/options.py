@@ -1,7 +1,7 @@
 """Parsing the arguments of the TS.* commands.
 
 As in Redis, options may come in any order, the first occurrence of one counts, and unknown words
-are skipped.
+are skipped. After LABELS, a word is the name of a label unless it is that of an option.
 """
 
 from __future__ import annotations
@@ -29,24 +29,27 @@ Options = dict[bytes, Sequence[bytes]]
 Grammar = Mapping[bytes, int | Callable[[int, bytes], bool]]
 """For each option, its number of arguments, or a test whether the n-th word after it is one."""
 
-_AFTER_LABELS: Final = (b"ON_DUPLICATE", b"IGNORE")  # redis-py sends these options after LABELS
 WRITE_OPTIONS: Final[Grammar] = {
-    **dict.fromkeys(b"RETENTION ENCODING CHUNK_SIZE DUPLICATE_POLICY".split(), 1),
-    b"ON_DUPLICATE": 1,
-    b"TIMESTAMP": 1,
+    **dict.fromkeys(b"RETENTION ENCODING CHUNK_SIZE DUPLICATE_POLICY ON_DUPLICATE".split(), 1),
     b"UNCOMPRESSED": 0,
     b"IGNORE": 2,
-    b"LABELS": lambda at, word: at % 2 == 1 or word not in _AFTER_LABELS,
+    b"LABELS": 0,
 }
+INCREMENT_OPTIONS: Final[Grammar] = {**WRITE_OPTIONS, b"TIMESTAMP": 1}
 
 
 def split_options(words: Sequence[bytes], grammar: Grammar) -> Options:
     """Group words into options. Raises Error if an option lacks arguments."""
     options: Options = {}
+    labels: list[bytes] = []
     at = 0
     while at < len(words):
         name = words[at].upper()
         begin = at = at + 1
+        if b"LABELS" in options and (name not in grammar or name == b"LABELS"):
+            labels += words[at - 1 : at + 1]
+            at += 1
+            continue
         if name not in grammar:
             continue
         takes = grammar[name]
@@ -57,7 +60,7 @@ def split_options(words: Sequence[bytes], grammar: Grammar) -> Options:
         else:
             while at < len(words) and takes(at - begin, words[at]):
                 at += 1
-        options.setdefault(name, words[begin:at])
+        options.setdefault(name, labels if name == b"LABELS" else words[begin:at])
     return options
 
 
@@ -157,8 +160,7 @@ def alter(series: Series, options: Options) -> None:
     if b"ENCODING" in options and new.samples.is_compressed != series.samples.is_compressed:
         raise tsdb_error("the encoding of a series cannot be changed")
     if b"RETENTION" in options:
-        series.retention_ms = new.retention_ms
-        series.expire()
+        series.set_retention(new.retention_ms)
     if b"CHUNK_SIZE" in options:
         series.samples.chunk_size = new.samples.chunk_size
     if b"DUPLICATE_POLICY" in options:

@@ -13,13 +13,14 @@ from pyredis.commands.modules.timeseries.compaction import preview
 from pyredis.commands.modules.timeseries.labels import find, parse_filter
 from pyredis.commands.modules.timeseries.options import Grammar, Options, split_options
 from pyredis.commands.modules.timeseries.query import RANGE_OPTIONS, Query
+from pyredis.commands.modules.timeseries.record import SeriesType
 from pyredis.commands.modules.timeseries.samples import SAMPLE_BYTES, Sample, Samples
-from pyredis.commands.modules.timeseries.series import LABELS_MAX, Series, SeriesType, tsdb_error
+from pyredis.commands.modules.timeseries.series import LABELS_MAX, Series, tsdb_error
 from pyredis.commands.modules.timeseries.writes import existing
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
 from pyredis.protocol.doubles import format_double
-from pyredis.protocol.resp import Reply, SetReply, Simple
+from pyredis.protocol.resp import Error, Reply, SetReply, Simple
 
 command = FamilyCommands("timeseries", since="1.0.0")
 
@@ -80,7 +81,7 @@ def _newest(ctx: Context, key: bytes, series: Series, options: Options) -> Reply
     return [] if sample is None else [sample[0], _number(ctx, sample[1])]
 
 
-@command.read("TS.GET", -2, "key [LATEST]", "O(1); with LATEST, O(N) for a bucket of N samples")
+@command.read("TS.GET", -2, "key [LATEST]", "O(1)")
 def ts_get(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Returns the newest sample of a time series."""
     options = split_options(words, {b"LATEST": 0})
@@ -170,9 +171,9 @@ def _select(ctx: NodeContext, options: Options) -> dict[bytes, Series]:
     keys = find(ctx.db, parse_filter(options[b"FILTER"]))
     # Leaving series out would silently falsify sums and other reductions.
     if len(_readable(ctx, keys)) < len(keys):
-        raise tsdb_error(
-            "current user doesn't have read permission to one or more keys that match the "
-            "specified filter"
+        raise Error(
+            "NOPERM TSDB: current user doesn't have read permission to one or more keys that match "
+            "the specified filter"
         )
     return {key: existing(ctx.db.read_as(key, Series)) for key in keys}
 

@@ -13,12 +13,14 @@ from __future__ import annotations
 import zlib
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from copy import copy
 from itertools import accumulate, chain, pairwise
 from operator import attrgetter, sub
 from typing import Final, NamedTuple
+
+from pyredis.commands.modules.timeseries.summary import Summary
 
 TIME_MAX: Final = (1 << 63) - 1
 SAMPLE_BYTES: Final = 16
@@ -27,6 +29,7 @@ CHUNK_SAMPLES_MAX: Final = 256
 
 _WORD_BYTES: Final = 8
 _CHUNK_BYTES: Final = 200  # a chunk's tuple, its numbers and the header of its data
+_SUMMARY_BYTES: Final = 128
 _FIRST: Final = attrgetter("first_ms")
 _LAST: Final = attrgetter("last_ms")
 
@@ -68,12 +71,20 @@ class Run(NamedTuple):
 
 
 class Chunk(NamedTuple):
-    """A packed run of ``length`` samples."""
+    """A packed run of ``length`` samples. ``summary`` is a packed ``Summary``, or empty."""
 
     first_ms: int
     last_ms: int
     length: int
     data: bytes
+    summary: bytes
+
+
+def _summarize(run: Run) -> bytes:
+    summary = Summary()
+    for time_ms, value in zip(*run, strict=True):
+        summary.add(time_ms, value)
+    return summary.packed()
 
 
 def _compress(run: Run) -> bytes:
@@ -99,12 +110,13 @@ class Samples:
 
     __slots__ = (
         "_chunks_bytes", "_chunks_length", "_unpacked", "chunk_size", "chunks", "is_compressed",
-        "tail",
+        "is_summarized", "tail",
     )  # fmt: skip
 
     def __init__(self, chunk_size: int, is_compressed: bool) -> None:
         """``chunk_size`` is in bytes before compression."""
         self.chunk_size, self.is_compressed = chunk_size, is_compressed
+        self.is_summarized = False  # whether new chunks get a summary, which only rules need
         self.chunks: list[Chunk] = []
         self.tail = Run.of()
         self._chunks_length = self._chunks_bytes = 0
@@ -121,7 +133,8 @@ class Samples:
 
     def memory_bytes(self) -> int:
         """Return the memory of all samples. O(1)."""
-        return self._chunks_bytes + SAMPLE_BYTES * len(self.tail.times)
+        summaries = _SUMMARY_BYTES * len(self.chunks) * self.is_summarized
+        return self._chunks_bytes + summaries + SAMPLE_BYTES * len(self.tail.times)
 
     # Reading
 
@@ -146,11 +159,8 @@ class Samples:
         If only the first ``wanted`` samples are needed, or the last ``-wanted``, others may be
         missing.
         """
-        chunks = self.chunks
-        first = self._locate(low_ms)
-        if first and self._first_ms(first) >= low_ms:
-            first -= 1
-        numbers = range(first, self._locate(high_ms + 1) + 1)
+        chunks, numbers = self.chunks, self._covering(low_ms, high_ms)
+        first = numbers[0]
         if wanted:
             # The two outermost runs may have no sample in the range, so they do not count.
             inner = numbers[2:-1] if wanted > 0 else numbers[-3::-1]
@@ -165,6 +175,30 @@ class Samples:
             run.extend(self._run(number))
         begin, end = run.indexes(low_ms, high_ms)
         return run.part(max(0, begin - 1), end + 1)
+
+    def pieces(
+        self, low_ms: int, high_ms: int, bucket_of: Callable[[int], int]
+    ) -> Iterator[Sample | bytes]:
+        """Yield the samples of a ``window``, but the summary of each chunk deep inside a bucket.
+
+        The samples on both sides of a summary are in the same bucket as it is.
+        """
+        chunks, numbers = self.chunks, self._covering(low_ms, high_ms)
+        for number in numbers:
+            if number in numbers[1:-1]:
+                before_ms, after_ms = chunks[number - 1].last_ms, self._first_ms(number + 1)
+                if bucket_of(before_ms) == bucket_of(after_ms):
+                    yield chunks[number].summary or _summarize(self._run(number))
+                    continue
+            run = self._run(number)
+            begin, end = run.indexes(low_ms, high_ms)
+            yield from zip(*run.part(max(0, begin - 1), end + 1), strict=True)
+
+    def around(self, low_ms: int, high_ms: int) -> tuple[int | None, int | None]:
+        """Return the nearest timestamp on each side of a range, or None."""
+        times = self._run(self._covering(low_ms, low_ms)[0]).times
+        at = bisect_left(times, low_ms)
+        return times[at - 1] if at else None, self.first_from(high_ms + 1)
 
     def rank(self, time_ms: int) -> int:
         """Return the number of samples before a timestamp."""
@@ -241,13 +275,20 @@ class Samples:
         """Return the number of the first run that ends at or after a time, or else of the tail."""
         return bisect_left(self.chunks, time_ms, key=_LAST)
 
+    def _covering(self, low_ms: int, high_ms: int) -> range:
+        """Return the numbers of the runs with a range and the nearest sample on each side of it."""
+        first = self._locate(low_ms)
+        if first and self._first_ms(first) >= low_ms:
+            first -= 1
+        return range(first, self._locate(high_ms + 1) + 1)
+
     def _first_ms(self, number: int) -> int:
         return self.chunks[number].first_ms if number < len(self.chunks) else self.tail.times[0]
 
     def _run(self, number: int) -> Run:
         if number == len(self.chunks):
             return self.tail
-        first_ms, _, _, data = self.chunks[number]
+        first_ms, _, _, data, _ = self.chunks[number]
         if self._unpacked and not data:
             return self._unpacked[first_ms]
         if self.is_compressed:
@@ -261,7 +302,8 @@ class Samples:
             data = _compress(run)
         else:
             data = run.times.tobytes() + run.values.tobytes()
-        return Chunk(run.times[0], run.times[-1], len(run.times), data)
+        summary = _summarize(run) if data and self.is_summarized else b""
+        return Chunk(run.times[0], run.times[-1], len(run.times), data, summary)
 
     def _set_chunks(self, begin: int, end: int, runs: list[Run]) -> None:
         new = list(map(self._pack, runs))

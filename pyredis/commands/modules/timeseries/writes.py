@@ -4,16 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import ExitStack
+from itertools import accumulate, repeat
 from math import isinf, isnan
+from operator import le
 from typing import Final
 
 from pyredis.commands.modules.family import FamilyCommands, arity_error
+from pyredis.commands.modules.sketches import check_work
 from pyredis.commands.modules.timeseries import options as parse
 from pyredis.commands.modules.timeseries.aggregation import Buckets
-from pyredis.commands.modules.timeseries.compaction import Span, compact
-from pyredis.commands.modules.timeseries.options import WRITE_OPTIONS, split_options
+from pyredis.commands.modules.timeseries.compaction import Changes, compact
+from pyredis.commands.modules.timeseries.options import (
+    INCREMENT_OPTIONS,
+    WRITE_OPTIONS,
+    split_options,
+)
+from pyredis.commands.modules.timeseries.rules import Rule
 from pyredis.commands.modules.timeseries.samples import Run, Sample
-from pyredis.commands.modules.timeseries.series import RULES_MAX, Rule, Series, tsdb_error
+from pyredis.commands.modules.timeseries.series import RULES_MAX, Series, tsdb_error
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.protocol.specs.registry import first, span
@@ -28,6 +36,7 @@ _IGNORE: Final = "[IGNORE max-time-diff:integer max-value-diff:double]"
 _LABELS: Final = "[LABELS label value [label value ...]]"
 _SETTINGS: Final = f"{_RETENTION} {_ENCODING} {_STORAGE} {_IGNORE}"
 _PER_SAMPLE: Final = "O(R) for each new sample, amortized, where R is the number of rules"
+_USUAL_RULES: Final = 8
 _BOTH_KEYS: Final = first("RW access update") + first("RW update", at=2)
 
 
@@ -56,7 +65,7 @@ def ts_alter(ctx: Context, key: bytes, *words: bytes) -> Reply:
     parse.alter(series, split_options(words, WRITE_OPTIONS))
     ctx.db.put(key, series)  # updates the label index
     ctx.db.changed(key, "ts.alter")
-    compact(ctx.db, key, series)
+    compact(ctx.db, key, series, Changes())
     return OK
 
 
@@ -69,15 +78,40 @@ def _is_ignored(ctx: Context, key: bytes, series: Series, sample: Sample, policy
     return is_close and series.active_source(key, ctx.db.peek) is None
 
 
-def _add(
+def _add(series: Series, sample: Sample, policy: bytes, changes: Changes) -> None:
+    """Add a sample to a series, and note it in ``changes``. Raises Error."""
+    previous = series.samples.last()
+    if series.add(*sample, policy):
+        changes.appended.append((previous, sample))
+    else:
+        changes.edits.append((sample[0], sample[0]))
+
+
+def _add_one(
     ctx: Context, key: bytes, series: Series, sample: Sample, policy: bytes, event: str
-) -> list[Span]:
-    """Add a sample to a series, which may be new. Return the edits for ``compact``."""
-    is_appended = series.add(*sample, policy)
+) -> None:
+    """Add a sample to a series, which may be new, and finish the write. Raises Error."""
+    changes = Changes()
+    _add(series, sample, policy, changes)
     if ctx.db.data.get(key) is not series:
         ctx.db.put(key, series)
-    ctx.db.changed(key, event)
-    return [] if is_appended else [(sample[0], sample[0])]
+    compact(ctx.db, key, series, changes)
+    ctx.db.changed(key, event)  # as in Redis, after the events of the destinations
+
+
+def _steps(series: Series, times: list[int]) -> float:
+    """Estimate the work of adding samples at these times, beyond that of plain appending."""
+    newest = series.samples.last()
+    highest = list(accumulate(times, max, initial=newest[0] if newest else -1))
+    late = sum(map(le, times, highest))
+    chunks = min(late, len(series.samples.chunks) + 1)  # each is unpacked and packed once
+    steps = 36 * late + 250 * chunks + 1.1 * len(times) * max(0, len(series.rules) - _USUAL_RULES)
+    span_ms = max(times) - min(times)
+    for rule in series.rules.values():
+        buckets = min(len(times), span_ms // rule.buckets.duration_ms + 1)
+        steps += 7 * buckets + 400 * min(late, buckets) + 200 * chunks
+        steps += 100 * late if rule.aggregator == b"twa" else 0
+    return steps
 
 
 def _newest_ms(series: Series) -> int:
@@ -99,10 +133,17 @@ def ts_add(ctx: Context, key: bytes, timestamp: bytes, value: bytes, *words: byt
     policy = parse.policy(override[0]) if override else series.policy
     if _is_ignored(ctx, key, series, sample, policy):
         return _newest_ms(series)
-    compact(ctx.db, key, series, _add(ctx, key, series, sample, policy, "ts.add"))
+    _add_one(ctx, key, series, sample, policy, "ts.add")
     if timestamp == b"*":
         ctx.propagate(b"TS.ADD", key, b"%d" % sample[0], value, *words)
     return sample[0]
+
+
+def _parsed(timestamp: bytes, value: bytes, now_ms: int) -> Sample | Error:
+    try:
+        return parse.sample_time(timestamp, now_ms), parse.sample_value(value)
+    except Error as error:
+        return error.caught()
 
 
 @command.write(
@@ -116,30 +157,39 @@ def ts_madd(ctx: Context, *words: bytes) -> Reply:
     """Adds samples to existing time series, and returns a timestamp or an error for each."""
     if len(words) % 3:
         raise arity_error("TS.MADD")
+    keys, samples = words[::3], list(map(_parsed, words[1::3], words[2::3], repeat(ctx.now_ms)))
+    times: dict[bytes, list[int]] = {}
+    for key, sample in zip(keys, samples, strict=True):
+        if not isinstance(sample, Error):
+            times.setdefault(key, []).append(sample[0])
+    found = {key: value for key in times if type(value := ctx.db.write(key)) is Series}
+    check_work(ctx, sum(_steps(series, times[key]) for key, series in found.items()))
     replies: list[Reply] = []
     stored: list[bytes] = []
-    edits: dict[bytes, list[Span]] = {}
+    changes = {key: Changes() for key in found}
     with ExitStack() as stack:
-        for key in set(words[::3]):
-            if type(found := ctx.db.data.get(key)) is Series:
-                stack.enter_context(found.samples.packing_once())
-        for key, timestamp, value in zip(words[::3], words[1::3], words[2::3], strict=True):
+        for series in found.values():
+            stack.enter_context(series.samples.packing_once())
+        for key, sample, value in zip(keys, samples, words[2::3], strict=True):
+            if isinstance(sample, Error):
+                replies.append(sample)
+                continue
             try:
-                sample = parse.sample_time(timestamp, ctx.now_ms), parse.sample_value(value)
-                series = existing(ctx.db.write_as(key, Series))
+                series = found.get(key) or existing(ctx.db.write_as(key, Series))
                 if _is_ignored(ctx, key, series, sample, series.policy):
                     replies.append(_newest_ms(series))
                     continue
-                edited = _add(ctx, key, series, sample, series.policy, "ts.add")
+                _add(series, sample, series.policy, changes[key])
             except Error as error:
                 replies.append(error.caught())
                 continue
             replies.append(sample[0])
-            edits.setdefault(key, []).extend(edited)
             stored += key, b"%d" % sample[0], value
     # Compacting at the end computes a bucket once, however many of its samples have changed.
-    for key, spans in edits.items():
-        compact(ctx.db, key, ctx.db.data[key], spans)
+    for key in dict.fromkeys(stored[::3]):
+        compact(ctx.db, key, found[key], changes[key])
+    for key in stored[::3]:
+        ctx.db.changed(key, "ts.add")
     if stored:
         ctx.propagate(b"TS.MADD", *stored)
     return replies
@@ -147,7 +197,7 @@ def ts_madd(ctx: Context, *words: bytes) -> Reply:
 
 def _increment(ctx: Context, name: bytes, key: bytes, amount: bytes, words: Sequence[bytes]) -> int:
     change = parse.finite(amount, "invalid increase/decrease value")
-    options = split_options(words, WRITE_OPTIONS)
+    options = split_options(words, INCREMENT_OPTIONS)
     [timestamp] = options.get(b"TIMESTAMP", [b"*"])
     time_ms = parse.sample_time(timestamp, ctx.now_ms)
     series = ctx.db.write_as(key, Series) or parse.new_series(options)
@@ -161,8 +211,7 @@ def _increment(ctx: Context, name: bytes, key: bytes, amount: bytes, words: Sequ
         raise tsdb_error("the result is too large")
     if _is_ignored(ctx, key, series, (time_ms, value), series.policy):
         return last_ms
-    edits = _add(ctx, key, series, (time_ms, value), b"last", name.decode().lower())
-    compact(ctx.db, key, series, edits)
+    _add_one(ctx, key, series, (time_ms, value), b"last", name.decode().lower())
     if timestamp == b"*":
         ctx.propagate(name, key, amount, b"TIMESTAMP", b"%d" % time_ms, *words)
     return time_ms
@@ -196,13 +245,21 @@ def ts_del(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:
     """Deletes the samples in a range of time, and returns their number."""
     low_ms, high_ms = parse.time_range(low, high)
     series = existing(ctx.db.write_as(key, Series))
+    starts = (
+        series.rules[name].buckets.start(low_ms) for name in series.destinations(key, ctx.db.peek)
+    )
+    if any(max(0, start_ms) < series.floor_ms for start_ms in starts):
+        raise tsdb_error(
+            "Can't delete an event which is older than retention time, in such case no valid way "
+            "to update the downsample"
+        )
     first_ms = series.samples.first_from(max(low_ms, series.floor_ms))
     if first_ms is None or first_ms > high_ms:
         return 0
     high_ms = min(high_ms, _newest_ms(series))
     removed = series.replace(first_ms, high_ms, Run.of())
     ctx.db.changed(key, "ts.del", removed)
-    compact(ctx.db, key, series, [(first_ms, high_ms)])
+    compact(ctx.db, key, series, Changes(edits=[(first_ms, high_ms)]))
     return removed
 
 
@@ -235,13 +292,13 @@ def ts_createrule(ctx: Context, key: bytes, destkey: bytes, *words: bytes) -> Re
     if destination.destinations(destkey, db.peek):
         raise tsdb_error("the destination key already has a dst rule")
     rules = {name: source.rules[name] for name in source.destinations(key, db.peek)}
-    if len(rules) == RULES_MAX:
+    if len(rules) >= RULES_MAX:
         raise tsdb_error(f"a series cannot have more than {RULES_MAX} rules")
-    pending_ms = _newest_ms(source) + 1 if source.samples else 0
-    rules[destkey] = Rule(aggregator, Buckets(duration_ms, align_ms), pending_ms)
+    rules[destkey] = Rule(aggregator, Buckets(duration_ms, align_ms))
     # Inactive links are dropped here, so that they can neither accumulate nor form a chain later.
-    source.rules, source.source = rules, None
-    destination.rules, destination.source = {}, key
+    source.set_rules(rules)
+    destination.set_rules({})
+    source.source, destination.source = None, key
     db.changed(key, "ts.createrule:src")
     db.changed(destkey, "ts.createrule:dest", 0)
     return OK
@@ -254,7 +311,7 @@ def ts_deleterule(ctx: Context, key: bytes, destkey: bytes) -> Reply:
     destination = source.destinations(key, ctx.db.peek).get(destkey)
     if destination is None:
         raise tsdb_error("compaction rule does not exist")
-    del source.rules[destkey]
+    source.set_rules({name: rule for name, rule in source.rules.items() if name != destkey})
     destination.source = None
     ctx.db.changed(key, "ts.deleterule:src")
     ctx.db.changed(destkey, "ts.deleterule:dest", 0)

@@ -7,7 +7,7 @@ from typing import Final
 
 from pyredis.commands.args import INT64_MAX, double, integer_in, syntax_error
 from pyredis.commands.modules.family import FamilyCommands, arity_error, info_reply
-from pyredis.commands.modules.sketches import check_size
+from pyredis.commands.modules.sketches import check_size, check_work
 from pyredis.commands.modules.topk.sketch import BUCKET_BYTES, DEPTH_MAX, K_MAX, TopK
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
@@ -16,7 +16,7 @@ command = FamilyCommands("topk", since="2.0.0")
 
 _PER_ITEM: Final = "O(D + log K) for each item, where D is the depth"
 _BAD_DECAY: Final = "TopK: invalid decay value. must be '<= 1' & '> 0'"
-_BAD_INCREMENT: Final = "TopK: increment must be an integer between 1 and 100,000"
+_BAD_INCREMENT: Final = "TopK: increment must be an integer between 0 and 100,000"
 
 
 def _existing(value: TopK | None) -> TopK:
@@ -50,9 +50,13 @@ def topk_reserve(ctx: Context, key: bytes, top: bytes, *parameters: bytes) -> Re
     return OK
 
 
-def _add(ctx: Context, key: bytes, items: Sequence[bytes], increments: Sequence[int]) -> Reply:
-    expelled = list(map(_existing(ctx.db.write_as(key, TopK)).add, items, increments))
-    ctx.db.changed(key, "topk.add", len(items))
+def _add(ctx: Context, key: bytes, items: Sequence[bytes], increments: list[int]) -> list[Reply]:
+    """Count as many items as there are increments."""
+    sketch = _existing(ctx.db.write_as(key, TopK))
+    check_work(ctx, sketch.steps(items, adds=True))
+    expelled: list[Reply] = list(map(sketch.add, items, increments))
+    if expelled:
+        ctx.db.changed(key, "topk.add", len(expelled))
     return expelled
 
 
@@ -67,7 +71,12 @@ def topk_incrby(ctx: Context, key: bytes, *pairs: bytes) -> Reply:
     """Increases the counts of items; returns for each the item that it expelled, or null."""
     if len(pairs) % 2:
         raise arity_error("TOPK.INCRBY")
-    increments = [integer_in(word, 1, 100_000, _BAD_INCREMENT) for word in pairs[1::2]]
+    increments = []
+    try:
+        for word in pairs[1::2]:
+            increments.append(integer_in(word, 0, 100_000, _BAD_INCREMENT))
+    except Error as error:  # the items before it are counted, and it is the last result
+        return [*_add(ctx, key, pairs[::2], increments), error.caught()]
     return _add(ctx, key, pairs[::2], increments)
 
 
@@ -81,7 +90,9 @@ def topk_query(ctx: Context, key: bytes, *items: bytes) -> Reply:
 @command.read("TOPK.COUNT", -3, "key item [item ...]", "O(D) for each item, where D is the depth")
 def topk_count(ctx: Context, key: bytes, *items: bytes) -> Reply:
     """Returns the estimated counts of items, which may be too low."""
-    return list(map(_existing(ctx.db.read_as(key, TopK)).estimate, items))
+    sketch = _existing(ctx.db.read_as(key, TopK))
+    check_work(ctx, sketch.steps(items, adds=False))
+    return list(map(sketch.estimate, items))
 
 
 @command.read("TOPK.LIST", -2, "key [WITHCOUNT]", "O(K log K)")

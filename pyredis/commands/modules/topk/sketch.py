@@ -1,21 +1,29 @@
-"""The HeavyKeeper sketch with its heap, and its data type record."""
+"""The HeavyKeeper sketch with its heap, and its data type record. The fields are those of Redis:
+
+    k; width; depth; decay
+    the buckets as a string: for each a fingerprint and a count of 32 bits
+    the heap as a string of C structures: fingerprint, length, pointer, count, padding
+    k items, each with a final NUL byte
+
+Redis ignores the padding. That of the first entry holds the state of the random numbers.
+"""
 
 from __future__ import annotations
 
 import copy
 import math
+import struct
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from pyredis.commands.modules.family import OpaqueType
 from pyredis.commands.modules.sketches import (
-    MODULUS,
-    MULTIPLIER,
     OBJECT_BYTES,
-    cells_of,
+    UINT32_MAX,
     from_bytes,
-    hash_of,
+    hashing_steps,
+    murmur32,
     require,
     to_bytes,
 )
@@ -26,51 +34,64 @@ from pyredis.data.structures.weight import weight
 
 K_MAX: Final = 100_000
 DEPTH_MAX: Final = 32
-BUCKET_BYTES: Final = 16
+BUCKET_BYTES: Final = 8
 
-_COUNT_MAX: Final = 1 << 62
+_FINGERPRINT_SEED: Final = 1919
+_SAVED_ENTRY: Final = struct.Struct("<II8xII")
 _SLOT_BYTES: Final = 8
-_ENTRY_BYTES: Final = 160  # a tuple, two integers and an entry of a dict
-_UNUSED: Final = (0, b"")
+_ENTRY_BYTES: Final = 200  # a tuple, three integers and an entry of a dict
+_UNUSED: Final = (0, b"", 0)
 
 
 class TopK:
-    """A Top-K sketch. ``heap`` always has k entries (count, item); unused ones have the count 0."""
+    """A Top-K sketch. ``heap`` has k entries (count, item, fingerprint); unused ones count 0."""
 
     __slots__ = (
-        "counts", "decay", "depth", "entries_bytes", "heap", "owners", "places", "state", "width",
+        "buckets", "decay", "depth", "entries_bytes", "heap", "places", "seeds", "state", "width",
     )  # fmt: skip
 
     def __init__(self, k: int, width: int, depth: int, decay: float) -> None:
         self.width, self.depth, self.decay = width, depth, decay
-        self.owners = array("Q", [0]) * (width * depth)  # the fingerprint in each bucket
-        self.counts = self.owners[:]
-        self.heap: list[tuple[int, bytes]] = [_UNUSED] * k
+        self.seeds = (_FINGERPRINT_SEED, *range(depth))
+        self.buckets = array("I", [0, 0]) * (width * depth)  # pairs of a fingerprint and a count
+        self.heap: list[tuple[int, bytes, int]] = [_UNUSED] * k
         self.places: dict[bytes, int] = {}  # the index of each item in ``heap``
-        self.entries_bytes = 0
-        self.state = 1
+        self.entries_bytes = self.state = 0
+
+    def _locate(self, item: bytes) -> tuple[int, list[int]]:
+        """Return an item's fingerprint, and the index in ``buckets`` of its bucket in each row."""
+        width, (owner, *hashes) = self.width, murmur32(self.seeds)(item)
+        return owner, [2 * (row * width + number % width) for row, number in enumerate(hashes)]
 
     def estimate(self, item: bytes) -> int:
-        """Return a lower bound of an item's count."""
-        owner = hash_of(item)
-        cells = cells_of(owner, self.width, self.depth)
-        return max((self.counts[cell] for cell in cells if self.owners[cell] == owner), default=0)
+        """Return a lower bound of an item's count; as in Redis, 0 if that contradicts the heap."""
+        buckets, (owner, cells) = self.buckets, self._locate(item)
+        count = max((buckets[cell + 1] for cell in cells if buckets[cell] == owner), default=0)
+        return 0 if item in self.places and count < self.heap[0][0] else count
 
     def add(self, item: bytes, increment: int) -> bytes | None:
         """Count an item, and return the item that it expels from the top k, if any."""
-        owner, owners, counts, estimate = hash_of(item), self.owners, self.counts, 0
-        for cell in cells_of(owner, self.width, self.depth):
-            count = counts[cell]
-            if count == 0 or owners[cell] == owner:
-                count = min(count + increment, _COUNT_MAX)
+        buckets, (owner, cells), estimate = self.buckets, self._locate(item), 0
+        for cell in cells if increment else ():
+            count = buckets[cell + 1]
+            if count == 0 or buckets[cell] == owner:
+                count += increment
             elif (left := self._decayed(count, increment)) > 0:
-                counts[cell] = left
+                buckets[cell + 1] = left
                 continue
             else:
                 count = max(1, increment + 1 - self._arrivals_to_clear(count))
-            owners[cell], counts[cell] = owner, count
-            estimate = max(estimate, count)
-        return self._rank(item, estimate) if estimate >= max(1, self.heap[0][0]) else None
+            if count > UINT32_MAX:
+                count = UINT32_MAX
+            buckets[cell], buckets[cell + 1] = owner, count
+            if count > estimate:
+                estimate = count
+        return self._rank(estimate, item, owner) if estimate >= max(1, self.heap[0][0]) else None
+
+    def steps(self, items: Sequence[bytes], adds: bool) -> float:
+        """Estimate the work of counting or looking up items."""
+        update = 1.1 * self.depth + 0.5 * len(self.heap).bit_length() if adds else 0
+        return hashing_steps(items, 5 + 0.4 * self.depth + update, 0.1 + 0.003 * self.depth)
 
     def _decayed(self, count: int, arrivals: int) -> int:
         """Return what is left of a bucket's count after arrivals of other items. O(1)."""
@@ -83,8 +104,8 @@ class TopK:
             # Each arrival lowers decay^-count by 1 - decay on average, so no loop is needed.
             share = arrivals * (1 - decay) * decay**count
             loss = count if share >= 1 else math.log1p(-share) / math.log(decay)
-        self.state = self.state * MULTIPLIER % MODULUS
-        return count - int(loss + (self.state >> 29) / (1 << 32))
+        self.state = self.state * 1664525 + 1013904223 & UINT32_MAX  # Numerical Recipes' generator
+        return count - int(loss + self.state / (1 << 32))
 
     def _arrivals_to_clear(self, count: int) -> int:
         """Return the expected number of arrivals that decay a count to zero."""
@@ -92,7 +113,7 @@ class TopK:
             return count
         return round((1 / max(self.decay**count, 1e-18) - 1) / (1 - self.decay))
 
-    def _rank(self, item: bytes, count: int) -> bytes | None:
+    def _rank(self, count: int, item: bytes, owner: int) -> bytes | None:
         """Update an item in the heap, or put it in place of the smallest and return that."""
         heap, places, expelled = self.heap, self.places, None
         at = places.get(item)
@@ -103,23 +124,23 @@ class TopK:
                 del places[expelled]
                 self.entries_bytes -= _ENTRY_BYTES + weight(expelled)
             self.entries_bytes += _ENTRY_BYTES + weight(item)
-        count = max(count, heap[at][0])  # an earlier estimate is still a lower bound
-        # Among equal counts the entry sinks, so that the one that waited longest is expelled next.
+        # As in Redis, the entry passes an equal count only in its first step down.
+        highest = count
         while (child := 2 * at + 1) < len(heap):
             if child + 1 < len(heap) and heap[child + 1][0] < heap[child][0]:
                 child += 1
-            if heap[child][0] > count:
+            if heap[child][0] > highest:
                 break
             heap[at] = heap[child]
             if heap[at][0]:
                 places[heap[at][1]] = at
-            at = child
-        heap[at], places[item] = (count, item), at
+            at, highest = child, count - 1
+        heap[at], places[item] = (count, item, owner), at
         return expelled
 
     def top(self) -> list[tuple[int, bytes]]:
         """Return (count, item) for the top items, from the most frequent."""
-        return sorted((entry for entry in self.heap if entry[0]), key=lambda entry: -entry[0])
+        return sorted((entry[:2] for entry in self.heap if entry[0]), key=lambda entry: -entry[0])
 
     def info(self) -> dict[bytes, float]:
         """Return the fields of TOPK.INFO."""
@@ -129,7 +150,6 @@ class TopK:
 
 class TopKType(OpaqueType[TopK]):
     name = b"TopK-TYPE"
-    stored_name = "pyr-topk-"
     classes = (TopK,)
 
     def length(self, value: TopK) -> int:
@@ -137,38 +157,38 @@ class TopKType(OpaqueType[TopK]):
 
     def copy(self, value: TopK) -> TopK:
         twin = copy.copy(value)
-        twin.owners, twin.counts = value.owners[:], value.counts[:]
+        twin.buckets = value.buckets[:]
         twin.heap, twin.places = value.heap[:], dict(value.places)
         return twin
 
     def memory_bytes(self, value: TopK, samples: int = 0) -> int:
-        tables = BUCKET_BYTES * len(value.counts) + _SLOT_BYTES * len(value.heap)
+        tables = BUCKET_BYTES * value.width * value.depth + _SLOT_BYTES * len(value.heap)
         return 3 * OBJECT_BYTES + tables + value.entries_bytes
 
     def free_effort(self, value: TopK) -> int:
         return len(value.places)
 
     def save(self, value: TopK) -> Iterator[Field]:
-        yield from (len(value.heap), value.width, value.depth, value.decay, value.state)
-        yield from (to_bytes(value.owners), to_bytes(value.counts))
-        for entry in value.heap:
-            yield from entry
+        yield from (len(value.heap), value.width, value.depth, value.decay, to_bytes(value.buckets))
+        yield b"".join(
+            _SAVED_ENTRY.pack(owner, len(item), count, 0 if at else value.state)
+            for at, (count, item, owner) in enumerate(value.heap)
+        )
+        yield from (item + b"\0" for _, item, _ in value.heap)
 
     def load(self, fields: FieldReader, version: int) -> TopK:
-        k, width, depth = fields.unsigned(), fields.unsigned(), fields.unsigned()
-        decay, state = fields.double(), fields.unsigned()
-        owners, counts = from_bytes("Q", fields.string()), from_bytes("Q", fields.string())
-        require(0 < k <= K_MAX and 0 < decay <= 1 and 0 < state < MODULUS, "Top-K parameters")
-        require(depth <= DEPTH_MAX and 0 < width * depth == len(owners) == len(counts), "matrix")
-        require(max(counts) <= _COUNT_MAX, "Top-K count")
+        k, width, depth = fields.unsigneds(3)
+        decay, buckets, heap = fields.double(), from_bytes("I", fields.string()), fields.string()
+        require(0 < k * _SAVED_ENTRY.size == len(heap) and 0 < decay <= 1, "Top-K parameters")
+        require(0 < 2 * width * depth == len(buckets) and depth < 1 << 16, "dimensions of a sketch")
         value = TopK(k, width, depth, decay)
-        value.owners, value.counts, value.state = owners, counts, state
-        for at in range(k):
-            count, item = value.heap[at] = fields.unsigned(), fields.string()
-            require(value.heap[max(0, at - 1) // 2][0] <= count <= _COUNT_MAX, "Top-K heap")
-            require(item not in value.places if count else not item, "Top-K item")
-            if count:
-                value.places[item] = at
+        value.buckets, value.state = buckets, _SAVED_ENTRY.unpack_from(heap)[-1]
+        for at, (owner, _, count, _) in enumerate(_SAVED_ENTRY.iter_unpack(heap)):
+            text = fields.string()
+            require(text.endswith(b"\0"), "Top-K item")
+            # Redis saves an item only up to its first NUL byte, so two may have become equal.
+            if count and (item := text[:-1]) not in value.places:
+                value.heap[at], value.places[item] = (count, item, owner), at
                 value.entries_bytes += _ENTRY_BYTES + weight(item)
         return value
 

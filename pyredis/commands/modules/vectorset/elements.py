@@ -103,7 +103,7 @@ def _load_node(fields: FieldReader, graph: Graph, has_attributes: int) -> tuple[
         len(data) == graph.quantization.size_bytes(graph.dimensions) and count > 2,
         "size of a vector",
     )
-    uid, header, *middle, factors = [fields.unsigned() for _ in range(count)]
+    uid, header, *middle, factors = fields.unsigneds(count)
     level, version = header & 0xFF, header >> 24
     require(0 < uid <= UID_MAX and level <= LEVEL_MAX and version <= 1, "node of a graph")
     numbers, layers = iter(middle), []
@@ -188,7 +188,7 @@ class VectorSetType(OpaqueType[VectorSet]):
                 yield node.attributes
             numbers = _integers(uid, node, graph.m)
             yield node.vector.data
-            yield from (len(numbers), *numbers)
+            yield from (len(numbers), numbers)
 
     def load(self, fields: FieldReader, version: int) -> VectorSet:
         dimensions, count, settings, flags = (fields.unsigned() for _ in range(4))

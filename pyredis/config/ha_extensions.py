@@ -1,0 +1,62 @@
+"""The directive ``ha-extensions``, which selects the improvements on Redis' high availability.
+
+With ``none``, replication, Sentinel and cluster run Redis' algorithms as they are. An *extension*
+changes them for one situation in which Redis loses data or stays down. Every process accepts every
+name and uses those of its own kind, so that one value serves a whole group.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from pyredis.config.kinds import ConfigError, Kind
+
+REPLICATION: Final[tuple[str, ...]] = ("repair", "client-notices")
+"""The extensions of every data node: see ``pyredis/replication/README.md``."""
+
+SENTINEL: Final[tuple[str, ...]] = (
+    "fast-failover",
+    "quick-retry",
+    "best-copy",
+    "early-demotion",
+    "lossless-switch",
+    "failed-handover",
+    "addresses",
+)
+"""The modules in ``sentinel/extensions/``."""
+
+CLUSTER: Final[tuple[str, ...]] = (
+    *("fast-detection", "fast-election", "best-copy", "fencing"),
+    *("open-slots", "keep-keys", "addresses", "full-disk"),
+)
+"""The modules in ``cluster/extensions/``."""
+
+ALL: Final = frozenset((*REPLICATION, *SENTINEL, *CLUSTER))
+
+
+def parse(text: str) -> frozenset[str]:
+    """Return the names that ``all``, ``none`` or ``NAME,...`` selects. Raises ConfigError."""
+    text = text.lower()
+    if text in ("all", "none"):
+        return ALL if text == "all" else frozenset()
+    names = frozenset(text.split(","))
+    if not names <= ALL:
+        raise ConfigError(
+            f"no extension is named '{min(names - ALL)}'; the value must be 'all', 'none', or some "
+            f"of these, separated by commas: {', '.join(sorted(ALL))}"
+        )
+    return names
+
+
+def show(names: frozenset[str]) -> str:
+    """Return the text that ``parse`` turns into ``names``."""
+    return "all" if names == ALL else ",".join(sorted(names)) or "none"
+
+
+class Extensions(Kind[frozenset[str]]):
+    """A set of extensions, as the value of a directive."""
+
+    def parse(self, words: Sequence[str], current: frozenset[str]) -> frozenset[str]:
+        return parse(words[0])
+
+    def show(self, value: frozenset[str]) -> str:
+        return show(value)
