@@ -16,11 +16,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages, slots
-from pyredis.cluster.model.actions import ReplicateFrom
+from pyredis.cluster.model.actions import DropKeys, ReplicateFrom
 from pyredis.cluster.model.nodes import Handshake, Health, KnownNode, Peer
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import epochs, gossip, health, members
-from pyredis.cluster.rules.redirects import client_port, data_address
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
@@ -57,7 +56,7 @@ def write(cluster: Cluster) -> str:
         f"vars currentEpoch {cluster.current_epoch} lastVoteEpoch {cluster.last_vote_epoch}"
     )
     if cluster.transit_slots:
-        # Differs from Redis: this variable is ours. Redis logs and skips it when it reads.
+        # This variable is ours. Redis logs and skips it when it reads.
         lines[-1] += " transitSlots " + slots.describe(cluster.transit_slots).replace(" ", ",")
     return "\n".join(lines) + "\n"
 
@@ -92,7 +91,7 @@ def flags(cluster: Cluster, peer: Peer) -> list[str]:
     found = gossip.flags(peer)
     if peer is cluster.myself:
         found &= ~(messages.NOADDR | messages.NOFAILOVER)
-        if cluster.no_failover:
+        if cluster.settings.cluster_replica_no_failover:
             found |= messages.NOFAILOVER
     words = [word for word, flag in _FLAGS.items() if found & flag]
     return ["myself", *words] if peer is cluster.myself else words
@@ -109,7 +108,7 @@ def _address(cluster: Cluster, peer: Peer, is_tls: bool, is_file: bool) -> str:
         hostname = cluster.settings.cluster_announce_hostname
         human_name = cluster.settings.cluster_announce_human_nodename
     if isinstance(peer, KnownNode) and not is_file:
-        port = client_port(cluster, peer, is_tls)
+        port = cluster.client_port(peer, is_tls)
     address = f"{peer.host}:{port}@{bus_port}"
     if not is_file:
         return f"{address},{hostname}" if hostname else address
@@ -220,7 +219,7 @@ def _read_node(cluster: Cluster, words: list[str]) -> int:
         node.primary = _node_by_id(cluster, primary_id)
         node.primary.had_replicas = True
     owned = slots.parse(" ".join(word for word in rest if word[0] != "["))
-    # Differs from Redis: slots in the line of a replica are ignored. Its primary claims them.
+    # Slots in the line of a replica are ignored. Its primary claims them.
     if not node.is_replica:
         cluster.table.assign(owned & ~cluster.table.owned, node)
     for word in rest:
@@ -277,16 +276,15 @@ def resume(cluster: Cluster) -> None:
     for node in cluster.fail_nodes:
         node.health_since_ms = cluster.now_ms
     if myself.primary is not None and myself.primary.host:
-        cluster.actions.append(ReplicateFrom(*data_address(cluster, myself.primary)))
+        cluster.actions.append(ReplicateFrom(*cluster.data_address(myself.primary)))
     cluster.save(is_urgent=True)  # the ID must survive a restart
 
 
 def check_data(cluster: Cluster) -> None:
     """Reconcile the loaded keys with the slot table (``verifyClusterConfigWithData``).
 
-    A primary claims unassigned slots in which it has keys. Keys in another node's slot may be left
-    from an interrupted migration, so the slot is marked IMPORTING, which lets tools find and move
-    them.
+    A primary claims unassigned slots in which it has keys. Those in another node's slot are
+    deleted. With ``keep-keys`` the slot is marked IMPORTING instead, so that tools move them.
     """
     myself = cluster.myself
     if myself.is_replica:
@@ -302,11 +300,15 @@ def check_data(cluster: Cluster) -> None:
     for slot in slots.members(foreign & ~unowned):
         owner = cluster.table.owners[slot]
         assert owner is not None
+        is_kept = "keep-keys" in cluster.settings.ha_extensions
         cluster.log(
             "warning",
             f"I have keys for slot {slot}, but the slot is assigned to another node. "
-            "Setting it to importing state.",
+            + ("Setting it to importing state." if is_kept else "Deleting keys in the slot."),
         )
-        cluster.importing[slot] = owner
+        if is_kept:
+            cluster.importing[slot] = owner
+    if stale := foreign & ~unowned & ~slots.of(cluster.importing):
+        cluster.actions.append(DropKeys(stale))
     if foreign:
         cluster.changed(is_urgent=True)

@@ -9,8 +9,7 @@
 ``perform`` first writes ``machine.take_persist()``, and only then sends anything.
 
 ``now_ms`` comes from a monotonic clock. If the deadline has passed, the driver must also tick
-before it serves clients, so that a node whose process was stalled first finds out whether it has
-been replaced.
+before it serves clients, so that a node whose process was stalled notices that first.
 
 Client commands call the functions of ``admin.py``, ``status.py`` and ``redirects.py``. These can
 produce actions too, which must be performed before the reply is sent:
@@ -22,26 +21,45 @@ produce actions too, which must be performed before the reply is sent:
 from __future__ import annotations
 
 from random import Random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from pyredis.base.interfaces.machine import (
-    Accepted,
-    Connected,
-    Event,
-    Lost,
-    Persist,
-    Received,
-    Tick,
-)
-from pyredis.base.timers import NEVER
+from pyredis.base.interfaces.machine import Accepted, Connected, Event, Lost, Persist, Received
+from pyredis.base.timers import NEVER, SHORTEST_MS
 from pyredis.cluster import configuration
+from pyredis.cluster.extensions.addresses import Addresses
+from pyredis.cluster.extensions.best_copy import BestCopy
+from pyredis.cluster.extensions.fast_detection import FastDetection
+from pyredis.cluster.extensions.fast_election import FastElection
+from pyredis.cluster.extensions.fencing import Fencing
+from pyredis.cluster.extensions.full_disk import FullDisk
+from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.open_slots import OpenSlots
+from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import OVERFLOW, Action
+from pyredis.cluster.model.events import FailoverMode
+from pyredis.cluster.model.failover import ManualState
 from pyredis.cluster.model.packets import StreamError
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, ServerQueries
-from pyredis.cluster.rules import cron, dispatch, heartbeats
+from pyredis.cluster.rules import availability, cron, dispatch, heartbeats, manual_failover
 
 if TYPE_CHECKING:
+    from pyredis.cluster.model.bus import Link
+    from pyredis.cluster.model.hooks import Hooks
     from pyredis.config.config import Config
+
+EXTENSIONS: Final[dict[str, type[Hooks]]] = {
+    "addresses": Addresses,
+    "full-disk": FullDisk,
+    "keep-keys": KeepKeys,
+    "open-slots": OpenSlots,
+    "fast-detection": FastDetection,
+    "best-copy": BestCopy,
+    "fast-election": FastElection,
+    "fencing": Fencing,
+}
+"""The extensions by name, in the order in which their hooks are called."""
+
+_ROUNDS_MAX: Final = 100
 
 
 class Machine:
@@ -52,64 +70,91 @@ class Machine:
     ) -> None:
         """Load ``nodes_conf``, the text of the file, if given. Raises ConfigurationError."""
         self.cluster = Cluster(settings, rng, server)
-        self._due_ms = NEVER  # nothing is due before the start
+        self._cron_ms = NEVER  # nothing is due before the start
+        self._rules_ms = NEVER  # a deadline between two runs of the cron
+        self.select_extensions()
         if nodes_conf:
             configuration.read(self.cluster, nodes_conf)
+
+    def select_extensions(self) -> None:
+        """Apply ``ha-extensions``. Those that stay selected keep their state."""
+        cluster, names = self.cluster, self.cluster.settings.ha_extensions
+        old = {type(hook): hook for hook in cluster.hooks}
+        kinds = [kind for name, kind in EXTENSIONS.items() if name in names]
+        cluster.hooks = [old.pop(kind) if kind in old else kind(cluster) for kind in kinds]
+        for hook in old.values():
+            hook.stop()
 
     def start(self, now_ms: int) -> list[Action]:
         """Start the node, and return the first actions, such as connecting to known nodes."""
         cluster = self.cluster
-        cluster.now_ms = cluster.started_ms = now_ms
+        cluster.now_ms = cluster.started_ms = self._cron_ms = now_ms
+        cluster.writable_ms = now_ms + availability.START_MS
         configuration.resume(cluster)
         return self.finish()
 
     def step(self, now_ms: int, event: Event) -> list[Action]:
         """Handle one event, and return the actions to perform, in order."""
-        cluster = self.at(now_ms)
-        if type(event) is Received:
-            self._received(event)
+        cluster, links = self.at(now_ms), self.cluster.bus.links
+        # An event of a link that we have just closed is dropped.
+        if type(event) is Received and event.link in links:
+            self._received(links[event.link], event.data)
         elif type(event) is Accepted:
-            peer, local = (text.rpartition(":")[0].strip("[]") for text in _ends(event))
+            ends = event.address.peer, event.address.local
+            peer, local = (text.rpartition(":")[0].strip("[]") for text in ends)
             cluster.bus.accept(now_ms, event.link, peer, local)
-        elif type(event) is Connected:
-            link = cluster.bus.links.get(event.link)
-            if link is not None:
-                link.is_open = True
-                heartbeats.on_connected(cluster, link)
-        elif type(event) is Lost:
-            link = cluster.bus.links.get(event.link)
-            if link is not None:
-                cluster.bus.overflows += event.reason == OVERFLOW
-                heartbeats.on_link_lost(cluster, link)
-                cluster.bus.forget(event.link)
-        else:
-            assert type(event) is Tick
+        elif type(event) is Connected and (link := links.get(event.link)) and link.peer:
+            link.is_open = True
+            heartbeats.ping(cluster, link.peer)
+        elif type(event) is Lost and event.link in links:
+            cluster.bus.overflows += event.reason == OVERFLOW
+            cluster.drop_link(links[event.link], is_closed=True)
         return self.finish()
 
     def at(self, now_ms: int) -> Cluster:
-        """Advance the clock to ``now_ms``, detect a process stall, and return the cluster view."""
+        """Advance the clock to ``now_ms``, and return the cluster view."""
         cluster = self.cluster
-        idle_ms, timeout_ms = now_ms - cluster.now_ms, cluster.node_timeout_ms
-        cluster.now_ms = now_ms
-        # A stall can begin right after the last step, up to half a node timeout before the next
-        # PING is due. The second condition distinguishes it from sleeping with nothing to do.
-        if idle_ms >= timeout_ms and now_ms - self._due_ms >= timeout_ms // 2:
-            heartbeats.on_stall(cluster, self._due_ms)
-            self._due_ms = now_ms
+        idle_ms, cluster.now_ms = now_ms - cluster.now_ms, now_ms
+        if idle_ms > cron.PERIOD_MS and self._cron_ms != NEVER:
+            for hook in cluster.hooks:
+                hook.on_resume(idle_ms)
         return cluster
 
     def deadline(self) -> int | None:
-        """Return the time at which the next ``Tick`` is due, or None."""
-        return None if self._due_ms == NEVER else self._due_ms
+        """Return the time at which the next ``Tick`` is due; None before the start."""
+        due_ms = min(
+            self._cron_ms, self._rules_ms, self.cluster.save_at_ms, self.cluster.sync_at_ms
+        )
+        return None if self._cron_ms == NEVER else due_ms
 
     def finish(self) -> list[Action]:
         """Run the rules that are due, and return the pending actions, in order."""
-        cluster = self.cluster
-        cron.run_rules(cluster)
+        cluster, now_ms = self.cluster, self.cluster.now_ms
+        if now_ms >= self._rules_ms or now_ms >= self._cron_ms:
+            cluster.schedule_rules()
+        self._settle()
+        if now_ms >= self._cron_ms:
+            self._cron_ms = now_ms + cron.PERIOD_MS
+            cron.run(cluster)
+            self._settle()
         actions = list(cluster.actions)
         cluster.actions.clear()
-        self._due_ms = cron.deadline(cluster)
         return actions
+
+    def _settle(self) -> None:
+        """Let the extensions and the rules react to changes, until they make no more."""
+        cluster = self.cluster
+        for _ in range(_ROUNDS_MAX):
+            if not cluster.rules_are_due:
+                return
+            cluster.rules_are_due = False
+            due_ms = min([hook.advance() for hook in cluster.hooks], default=NEVER)
+            cron.after_change(cluster)
+            # The replication offset changes without an event, so it is polled.
+            if cluster.manual_failover.state is ManualState.CATCHING_UP:
+                due_ms = min(due_ms, cluster.now_ms + SHORTEST_MS)
+            self._rules_ms = max(due_ms, cluster.now_ms + 1)
+        raise AssertionError("the rules do not converge")
 
     def take_persist(self) -> Persist[str] | None:
         """Return the write of ``nodes.conf`` that is due, if any.
@@ -125,33 +170,36 @@ class Machine:
         cluster.sync_at_ms = NEVER if is_synced else later_ms
         cluster.save_at_ms, cluster.must_sync = NEVER, False
         cluster.after_save.clear()
-        self._due_ms = cron.deadline(cluster)
         return Persist(configuration.write(cluster), votes, is_synced)
 
     def not_saved(self, action: Persist[str]) -> None:
-        """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then.
-
-        Differs from Redis: Redis exits, so a full disk stops the node.
-        """
+        """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then."""
         cluster = self.cluster
         cluster.after_save = {send.link: send for send in action.then} | cluster.after_save
         cluster.save_at_ms = min(cluster.save_at_ms, cluster.now_ms + SAVE_RETRY_MS)
         cluster.must_sync = cluster.must_sync or action.is_synced
-        self._due_ms = cron.deadline(cluster)
 
-    def _received(self, event: Received) -> None:
-        cluster = self.cluster
-        link = cluster.bus.links.get(event.link)
-        if link is None:
-            return  # the link has just been closed
+    def _received(self, link: Link, data: bytes) -> None:
         try:
-            for message in cluster.bus.receive(link, event.data):
-                dispatch.receive(cluster, link, message)
+            for message in self.cluster.bus.receive(link, data):
+                self.receive(link, message)
         except StreamError as error:
-            cluster.log("warning", f"Bad message received from Cluster bus: {error}")
-            heartbeats.on_link_lost(cluster, link)
-            cluster.bus.close(link)
+            self.cluster.log("warning", f"Bad message received from Cluster bus: {error}")
+            self.cluster.drop_link(link)
 
-
-def _ends(event: Accepted) -> tuple[str, str]:
-    return event.address.peer, event.address.local
+    def receive(self, link: Link, message: messages.Message) -> None:
+        """Pass one message to the extensions, and then to the rules."""
+        cluster, myself = self.cluster, self.cluster.myself
+        node_id = message.header.node_id
+        sender = None if node_id == myself.id else cluster.nodes.get(node_id)
+        for hook in cluster.hooks:
+            if hook.intercept(link, sender, message):
+                return
+        dispatch.receive(cluster, link, sender, message)
+        # Our primary is shutting down, and asks us to take over (``shutdown_failover.py``).
+        # The role in the header decides: it may be an old request from its time as our replica.
+        is_request = message.type == messages.MFSTART and not message.header.is_replica
+        if is_request and sender is not None and sender is myself.primary:
+            is_idle = cluster.manual_failover.state is ManualState.IDLE
+            if is_idle and not cluster.settings.cluster_replica_no_failover:
+                manual_failover.request(cluster, sender, FailoverMode.DEFAULT)

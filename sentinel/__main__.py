@@ -9,6 +9,7 @@ import signal
 import sys
 from collections.abc import Sequence
 
+from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
 
 
@@ -17,8 +18,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server takes it over when it is ready
     if arguments is None:
         ignore_locale()
-    from pyredis.sentinel.server.process import SentinelProcess
-    from pyredis.server.launch import launch
+    with importing(freeze=True):
+        from pyredis.sentinel.server.process import SentinelProcess
+        from pyredis.server.launch import launch
 
     return launch(sys.argv[1:] if arguments is None else arguments, SentinelProcess)
 

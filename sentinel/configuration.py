@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
 from pyredis.config.kinds import quoted
+from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.instances import Instance, node_name
 from pyredis.sentinel.model.names import canonical_ip, is_ip
 from pyredis.sentinel.model.settings import PORT_MAX, GroupSettings, Periods
-from pyredis.sentinel.rules import epochs
 
 if TYPE_CHECKING:
     from pyredis.sentinel.machine import Sentinel
@@ -50,6 +50,9 @@ class _Context(NamedTuple):
         return self.sentinel.groups[name]
 
 
+_Parser = Callable[[_Context, str], object]
+
+
 # Value parsers. They raise ConfigError for an invalid value.
 
 
@@ -59,7 +62,7 @@ def _number(context: _Context, text: str) -> int:
     The leading digits count (``5000ms``, ``60000.0``), and no digits mean 0.
     """
     if _FLOAT.fullmatch(text):
-        # Differs from Redis: Redis reads 1.8e+06, which is how Helm prints 1800000, as 1.
+        # Redis reads 1.8e+06, which is how Helm prints 1800000, as 1.
         return int(Decimal(text))
     digits = _INTEGER.match(text)
     number = int(digits[0]) if digits else 0
@@ -78,10 +81,23 @@ def _period(context: _Context, text: str) -> int:
     return period_ms
 
 
-def _boolean(option: str, text: str, tail: str = "option") -> bool:
-    if text.lower() not in ("yes", "no"):
-        raise ConfigError(f"Please specify yes or no for the {option} {tail}.")
-    return text.lower() == "yes"
+def _non_negative(context: _Context, text: str) -> int:
+    if (number := _number(context, text)) < 0:
+        raise ConfigError("negative time parameter.")
+    return number
+
+
+def _text(context: _Context, text: str) -> str:
+    return text
+
+
+def _script(title: str) -> _Parser:
+    def parse(context: _Context, path: str) -> str:
+        if not context.sentinel.shared.environment.can_run(path):
+            raise ConfigError(f"{title} script seems non existing or non executable.")
+        return path
+
+    return parse
 
 
 def _port(context: _Context, text: str) -> int:
@@ -100,6 +116,23 @@ def _host(context: _Context, text: str) -> str:
 # Global settings
 
 
+def _global(attribute: str, parse: _Parser = _text) -> Callable[[_Context, str], None]:
+    """Return the reader of a line that sets an attribute of ``Settings``."""
+    return lambda context, text: setattr(context.sentinel.settings, attribute, parse(context, text))
+
+
+def _switch(attribute: str, noun: str = "option") -> Callable[[_Context, str], None]:
+    """Return the reader of a global setting that is yes or no."""
+
+    def parse(context: _Context, text: str) -> bool:
+        if text.lower() not in ("yes", "no"):
+            option = attribute.replace("_", "-")
+            raise ConfigError(f"Please specify yes or no for the {option} {noun}.")
+        return text.lower() == "yes"
+
+    return _global(attribute, parse)
+
+
 def _my_id(context: _Context, text: str) -> None:
     if len(text) != 40 or not _PLAIN.fullmatch(text):
         raise ConfigError("Malformed Sentinel id in myid option.")
@@ -108,35 +141,6 @@ def _my_id(context: _Context, text: str) -> None:
 
 def _current_epoch(context: _Context, text: str) -> None:
     epochs.adopt(context.sentinel.shared, _number(context, text))
-
-
-def _announce_ip(context: _Context, text: str) -> None:
-    context.sentinel.settings.announce_ip = text
-
-
-def _announce_port(context: _Context, text: str) -> None:
-    context.sentinel.settings.announce_port = _port(context, text)
-
-
-def _sentinel_user(context: _Context, text: str) -> None:
-    context.sentinel.settings.sentinel_user = text
-
-
-def _sentinel_pass(context: _Context, text: str) -> None:
-    context.sentinel.settings.sentinel_pass = text
-
-
-def _deny_scripts_reconfig(context: _Context, text: str) -> None:
-    value = _boolean("deny-scripts-reconfig", text, "options")
-    context.sentinel.settings.deny_scripts_reconfig = value
-
-
-def _resolve_hostnames(context: _Context, text: str) -> None:
-    context.sentinel.settings.resolve_hostnames = _boolean("resolve-hostnames", text)
-
-
-def _announce_hostnames(context: _Context, text: str) -> None:
-    context.sentinel.settings.announce_hostnames = _boolean("announce-hostnames", text)
 
 
 # Groups
@@ -155,45 +159,13 @@ def _monitor(context: _Context, name: str, host: str, port: str, quorum: str) ->
 # Per-group settings and state
 
 
-def _down_after(context: _Context, name: str, text: str) -> None:
-    context.group(name).settings.down_after_ms = _period(context, text)
+def _option(attribute: str, parse: _Parser = _text) -> Callable[[_Context, str, str], None]:
+    """Return the reader of a line that sets an attribute of ``GroupSettings``."""
 
+    def read(context: _Context, name: str, text: str) -> None:
+        setattr(context.group(name).settings, attribute, parse(context, text))
 
-def _failover_timeout(context: _Context, name: str, text: str) -> None:
-    context.group(name).settings.failover_timeout_ms = _period(context, text)
-
-
-def _parallel_syncs(context: _Context, name: str, text: str) -> None:
-    context.group(name).settings.parallel_syncs = _number(context, text)
-
-
-def _notification_script(context: _Context, name: str, path: str) -> None:
-    group = context.group(name)
-    if not group.shared.environment.can_run(path):
-        raise ConfigError("Notification script seems non existing or non executable.")
-    group.settings.notification_script = path
-
-
-def _client_reconfig_script(context: _Context, name: str, path: str) -> None:
-    group = context.group(name)
-    if not group.shared.environment.can_run(path):
-        raise ConfigError("Client reconfiguration script seems non existing or non executable.")
-    group.settings.client_reconfig_script = path
-
-
-def _auth_pass(context: _Context, name: str, text: str) -> None:
-    context.group(name).settings.auth_pass = text
-
-
-def _auth_user(context: _Context, name: str, text: str) -> None:
-    context.group(name).settings.auth_user = text
-
-
-def _reboot_down_after(context: _Context, name: str, text: str) -> None:
-    group = context.group(name)
-    if _number(context, text) < 0:
-        raise ConfigError("negative time parameter.")
-    group.settings.reboot_down_after_ms = _number(context, text)
+    return read
 
 
 def _config_epoch(context: _Context, name: str, text: str) -> None:
@@ -250,50 +222,45 @@ class Directive(NamedTuple):
         return most - self.usage.count("[") <= count <= most
 
 
-DIRECTIVES: Final = {
-    "myid": Directive(_my_id, "ID", "The ID of this Sentinel. Written by Sentinel.", Phase.GLOBAL),
+_GLOBALS: Final = {
+    "myid": Directive(_my_id, "ID", "The ID of this Sentinel. Written by Sentinel."),
     "current-epoch": Directive(
-        _current_epoch, "EPOCH", "The highest epoch seen. Written by Sentinel.", Phase.GLOBAL
+        _current_epoch, "EPOCH", "The highest epoch seen. Written by Sentinel."
     ),
     "announce-ip": Directive(
-        _announce_ip,
-        "HOST",
-        "The address at which the other Sentinels reach this one.",
-        Phase.GLOBAL,
+        _global("announce_ip"), "HOST", "The address at which the other Sentinels reach this one."
     ),
     "announce-port": Directive(
-        _announce_port,
+        _global("announce_port", _port),
         "PORT",
         "The port at which the other Sentinels reach this one.",
-        Phase.GLOBAL,
     ),
     "sentinel-user": Directive(
-        _sentinel_user, "USER", "The user as which it logs in to the other Sentinels.", Phase.GLOBAL
+        _global("sentinel_user"), "USER", "The user as which it logs in to the other Sentinels."
     ),
     "sentinel-pass": Directive(
-        _sentinel_pass,
+        _global("sentinel_pass"),
         "PASSWORD",
         "The password for the other Sentinels. Default: `requirepass`.",
-        Phase.GLOBAL,
     ),
     "deny-scripts-reconfig": Directive(
-        _deny_scripts_reconfig,
+        _switch("deny_scripts_reconfig", "options"),
         "yes/no",
         "Whether SENTINEL SET must not change scripts. Default: yes.",
-        Phase.GLOBAL,
     ),
     "resolve-hostnames": Directive(
-        _resolve_hostnames,
+        _switch("resolve_hostnames"),
         "yes/no",
         "Whether host names are accepted as addresses. Default: no.",
-        Phase.GLOBAL,
     ),
     "announce-hostnames": Directive(
-        _announce_hostnames,
+        _switch("announce_hostnames"),
         "yes/no",
         "Whether host names are given to clients and replicas. Default: no.",
-        Phase.GLOBAL,
     ),
+}
+DIRECTIVES: Final = {
+    **{name: each._replace(phase=Phase.GLOBAL) for name, each in _GLOBALS.items()},
     "monitor": Directive(
         _monitor,
         "GROUP HOST PORT QUORUM",
@@ -301,33 +268,43 @@ DIRECTIVES: Final = {
         Phase.MONITOR,
     ),
     "down-after-milliseconds": Directive(
-        _down_after,
+        _option("down_after_ms", _period),
         "GROUP MS",
         "A server is down after this long without a valid reply. Default: 30000.",
     ),
     "failover-timeout": Directive(
-        _failover_timeout, "GROUP MS", "The time limit of a failover's phases. Default: 180000."
+        _option("failover_timeout_ms", _period),
+        "GROUP MS",
+        "The time limit of a failover's phases. Default: 180000.",
     ),
     "parallel-syncs": Directive(
-        _parallel_syncs,
+        _option("parallel_syncs", _number),
         "GROUP N",
         "How many replicas are pointed to a new primary at a time. Default: 1.",
     ),
     "notification-script": Directive(
-        _notification_script, "GROUP PATH", "A program that is run for each warning event."
+        _option("notification_script", _script("Notification")),
+        "GROUP PATH",
+        "A program that is run for each warning event.",
     ),
     "client-reconfig-script": Directive(
-        _client_reconfig_script, "GROUP PATH", "A program that is run when the primary changes."
+        _option("client_reconfig_script", _script("Client reconfiguration")),
+        "GROUP PATH",
+        "A program that is run when the primary changes.",
     ),
-    "auth-pass": Directive(_auth_pass, "GROUP PASSWORD", "The password for the group's servers."),
-    "auth-user": Directive(_auth_user, "GROUP USER", "The user for the group's servers."),
+    "auth-pass": Directive(
+        _option("auth_pass"), "GROUP PASSWORD", "The password for the group's servers."
+    ),
+    "auth-user": Directive(_option("auth_user"), "GROUP USER", "The user for the group's servers."),
     "master-reboot-down-after-period": Directive(
-        _reboot_down_after,
+        _option("reboot_down_after_ms", _non_negative),
         "GROUP MS",
         "How long a restarted primary may load its data. Default: 0, no limit.",
     ),
     "primary-reboot-down-after-period": Directive(
-        _reboot_down_after, "GROUP MS", "Valkey's name for `master-reboot-down-after-period`."
+        _option("reboot_down_after_ms", _non_negative),
+        "GROUP MS",
+        "Valkey's name for `master-reboot-down-after-period`.",
     ),
     "config-epoch": Directive(
         _config_epoch, "GROUP EPOCH", "The epoch of the last failover. Written by Sentinel."
@@ -405,6 +382,7 @@ def _saved_state(group: Group) -> object:
         group.shared.settings.resolve_hostnames,
         group.config_epoch,
         group.vote.epoch,
+        group.announced_primary.name,
         [*vars(settings).values(), *settings.renamed.items()],
         [(each.name, each.link.host, each.link.ip, each.link.port) for each in group.members()],
     )
@@ -415,14 +393,15 @@ def _prefixed(lines: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
 
 
 def _group_lines(group: Group) -> Iterable[tuple[str, str]]:
-    name, settings, primary = word(group.name), group.settings, group.primary
+    name, settings, primary = word(group.name), group.settings, group.announced_primary
     yield "monitor", f"{name} {_address(group, primary)} {settings.quorum}"
     for option, value, default in _options(settings):
         if value != default:
             yield option, f"{name} {word(str(value))}"
     yield "config-epoch", f"{name} {group.config_epoch}"
     yield "leader-epoch", f"{name} {group.vote.epoch}"
-    for address in dict.fromkeys(_address(group, each) for each in group.replicas.values()):
+    replicas = (node for node in group.nodes() if node is not primary)
+    for address in dict.fromkeys(_address(group, each) for each in replicas):
         yield "known-replica", f"{name} {address}"
     for peer in group.peers.values():
         yield "known-sentinel", f"{name} {_address(group, peer)} {word(peer.run_id)}"

@@ -1,32 +1,22 @@
 """The Sentinel state machine: events in, actions out, no I/O.
 
-A driver (``server/service.py``, in a real process and in the simulator) runs it like this:
-
-    sentinel = Sentinel(Settings(port=26379), clock, rng, environment)
-    sentinel.load(now_ms, config.sentinel_lines)
-    perform(sentinel.start(now_ms))
-    while True:
-        event = next_event(until=sentinel.deadline())       # Tick() if the deadline comes first
-        perform(sentinel.step(now_ms, event))
-
+A driver (``server/service.py``, in a real process and in the simulator) runs it; see the README.
 ``now_ms`` comes from a monotonic clock. Client commands are calls of methods here and of functions
 in ``admin.py``. They can queue actions too, so the driver performs ``take()`` before it sends
 their replies.
 
-Each step runs the rules (``timer.py``) of the groups that an event has affected or whose deadline
-has passed.
+Each step runs the rules of the groups that are due (``scheduler.py``).
 """
 
-from __future__ import annotations
-
-import heapq
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from pyredis.base.interfaces.machine import Connected, Lost, Persist, Received, Tick
 from pyredis.base.interfaces.machine import Event as LinkEvent
+from pyredis.base.interfaces.system import Clock, Rng
 from pyredis.base.timers import NEVER
-from pyredis.sentinel import configuration
+from pyredis.config.config import SentinelLine
+from pyredis.sentinel import configuration, extensions
+from pyredis.sentinel.model import epochs, identity
 from pyredis.sentinel.model.actions import Action, Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import MonitoringStarted
 from pyredis.sentinel.model.group import Group
@@ -35,14 +25,10 @@ from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.names import RETRY_MS
 from pyredis.sentinel.model.settings import GroupSettings, Settings
 from pyredis.sentinel.model.shared import Environment, Shared
-from pyredis.sentinel.model.votes import NO_CANDIDATE, Vote
-from pyredis.sentinel.rules import election, hello, replication_history, transitions
+from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Vote
+from pyredis.sentinel.rules import election
 from pyredis.sentinel.rules.tilt import Tilt
-from pyredis.sentinel.rules.timer import run_rules
-
-if TYPE_CHECKING:
-    from pyredis.base.interfaces.system import Clock, Rng
-    from pyredis.config.config import SentinelLine
+from pyredis.sentinel.scheduler import Scheduler, receive_hello
 
 LATE_MS = 20  # delays up to this are normal on a busy host, and are ignored
 SAVE_DELAY_MS = 200  # minimum time between two writes that only record discovered members
@@ -65,8 +51,7 @@ class Sentinel:
         self.groups: dict[str, Group] = {}
         self._clock = clock
         self.tilt = Tilt(self.shared)
-        self._timers: list[tuple[int, int, Group]] = []  # heap of (deadline, sequence, group)
-        self._sequence = 0
+        self._scheduler = Scheduler(self.shared)
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
         self._last_run_ms = 0  # the time of the last call of ``run_rules``
         self._iteration_ms = NEVER  # when the event loop should next complete an iteration
@@ -129,16 +114,15 @@ class Sentinel:
 
     def deadline(self) -> int | None:
         """Return when the driver must deliver the next ``Tick``, or None if no timer is pending."""
-        timers = self._timers
-        while timers and not self._is_valid(timers[0]):
-            heapq.heappop(timers)
-        due_ms = self.shared.scripts.deadline_ms
-        if timers and (due_ms is None or timers[0][0] < due_ms):
-            due_ms = timers[0][0]
-        if self.shared.has_unsaved and (due_ms is None or self._save_ms < due_ms):
-            due_ms = self._save_ms
-        self._due_ms = due_ms
-        return due_ms
+        shared = self.shared
+        times = (
+            self._scheduler.deadline_ms,
+            shared.scripts.deadline_ms,
+            self._save_ms if shared.has_unsaved else None,
+            self.tilt.ends_ms if shared.in_tilt else None,
+        )
+        self._due_ms = min((each for each in times if each is not None), default=None)
+        return self._due_ms
 
     def take(self) -> list[Action]:
         """Return the actions to carry out, in order. At most one of them is a ``Persist``."""
@@ -149,22 +133,15 @@ class Sentinel:
             shared.save_at, shared.has_unsaved = None, False
         return actions
 
-    def saved(self, error: str = "") -> bool:
-        """Process the result of a ``Persist``. Return whether votes had to be withdrawn.
+    def saved(self, error: str = "") -> None:
+        """Process the result of a ``Persist``; ``error`` is empty on success.
 
-        ``error`` is empty on success. If votes were withdrawn, the driver must drop the replies to
-        vote requests that it has not sent yet.
+        As in Redis, a Sentinel that cannot write its file goes on, and votes from memory.
         """
-        shared = self.shared
-        groups, shared.unsaved_votes = shared.unsaved_votes, []
-        shared.save_error = error
-        # Differs from Redis: a failed write is retried; Redis waits for the next change.
+        self.shared.save_error = error
         if error:
             self._save_ms = self._last_run_ms + SAVE_RETRY_MS
-            shared.save_soon()
-        for group in groups if error else ():
-            election.withdraw_vote(group)
-        return bool(error and groups)
+            self.shared.save_soon()
 
     # Groups and timers
 
@@ -173,7 +150,7 @@ class Sentinel:
         periods = self.shared.periods
         settings = GroupSettings(quorum, periods.down_after_ms, periods.failover_timeout_ms)
         group = self.groups[name] = Group(now_ms, self.shared, name, host, port, settings)
-        group.schedule_rules()
+        extensions.attach(group)
         return group
 
     def on_loop_iteration(self, now_ms: int, period_ms: int, has_read_all: bool) -> None:
@@ -194,8 +171,7 @@ class Sentinel:
 
         Call this before checking any timeout. A long gap starts TILT mode (``tilt.py``).
 
-        Differs from Redis: the gap is also subtracted from each server's silence, so that a short
-        stall of Sentinel itself causes no SDOWN.
+        The gap is also subtracted from each server's silence: its replies may be waiting unread.
         """
         due_ms = self._due_ms if self.groups else None
         if due_ms is not None:
@@ -203,7 +179,8 @@ class Sentinel:
         if self.tilt.check(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
                 if self.shared.in_tilt:
-                    transitions.interrupt(group, now_ms)
+                    for extension in group.extensions.active:
+                        extension.on_tilt(now_ms)
                 group.schedule_rules()
         new_ms = now_ms - self._discounted_ms  # each interval is subtracted once
         late_ms = min(self.tilt.stalled_ms, new_ms)
@@ -218,32 +195,18 @@ class Sentinel:
 
     def run_rules(self, now_ms: int) -> None:
         """Run the rules of every group that is scheduled or due, then scripts and delayed saves."""
-        timers, due_groups = self._timers, self.shared.due_groups
         self._last_run_ms = now_ms
-        while timers and timers[0][0] <= now_ms:
-            entry = heapq.heappop(timers)
-            if self._is_valid(entry):
-                entry[2].schedule_rules()
-        while due_groups:
-            group = due_groups.pop()
-            if group.rules_are_due and self.groups.get(group.name) is group:
-                run_rules(group, now_ms)
-                self._sequence += 1
-                heapq.heappush(timers, (group.deadline_ms, self._sequence, group))
+        self._scheduler.run(now_ms)
         self.shared.scripts.run_due(now_ms)
         if self.shared.has_unsaved and now_ms >= self._save_ms:
             self._save_ms = now_ms + SAVE_DELAY_MS
             self.shared.save()
 
-    def _is_valid(self, entry: tuple[int, int, Group]) -> bool:
-        at_ms, _, group = entry
-        return group.deadline_ms == at_ms and self.groups.get(group.name) is group
-
     # Messages from other Sentinels
 
     def on_channel_message(self, now_ms: int, group: Group, node: Node, payload: bytes) -> None:
         """Process a message from the hello channel of ``node``, unless that server is unrelated."""
-        if replication_history.carries_hellos(group, node):
+        if group.extensions.admits(node):
             self.on_hello(now_ms, payload)
 
     def on_hello(self, now_ms: int, payload: bytes) -> None:
@@ -256,9 +219,9 @@ class Sentinel:
         if message is None or (group := self.groups.get(message.group)) is None:
             return
         if message.run_id == self.settings.my_id:
-            hello.check_duplicate_id(self.shared, message)
+            identity.check_duplicate_id(self.shared, message)
         else:
-            hello.receive(group, now_ms, message)
+            receive_hello(group, now_ms, message)
 
     def is_master_down(
         self, now_ms: int, host: str, port: int, epoch: int, candidate: str
@@ -267,7 +230,7 @@ class Sentinel:
 
         ``is_down`` says whether the primary at that address is SDOWN. If ``candidate`` is an ID
         rather than "*", the call is also a vote request, and the other two values are our latest
-        vote (``election.on_vote_request``). Otherwise they are "" and 0.
+        vote (``election.vote``). Otherwise they are "" and 0.
         """
         self.check_clocks(now_ms)
         self.run_rules(now_ms)  # include an SDOWN that is due in this very millisecond
@@ -284,7 +247,12 @@ class Sentinel:
         vote = Vote()
         # A request with our own ID has come from ourselves, through an entry with a stale address.
         if candidate not in (NO_CANDIDATE, self.settings.my_id):
-            vote = election.on_vote_request(group, now_ms, epoch, candidate)
-        election.ask_again(group, now_ms)
+            if epochs.admit(self.shared, epoch):
+                election.vote(group, now_ms, epoch, candidate)
+            else:
+                group.record_refusal(candidate, epoch, Refusal.EPOCH_TOO_LARGE)
+            vote = group.vote
+        for extension in group.extensions.active:
+            extension.on_question(now_ms)
         self.run_rules(now_ms)
         return is_down, *vote

@@ -95,6 +95,7 @@ class Story:
         self.logged = dict.fromkeys(run.servers, 0)
         self.ids = {"0" * 40: "0"}
         run.start()
+        run.boot_sentinels()
         self.metrics = {
             name: (ClusterMetrics if run.scenario.is_cluster else SentinelMetrics)(service).samples
             for name, server in run.servers.items()

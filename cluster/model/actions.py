@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from pyredis.base.interfaces.machine import Action as LinkAction
 from pyredis.base.interfaces.machine import Log
 from pyredis.cluster.model.events import ClusterDecision
+from pyredis.cluster.model.nodes import KnownNode
 
 OVERFLOW: Final = "cluster-link-sendbuf-limit"
 """The reason in ``Lost`` when the driver closes a link because its send buffer is too large."""
@@ -43,7 +44,7 @@ class ResumeWrites(NamedTuple):
 
 
 class DeferWrites(NamedTuple):
-    """An action: start or stop holding back writes after a process stall (``availability.py``)."""
+    """An action: start or stop holding back writes after a process stall (``fencing.py``)."""
 
     is_on: bool
 
@@ -69,11 +70,8 @@ class Deliver(NamedTuple):
 class Switched(NamedTuple):
     """An action: notify clients that a replica has replaced its primary."""
 
-    shard_id: str
-    old_host: str
-    old_port: int
-    new_host: str
-    new_port: int
+    old: KnownNode
+    new: KnownNode
 
 
 class RoutesChanged(NamedTuple):

@@ -101,24 +101,22 @@ class Ineligibility(Enum):
 
     NOT_A_REPLICA = auto()
     PRIMARY_UNKNOWN = auto()
-    NO_MAJORITY = auto()  # too few voters are reachable
     LOADING = auto()
-    DIVERGED = auto()  # a command of the primary has failed here, and no full sync has followed
-    PRIMARY_NOT_FAILED = auto()
-    STALE_VIEW = auto()  # this process was stalled, so the FAIL flag may be outdated
     PRIMARY_WITHOUT_SLOTS = auto()
+    PRIMARY_NOT_FAILED = auto()
     NO_FAILOVER = auto()  # cluster-replica-no-failover
     DATA_TOO_OLD = auto()  # cluster-replica-validity-factor
+    POSTPONED = auto()  # by an extension
 
 
 @dataclass(frozen=True, slots=True)
 class ElectionScheduled(ClusterDecision):
     """This replica will request votes after ``delay_ms``. New offsets can change that delay."""
 
+    log_level = "notice"
     primary_id: str
     offset: int
     rank: int  # how many siblings go first
-    shard_rank: int  # how many other shards go first
     delay_ms: int
 
     def describe(self) -> str:
@@ -135,7 +133,6 @@ class ElectionStarted(ClusterDecision):
     log_level = "warning"
     primary_id: str
     epoch: int
-    attempt: int  # 1 for the first
     needed: int
 
     def describe(self) -> str:
@@ -157,7 +154,7 @@ class VoteReceived(ClusterDecision):
 
 @dataclass(frozen=True, slots=True)
 class ElectionTimedOut(ClusterDecision):
-    """The election in ``epoch`` found no majority in time. Another one follows."""
+    """The election in ``epoch`` found no majority in time. ``fast-election`` starts another."""
 
     log_level = "warning"
     epoch: int
@@ -180,16 +177,6 @@ class ElectionWon(ClusterDecision):
 
     def describe(self) -> str:
         return "Failover election won: I'm the new master."
-
-
-@dataclass(frozen=True, slots=True)
-class ElectionCanceled(ClusterDecision):
-    """This node is no longer a candidate, for example because its primary has recovered."""
-
-    reason: Ineligibility
-
-    def describe(self) -> str:
-        return f"Failover election canceled ({self.reason.name})"
 
 
 # The voter (rules/votes.py)
@@ -222,7 +209,7 @@ class VoteGranted(ClusterDecision):
 
 @dataclass(frozen=True, slots=True)
 class VoteRefused(ClusterDecision):
-    """This node refuses a vote request. Requests are repeated, so ``votes.py`` logs only some."""
+    """This node refuses a vote request. Requests are repeated, so only some are logged."""
 
     candidate_id: str
     epoch: int  # of the request
@@ -288,6 +275,17 @@ class ClaimLost(ClaimDecision):
 
 
 @dataclass(frozen=True, slots=True)
+class SlotImported(ClusterDecision):
+    """CLUSTER SETSLOT NODE has ended the import of a slot, which this node now claims."""
+
+    slot: int
+    source_id: str
+
+    def describe(self) -> str:
+        return f"Slot {self.slot} has been imported from {self.source_id}"
+
+
+@dataclass(frozen=True, slots=True)
 class EpochCollisionResolved(ClusterDecision):
     """This primary had the same config epoch as ``other_id``, and has taken a new one."""
 
@@ -336,7 +334,6 @@ class ReplicaMigrated(ClusterDecision):
     log_level = "warning"
     old_primary_id: str
     new_primary_id: str
-    rank: int  # how many spare replicas should have moved first
     orphaned_ms: int
 
     def describe(self) -> str:

@@ -1,13 +1,13 @@
 """The state of a failover in progress.
 
-The rules for an ``Election`` are in ``rules/election.py``, those for a ``ManualFailover`` in
-``rules/manual_failover.py``, and those for a ``Stall`` in ``rules/availability.py``.
+The rules for an ``Election`` are in ``rules/election.py``, and those for a ``ManualFailover`` in
+``rules/manual_failover.py``.
 """
 
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.actions import ResumeWrites
 
@@ -17,17 +17,15 @@ if TYPE_CHECKING:
 
 
 class Election:
-    """A replica's attempts to be elected, kept until its primary recovers or is replaced."""
+    """One attempt of a replica to be elected. It is kept until the next one replaces it."""
 
-    def __init__(self, primary: KnownNode, now_ms: int, jitter: float) -> None:
+    def __init__(self, primary: KnownNode, now_ms: int, delay_ms: int, rank: int) -> None:
         self.primary = primary  # the primary to replace
-        self.scheduled_ms = now_ms  # the election delay counts from here
-        self.jitter = jitter  # from 0 to 1; drawn again for each attempt
-        self.attempts = 0
-        self.epoch: int | None = None  # of the current attempt; None during the election delay
-        self.requested_ms = now_ms  # when the current attempt began
-        self.resent_ms = now_ms  # when its request was last sent to silent voters
-        self.votes: dict[int, set[str]] = {}  # epoch -> voter IDs; late votes still count
+        self.scheduled_ms = now_ms
+        self.start_ms = now_ms + delay_ms  # when votes are requested (``failover_auth_time``)
+        self.rank = rank  # the one that ``start_ms`` allows for
+        self.epoch: int | None = None  # None until votes are requested
+        self.votes: set[str] = set()  # voter IDs
 
 
 class ManualState(Enum):
@@ -56,7 +54,6 @@ class ManualFailover:
         self.state = ManualState.IDLE
         self.peer: KnownNode | None = None  # our primary or our replica
         self.since_ms = 0
-        self.last_attempt_ms = 0
         self.offset: int | None = None  # the paused primary's final replication offset
 
     @property
@@ -77,10 +74,13 @@ class ManualFailover:
         self.state = state
         cluster.schedule_rules()
 
+    def begin(self, cluster: Cluster, state: ManualState, peer: KnownNode) -> None:
+        """Start a manual failover with ``peer`` in ``state``, aborting any that is in progress."""
+        self.end(cluster)
+        self.peer, self.offset, self.since_ms = peer, None, cluster.now_ms
+        self.transition(cluster, state)
 
-class Stall(NamedTuple):
-    """A suspension of this primary's process that was long enough for a failover."""
-
-    resumed_ms: int
-    current_epoch: int  # before the stall
-    is_failed: bool = False  # another node has declared us failed
+    def end(self, cluster: Cluster) -> None:
+        """End the manual failover, if there is one (``resetManualFailover``)."""
+        if self.state is not ManualState.IDLE:
+            self.transition(cluster, ManualState.IDLE)

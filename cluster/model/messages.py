@@ -55,6 +55,7 @@ HOSTNAME: Final = 0
 HUMAN_NAME: Final = 1
 FORGOTTEN: Final = 2
 SHARD_ID: Final = 3
+INTERNAL_SECRET: Final = 4
 OPEN_SLOTS: Final = 0x7079  # pyredis only: see open_slots.py
 
 
@@ -164,11 +165,13 @@ def text_extension(kind: int, text: str) -> Extension:
     return extension(kind, text.encode("latin-1") + b"\0")
 
 
-def is_word(found: str) -> bool:
-    """Return whether a string is safe in ``nodes.conf``: printable ASCII, no space or comma.
+def is_internal_secret(found: Extension) -> bool:
+    """Return whether this is Redis' secret. Valkey uses its type for a shorter IPv4 address."""
+    return found.type == INTERNAL_SECRET and len(found.data) == 40
 
-    Differs from Redis: an announced address or name that fails this test is ignored.
-    """
+
+def is_word(found: str) -> bool:
+    """Return whether a string is safe in ``nodes.conf``: printable ASCII, no space or comma."""
     return _WORD.fullmatch(found) is not None
 
 

@@ -4,8 +4,8 @@ A ``Peer`` is a peer address with our outbound link to it. It is a ``Handshake``
 node ID is known, and a ``KnownNode`` afterwards.
 
 ``ping_pending_since_ms`` corresponds to ``ping-sent`` in CLUSTER NODES: the time of the oldest
-unanswered PING, or of the loss of the link if that came first. One ``cluster-node-timeout`` later
-the node is flagged PFAIL (``health.py``). *Voters* are the primaries that own slots.
+unanswered PING. One ``cluster-node-timeout`` later the node is flagged PFAIL (``health.py``).
+*Voters* are the primaries that own slots.
 
 Times are on the monotonic clock, and None if the event has not happened.
 """
@@ -41,23 +41,12 @@ class Peer:
         self.port = port  # the client port; the TLS port with tls-cluster
         self.bus_port = bus_port
         self.link: Link | None = None  # our outbound link
-        self.link_lost_ms: int | None = None  # the start of the reconnect backoff
-        self.last_attempt_ms: int | None = None  # the last connection attempt
         self.ping_pending_since_ms: int | None = None  # since when a PONG is outstanding
-        self.due_ms = 0  # the next deadline of its rules: see timers.py
 
     @property
     def is_connected(self) -> bool:
         """Whether our outbound link is open."""
         return self.link is not None and self.link.is_open
-
-    def reset_backoff(self, now_ms: int) -> None:
-        """Allow the next connection attempt at once, and start the backoff anew."""
-        self.link_lost_ms, self.last_attempt_ms = now_ms, None
-
-    def silent_since_ms(self) -> int | None:
-        """Return since when the peer has been silent with a PING pending; None if none is."""
-        return self.ping_pending_since_ms
 
 
 class Handshake(Peer):
@@ -69,27 +58,25 @@ class Handshake(Peer):
         super().__init__(node_id, host, port, bus_port)
         self.end_ms = end_ms  # when the handshake times out
         self.sends_meet = sends_meet  # send MEET instead of PING, so that the peer adds us
-        self.last_ping_ms: int | None = None
 
 
 class KnownNode(Peer):
     """A member of the cluster."""
 
     def __init__(self, node_id: str, host: str = "", port: int = 0, bus_port: int = 0) -> None:
-        # Identity and address (members.py, heartbeats.py)
+        # Identity and address (members.py)
         super().__init__(node_id, host, port, bus_port)
         self.raw_id = node_id.encode("latin-1")
         self.other_port = 0  # the plaintext client port with tls-cluster, otherwise the TLS port
         self.hostname = ""
-        self.uses_hostname = False  # the next connection attempt uses the host name
         self.human_name = ""
         self.shard_id = ""
 
         # Role (roles.py)
         self.is_replica = False
         self.primary: KnownNode | None = None  # also None for a replica of an unknown node
+        self.former_primary: KnownNode | None = None  # before its last change of role
         self.no_failover = False  # the nofailover flag
-        self.demotion_seen_ms: int | None = None  # since when this slot owner says it is a replica
 
         # Epochs (written only by epochs.py)
         self.config_epoch = 0
@@ -98,35 +85,29 @@ class KnownNode(Peer):
         # Slots (claims.py; ``slots`` is written only by table.py)
         self.slots = 0  # what it owns in our view
         self.released = 0  # those of its slots that its own header no longer claims
-        self.imported_slots = 0  # slots that we have just imported from it
-        self.imported_ms: int | None = None  # when the last of them was imported
         self._rendered: dict[object, tuple[int, Any]] = {}  # by function: slots, result
 
-        # Its latest messages (dispatch.py, heartbeats.py)
+        # Its latest messages (dispatch.py)
         self.inbound: Link | None = None  # its link to us
         self.header: Header | None = None
         self.checked_version: int | None = None  # the version of our view that it agreed with
         self.offset = 0  # its replication offset
-        self.offset_ms: int | None = None  # when that was received
         self.supports_extensions = False
         self.extensions: tuple[Extension, ...] = ()
         self.is_pyredis = False  # according to its last message
         self.pong_ms: int | None = None  # its last PONG, to us or according to gossip
         self.last_message_ms: int | None = None  # its last message of any type
 
-        # Failure detection (health.py, failure_reports.py)
+        # Failure detection (health.py)
         self.health = Health.OK
         self.health_since_ms = 0
         self.failure_reports: dict[str, int] = {}  # voter ID -> time received
-        self.polled_ms: int | None = None  # when we last asked voters about it
 
         # Our last vote for one of its replicas (votes.py, rule 4)
-        self.voted_replica_id: str | None = None
-        self.voted_ms: int | None = None  # None if that vote does not bar the other replicas
+        self.voted_ms: int | None = None
 
         # Replica migration (replica_migration.py)
         self.had_replicas = False
-        self.orphaned_ms: int | None = None  # since when it lacks a replica that we could be
 
     def silent_since_ms(self) -> int | None:
         """Return since when the node has been silent with a PING pending; None if none is.
@@ -141,13 +122,18 @@ class KnownNode(Peer):
         """Return whether its last PONG is from ``since_ms`` or later."""
         return self.pong_ms is not None and self.pong_ms >= since_ms
 
+    def is_successor_of(self, other: KnownNode) -> bool:
+        """Return whether this node is the primary of the shard that ``other`` has or had."""
+        is_same_shard = self.former_primary is other or self.shard_id == other.shard_id != ""
+        return is_same_shard and self is not other and not self.is_replica
+
     def rename(self, node_id: str) -> None:
         """Change the node ID, for CLUSTER RESET HARD."""
         self.id, self.raw_id = node_id, node_id.encode("latin-1")
 
     @property
     def claimed(self) -> int:
-        """The node's slots without those it has released. Only these are passed on or inherited."""
+        """The node's slots without those it has released."""
         return self.slots & ~self.released
 
     def render_slots(self, render: Callable[[int], T]) -> T:

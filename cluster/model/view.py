@@ -11,15 +11,22 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable
+from hashlib import sha1
 from random import Random
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.base.interfaces.machine import Log
 from pyredis.base.timers import NEVER
-from pyredis.cluster.model.actions import Action, RoutesChanged
-from pyredis.cluster.model.bus import Bus
-from pyredis.cluster.model.events import ClusterDecision
-from pyredis.cluster.model.failover import Election, ManualFailover, Stall
+from pyredis.cluster.model.actions import Action, DropKeys, RoutesChanged, Switched
+from pyredis.cluster.model.bus import Bus, Link
+from pyredis.cluster.model.events import (
+    ClusterDecision,
+    ElectionWon,
+    VoteGranted,
+    VoteReceived,
+    VoteRefused,
+)
+from pyredis.cluster.model.failover import Election, ManualFailover
 from pyredis.cluster.model.messages import (
     EXT_DATA,
     MYSELF,
@@ -32,28 +39,20 @@ from pyredis.cluster.model.messages import (
     Header,
     Message,
 )
-from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
+from pyredis.cluster.model.nodes import Handshake, Health, KnownNode, Peer
+from pyredis.cluster.model.slots import of
 from pyredis.cluster.model.table import SlotTable
-from pyredis.cluster.model.timers import TimerHeap
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Send
+    from pyredis.cluster.model.hooks import Hooks
     from pyredis.config.config import Config
-
-NODE_TIMEOUT_MIN_MS = 200
-"""The smallest effective ``cluster-node-timeout``.
-
-Differs from Redis: Redis sends a PING in one 100 ms cron run and checks it in the next, so it needs
-no floor. Our timers are exact: without one, links would be closed before they open.
-"""
+    from pyredis.replication.copies import Holding
 
 VOTE_HISTORY_MAX = 50
 SAVE_DELAY_MS = 500
-"""The longest delay before saving a change that other nodes would resend.
-
-Differs from Redis: Redis saves at once. With batched writes, resharding waits less for the disk.
-"""
+"""The longest delay before saving a change that other nodes would resend."""
 
 SYNC_DELAY_MS = 500
 """The delay between an unsynced write of ``nodes.conf`` and its fsync."""
@@ -77,8 +76,11 @@ class ServerQueries(Protocol):
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""
 
-    def has_diverged(self) -> bool:
-        """Return whether this replica has stopped at a command of its primary that failed."""
+    def is_linked(self) -> bool:
+        """Return whether this replica is receiving its primary's stream."""
+
+    def holding(self) -> Holding:
+        """Return whose data this replica has, if any."""
 
     def slots_with_keys(self) -> int:
         """Return the bitmap of the slots that have at least one key on this node."""
@@ -96,14 +98,7 @@ class ServerQueries(Protocol):
 class Cluster:
     """This node's view of the cluster. Sets of slots are integer bitmaps (``slots.py``)."""
 
-    def __init__(
-        self,
-        settings: Config,
-        rng: Random,
-        server: ServerQueries,
-        node_id: str = "",
-        shard_id: str = "",
-    ) -> None:
+    def __init__(self, settings: Config, rng: Random, server: ServerQueries) -> None:
         # Inputs and outputs of a step (machine.py)
         self.settings = settings
         self.rng = rng
@@ -111,20 +106,16 @@ class Cluster:
         self.now_ms = 0  # the time of the current step, on the monotonic clock
         self.actions: list[Action] = []
         self.bus = Bus(self.actions)
+        self.hooks: list[Hooks] = []  # the selected extensions
 
         # Membership (members.py)
-        self.myself = KnownNode(node_id or self.new_id())
-        self.myself.shard_id = shard_id or self.new_id()
+        self.myself = KnownNode(self.new_id())
+        self.myself.shard_id = self.new_id()
         self.nodes: dict[str, KnownNode] = {self.myself.id: self.myself}
         self.handshakes: dict[str, Handshake] = {}
         self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
-
-        # Heartbeats and gossip (heartbeats.py, gossip.py)
-        self.next_random_ping_ms = 0
-        self.phase_ms = rng.randrange(1000)  # so that not all nodes ping in the same instant
-        self.announced: Header | None = None  # the header that we last broadcast
-        self.new_members: dict[KnownNode, int] = {}  # how many more times gossip names each first
-        self.gossip_queue: list[KnownNode] = []  # the nodes to gossip about next, round-robin
+        # All nodes adopt the smallest. Redis nodes log in to each other with it; we only relay it.
+        self.internal_secret = sha1(b"%d" % rng.getrandbits(160)).hexdigest().encode()
 
         # Failure detection (health.py)
         self.pfail_nodes: list[KnownNode] = []
@@ -138,38 +129,26 @@ class Cluster:
         # Elections (votes.py, election.py, manual_failover.py)
         self.election: Election | None = None  # our own candidacy
         self.manual_failover = ManualFailover()
-        self.vote_history: deque[ClusterDecision] = deque(maxlen=VOTE_HISTORY_MAX)  # CLUSTER WHY
+        self.vote_history: deque[str] = deque(maxlen=VOTE_HISTORY_MAX)  # for CLUSTER WHY
         self.last_win = ""  # the last election that this node has won, for CLUSTER WHY
-        self.last_refusal: str | None = None  # the last one that was logged
 
-        # Slot ownership (claims.py; owners change only through ``assign``)
+        # Slots (claims.py; owners change only through ``assign``)
         self.table = SlotTable()
-        self.unconfirmed_slots = 0  # slots that our shard has lost only according to an UPDATE
-        self.unconfirmed_epoch = 0  # our config epoch when the first of them was lost
-        self.lost_slots = 0  # on a replica: slots whose keys its primary has yet to delete
-        self.transit_slots = 0  # on a replica: slots that Redis is moving (foreign_stream.py)
-
-        # Claims that are not announced yet (withholding.py)
-        self.withheld_slots = 0
-        self.withheld_ms = 0  # when the last of them was added
-
-        # Slot migration (open_slots.py)
+        self.transit_slots = 0  # on a replica: slots whose keys its primary may have to delete
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
 
         # Whether clients are served (availability.py)
         self.is_ok = False  # cluster_state
         self.started_ms = 0
-        self.start_delay_end_ms = NEVER  # set once a majority of the voters has answered
-        self.is_minority = False  # whether a majority of the voters is unreachable
-        self.rejoined_ms: int | None = None  # when this node last left a minority partition
-        self.stall: Stall | None = None  # set while writes wait after a process stall
-        self.stale_until_ms: int | None = None  # see ``is_stale``
+        self.writable_ms = 0  # the end of the delay after the start
+        self.minority_ms: int | None = None  # when it last reached no majority of the voters
 
-        # Timers (cron.py)
-        self.timers = TimerHeap()  # of the rules for each peer
-        self.due_ms = 0  # the earliest deadline of the cluster-wide rules
-        self.rules_are_due = True  # whether these must run before this step ends
+        # Periodic and pending work (cron.py)
+        self.cron_runs = 0
+        self.orphaned_ms: dict[KnownNode, int] = {}  # since when a primary has no replica
+        self.must_announce = False  # whether to broadcast a PONG before this step ends
+        self.rules_are_due = True  # see ``schedule_rules``
 
         # Change tracking, and writes of nodes.conf (``changed`` and ``save``)
         self.version = 0
@@ -187,25 +166,12 @@ class Cluster:
 
     @property
     def node_timeout_ms(self) -> int:
-        """How long a node may leave a PING unanswered: ``cluster-node-timeout``, with a floor."""
-        return max(self.settings.cluster_node_timeout, NODE_TIMEOUT_MIN_MS)
-
-    @property
-    def is_stale(self) -> bool:
-        """Whether a process stall ended less than a node timeout ago, so flags may be outdated."""
-        return self.stale_until_ms is not None and self.now_ms < self.stale_until_ms
-
-    def stale_deadline(self) -> int:
-        """Return when ``is_stale`` becomes false; ``NEVER`` if it is false now."""
-        return self.stale_until_ms if self.stale_until_ms is not None and self.is_stale else NEVER
+        """How long a node may leave a PING unanswered: ``cluster-node-timeout``."""
+        return self.settings.cluster_node_timeout
 
     def schedule_rules(self) -> None:
-        """Make the cluster-wide rules run before this step ends."""
+        """Make ``cron.after_change`` run before this step ends (``clusterDoBeforeSleep``)."""
         self.rules_are_due = True
-
-    def schedule_rules_for(self, peer: Peer) -> None:
-        """Make the rules for ``peer`` run before this step ends."""
-        self.timers.schedule_now(peer)
 
     def wall_clock_offset_ms(self) -> int:
         """Return the offset that converts a monotonic time to wall-clock time."""
@@ -240,13 +206,12 @@ class Cluster:
             return
         myself, shard = self.myself, self.myself.shard
         before = shard.slots
-        # A node that takes over from a primary with replicas should have replicas too
-        # (``replica_migration.py``).
-        if node is not None and any(n.had_replicas and n.slots & slots for n in self.voters()):
-            node.had_replicas = True
+        if node is not None and not node.slots:
+            # See ``replica_migration.py``.
+            node.had_replicas |= any(each.primary is not None for each in self.nodes.values())
+            if (old := node.former_primary) is not None and old.slots & slots:
+                self.actions.append(Switched(old, node))
         self.table.assign(slots, node)
-        self.unconfirmed_slots &= ~shard.slots
-        self.withheld_slots &= myself.slots
         for slot in [slot for slot in self.migrating if not myself.slots >> slot & 1]:
             del self.migrating[slot]
         if shard.slots != before:
@@ -260,6 +225,21 @@ class Cluster:
         self.notify_routes()
         self.save_at_ms = self.now_ms
         self.changed()
+
+    def role_changed(self, action: Action) -> None:
+        """Record a change of our role or primary, for which ``action`` sets up replication."""
+        self.routing_changed()
+        self.actions.append(action)
+        self.manual_failover.end(self)
+        self.must_announce = True
+        if self.myself.is_replica:
+            self.transit_slots = 0
+
+    def drop_transit_keys(self) -> None:
+        """After a promotion, delete the keys of others' slots that the old primary has left."""
+        if stale := self.transit_slots & ~self.myself.slots & ~of(self.importing):
+            self.actions.append(DropKeys(stale))
+        self.transit_slots = 0
 
     def notify_routes(self) -> None:
         """Emit ``RoutesChanged``, unless it is already the last pending action."""
@@ -285,6 +265,41 @@ class Cluster:
     def emit(self, decision: ClusterDecision) -> None:
         """Report a rule's decision to the observers, and to the log if it has a level."""
         self.actions.append(decision)
+        if isinstance(decision, VoteGranted | VoteReceived):
+            self.vote_history.append(decision.describe())
+        elif isinstance(decision, VoteRefused) and self.myself.is_voter:
+            # A request can be repeated many times a second.
+            if not self.vote_history or self.vote_history[-1] != decision.describe():
+                self.vote_history.append(decision.describe())
+                self.log("warning", decision.describe())
+        elif isinstance(decision, ElectionWon):
+            self.last_win = self._describe_win(self.nodes[decision.primary_id], decision.epoch)
+        for hook in self.hooks:
+            hook.on_decision(decision)
+
+    def _describe_win(self, old: KnownNode, epoch: int) -> str:
+        since_ms, since = self.manual_failover.since_ms, "the operator's command"
+        if old.health is Health.FAIL and not self.manual_failover.is_electing:
+            since_ms = old.ping_pending_since_ms or old.health_since_ms
+            since = "that primary stopped answering"
+        return (
+            f"this node replaced {old.host}:{old.port} in epoch {epoch}, "
+            f"{self.now_ms - since_ms} ms after {since}"
+        )
+
+    def connect(self, peer: Peer, host: str = "") -> Link:
+        """Open a link to ``peer``, at ``host`` if that is given instead of its address."""
+        return self.bus.open(self.now_ms, peer, host or peer.host, self.settings.tls_cluster)
+
+    def drop_link(self, link: Link, is_closed: bool = False) -> None:
+        """Give up a link that is broken, and close it unless the driver has."""
+        if is_closed:
+            self.bus.forget(link.number)
+        else:
+            self.bus.close(link)
+        if isinstance(link.peer, KnownNode):
+            for hook in self.hooks:
+                hook.on_link_lost(link, link.peer)
 
     def message(self, kind: int, body: Body = None, message_flags: int = 0) -> Message:
         """Build a bus message of type ``kind`` with our header and the flags ``message_flags``."""
@@ -313,21 +328,16 @@ class Cluster:
             self._header = self.version, self._describe_myself()
         return self._header[1]
 
-    @property
-    def no_failover(self) -> bool:
-        """Whether this node flags itself ``nofailover``, so that no sibling waits for it."""
-        return self.settings.cluster_replica_no_failover or self.server.has_diverged()
-
     def _describe_myself(self) -> Header:
         myself, primary = self.myself, self.myself.primary
         flags = MYSELF | (REPLICA if myself.is_replica else PRIMARY)
-        if self.no_failover:
+        if self.settings.cluster_replica_no_failover:
             flags |= NOFAILOVER
         port, other_port, bus_port = self.ports()
         return Header(
             node_id=myself.id,
             config_epoch=myself.shard.config_epoch,
-            slots=myself.shard.claimed & ~self.withheld_slots,
+            slots=myself.shard.slots,
             primary_id="" if primary is None else primary.id,
             host=self.settings.cluster_announce_ip,
             port=port,
@@ -336,6 +346,8 @@ class Cluster:
             flags=flags,
             is_ok=self.is_ok,
         )
+
+    # Addresses
 
     def ports(self) -> tuple[int, int, int]:
         """Return the announced client port, other client port, and bus port.
@@ -349,3 +361,24 @@ class Cluster:
         bus_port = settings.cluster_announce_bus_port or settings.cluster_port
         bus_port = bus_port or base_port + BUS_PORT_OFFSET
         return (tls_port, port, bus_port) if settings.tls_cluster else (port, tls_port, bus_port)
+
+    def client_port(self, node: KnownNode, is_tls: bool) -> int:
+        """Return a node's TLS or plaintext client port, or its only one."""
+        port, other_port = self.ports()[:2] if node is self.myself else (node.port, node.other_port)
+        return (other_port or port) if is_tls != self.settings.tls_cluster else port
+
+    def data_address(self, node: KnownNode) -> tuple[str, int]:
+        """Return the host and port to replicate from ``node``, honoring ``tls-replication``."""
+        return node.host, self.client_port(node, self.settings.tls_replication)
+
+    def hostname(self, node: KnownNode) -> str:
+        """Return the host name that a node announces; empty if it has none."""
+        return self.settings.cluster_announce_hostname if node is self.myself else node.hostname
+
+    def endpoint(self, node: KnownNode) -> str | None:
+        """Return a node's IP address or host name, by ``cluster-preferred-endpoint-type``.
+
+        None (``unknown-endpoint``) tells a client to keep the host that it is connected to.
+        """
+        kind = self.settings.cluster_preferred_endpoint_type
+        return {"ip": node.host, "hostname": self.hostname(node) or "?"}.get(kind)

@@ -1,8 +1,8 @@
-"""Dispatch of incoming bus messages (``clusterProcessPacket`` in Redis).
+"""Receiving bus messages (``clusterProcessPacket`` in Redis).
 
 Every message shows that its sender is alive, and carries its current epoch and replication offset.
-These are recorded first; then the message goes to the handler for its type. From an unknown node,
-only PING, PONG and MEET are handled.
+These are recorded first; then the message goes to the rule for its type. From an unknown node, only
+PING, PONG and MEET are handled.
 """
 
 from __future__ import annotations
@@ -11,15 +11,18 @@ from typing import TYPE_CHECKING
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import Deliver
-from pyredis.cluster.model.messages import Failure, Message, Publication, Update
-from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.messages import Failure, Heartbeat, Message, Publication, Update
+from pyredis.cluster.model.nodes import Handshake, KnownNode
 from pyredis.cluster.rules import (
     claims,
     election,
     epochs,
+    gossip,
     health,
     heartbeats,
     manual_failover,
+    members,
+    roles,
     votes,
 )
 
@@ -28,55 +31,86 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 
-def receive(cluster: Cluster, link: Link, message: Message) -> None:
-    """Handle one message that has arrived on ``link``."""
-    sender = cluster.nodes.get(message.header.node_id)
-    if sender is not None and sender is not cluster.myself:
-        _record_sender(cluster, link, sender, message)
-    if message.type <= messages.MEET:
-        heartbeats.on_heartbeat(cluster, link, sender, message)
-    elif sender is not None and sender is not cluster.myself:
-        _handle_by_type(cluster, sender, message)
-
-
-def _record_sender(cluster: Cluster, link: Link, sender: KnownNode, message: Message) -> None:
-    """Record what every header carries: liveness, current epoch, offset and flags."""
-    sender.last_message_ms = sender.offset_ms = cluster.now_ms
-    sender.offset = message.offset
-    epochs.observe(cluster, sender, message.current_epoch)
-    sender.is_pyredis = bool(message.message_flags & messages.PYREDIS)
-    if message.message_flags:
-        if message.message_flags & messages.EXT_DATA:
-            sender.supports_extensions = True
-        if message.message_flags & messages.PAUSED:
-            manual_failover.on_paused_offset(cluster, sender, message)
-    if link.peer is None and link.sender is not sender:
-        if sender.inbound is not None:
-            cluster.bus.close(sender.inbound)
-        link.sender, sender.inbound = sender, link
-    if sender.link is None:  # the node is up, so skip the reconnect backoff
-        sender.reset_backoff(cluster.now_ms)
-        cluster.schedule_rules_for(sender)
-    if cluster.election is not None and sender.primary is cluster.election.primary:
-        cluster.schedule_rules()  # a sibling has sent its offset, which may end our election delay
-
-
-def _handle_by_type(cluster: Cluster, sender: KnownNode, message: Message) -> None:
+def receive(cluster: Cluster, link: Link, sender: KnownNode | None, message: Message) -> None:
+    """Handle one message that has arrived on ``link``. ``sender`` is None for an unknown ID."""
     kind, body = message.type, message.body
-    if isinstance(body, Failure):
+    if sender is not None:
+        _record_sender(cluster, link, sender, message)
+    if isinstance(body, Heartbeat):
+        _on_heartbeat(cluster, link, sender, message, body)
+    elif sender is None:
+        return
+    elif isinstance(body, Failure):
         health.on_fail(cluster, sender, body)
     elif isinstance(body, Update):
         claims.on_update(cluster, body)
     elif isinstance(body, Publication):
-        is_sharded = kind == messages.PUBLISHSHARD
-        cluster.actions.append(Deliver(body.channel, body.message, is_sharded))
+        cluster.actions.append(Deliver(body.channel, body.message, kind == messages.PUBLISHSHARD))
     elif kind == messages.AUTH_REQUEST:
-        heartbeats.apply_header(cluster, sender, message)  # it may have just become a replica
         votes.on_vote_request(cluster, sender, message)
     elif kind == messages.AUTH_ACK:
-        election.on_vote(cluster, sender, message)
+        election.on_vote(cluster, sender, message.current_epoch)
     elif kind == messages.MFSTART and message.header.is_replica:
-        # The role in the header decides, not our view: the sender may have been promoted since.
         manual_failover.on_replica_request(cluster, sender)
-    elif kind == messages.MFSTART and sender is cluster.myself.primary:
-        manual_failover.on_primary_request(cluster, sender)
+
+
+def _record_sender(cluster: Cluster, link: Link, sender: KnownNode, message: Message) -> None:
+    """Record what every header carries: liveness, current epoch, offset and flags."""
+    sender.last_message_ms, sender.offset = cluster.now_ms, message.offset
+    epochs.observe(cluster, sender, message.current_epoch)
+    sender.is_pyredis = bool(message.message_flags & messages.PYREDIS)
+    if message.message_flags & messages.EXT_DATA:
+        sender.supports_extensions = True
+    if message.message_flags & messages.PAUSED:
+        manual_failover.on_paused_offset(cluster, sender, message.offset)
+    if link.peer is None and link.sender is not sender:
+        if sender.inbound is not None:
+            cluster.bus.close(sender.inbound)
+        link.sender, sender.inbound = sender, link
+
+
+def _on_heartbeat(
+    cluster: Cluster, link: Link, sender: KnownNode | None, message: Message, body: Heartbeat
+) -> None:
+    """Handle a PING, PONG or MEET."""
+    header, peer = message.header, link.peer
+    if message.type != messages.PONG:
+        if peer is None:
+            members.on_ping(cluster, link, sender, message)
+        heartbeats.send(cluster, link, sender, messages.PONG)
+    if isinstance(peer, Handshake):
+        if (sender := members.complete_handshake(cluster, peer, header)) is None:
+            return
+        _record_sender(cluster, link, sender, message)
+    elif peer is not None and peer is not sender:
+        members.on_wrong_id(cluster, link, peer)
+        return
+    if sender is None:
+        return
+    # Only a PONG on our outbound link answers a ping: it proves that both directions work.
+    if peer is not None and message.type == messages.PONG:
+        health.on_pong(cluster, sender)
+    before, sender.extensions = sender.extensions, body.extensions
+    apply_header(cluster, sender, message)
+    gossip.on_gossip(cluster, sender, body.gossip)
+    if body.extensions != before:
+        members.apply_ping_extensions(cluster, sender, before)
+
+
+def apply_header(cluster: Cluster, sender: KnownNode, message: Message) -> None:
+    """Apply the role and the slot claim in a heartbeat, unless they are unchanged or outdated."""
+    header = message.header
+    # Equal bytes decode to the same object (``packets.py``), so most heartbeats stop here.
+    if header is sender.header and sender.checked_version == cluster.version:
+        return
+    if message.current_epoch < sender.current_epoch:
+        return  # overtaken by a later one on the other link
+    sender.header, sender.checked_version = header, None
+    sender.no_failover = bool(header.flags & messages.NOFAILOVER)
+    if not roles.apply_role(cluster, sender, header):
+        return
+    if not sender.is_replica:  # a replica only repeats its primary's claim, maybe an old one
+        claims.accept(cluster, sender, header.config_epoch, header.slots)
+    if not claims.send_update(cluster, sender, header.config_epoch, header.slots):
+        sender.checked_version = cluster.version
+    epochs.resolve_collision(cluster, sender)

@@ -62,9 +62,7 @@ def record_vote(cluster: Cluster, candidate: KnownNode) -> None:
 def start_election(cluster: Cluster) -> int:
     """Increment the current epoch for an election of this node, and return it."""
     cluster.current_epoch += 1
-    # Differs from Redis: a candidate uses up its own vote, which is not counted. If it wins, it
-    # becomes a voter in place of its primary, which may have voted in this epoch already.
-    record_vote(cluster, cluster.myself)
+    cluster.save(is_urgent=True)
     return cluster.current_epoch
 
 
@@ -82,6 +80,7 @@ def set_own_config_epoch(cluster: Cluster, epoch: int) -> None:
     """Claim our slots with ``epoch`` from now on."""
     adopt(cluster, epoch)  # later elections must get a larger number, to beat this claim
     cluster.myself.config_epoch = epoch
+    cluster.must_announce = True
     cluster.changed(is_urgent=True)
 
 

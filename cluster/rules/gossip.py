@@ -1,17 +1,14 @@
 """Gossip: the section of a heartbeat that describes other nodes.
 
-Each PING, PONG and MEET describes a tenth of the nodes that its sender knows, from 3 to 30: new
-members first, then the others round-robin from a random start. All nodes flagged PFAIL are added.
-Gossip has three purposes:
+Each PING, PONG and MEET describes a tenth of the nodes that its sender knows, and at least three,
+chosen at random. All nodes flagged PFAIL are added. Gossip has three purposes:
 
 - Discovery: a node that is known to one member is soon known to all.
 - Failure detection: the flags that a voter sends are its failure reports (``health.py``).
 - Fewer pings: a node that has just answered another member need not be pinged. Times are sent in
-  wall-clock seconds, so this only works between nodes whose clocks agree. No PONG time is sent for
-  a node with an unanswered ping, because others would detect its failure later.
+  wall-clock seconds, so this only works between nodes whose clocks agree.
 
-Gossip is accepted only from a member or in a MEET, which takes an operator's command. This keeps
-separate clusters from merging by accident.
+Gossip is accepted only from a member, which keeps separate clusters from merging by accident.
 """
 
 from __future__ import annotations
@@ -27,7 +24,6 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 WANTED_MIN: Final = 3
-WANTED_MAX: Final = 30
 FUTURE_MAX_MS: Final = 500  # how far ahead of our clock a reported PONG time may be
 _BAD: Final = messages.PFAIL | messages.FAILED
 _OK: Final = Health.OK  # module constants are faster to look up than Enum members
@@ -46,58 +42,31 @@ def flags(node: KnownNode) -> int:
     return found if node.host else found | messages.NOADDR
 
 
-def collect(cluster: Cluster, receiver: str | None) -> tuple[Gossip, ...]:
-    """Return the gossip entries for a heartbeat. ``receiver`` is its recipient's ID, if known."""
-    size = len(cluster.nodes)
-    # Neither we nor the receiver need an entry, hence ``size - 2``.
-    # Differs from Redis: the upper limit keeps the packets of a large cluster small.
-    wanted = min(max(WANTED_MIN, size // 10), WANTED_MAX, size - 2)
-    if wanted <= 0:
-        return ()
-    candidates = _new_members(cluster, wanted) if cluster.new_members else []
-    if len(candidates) < wanted:
-        candidates += _round_robin(cluster, wanted - len(candidates) + 1)
+def collect(cluster: Cluster, receiver: KnownNode | None) -> tuple[Gossip, ...]:
+    """Return the gossip entries for a heartbeat to ``receiver``, which is None if unknown."""
+    nodes = list(cluster.nodes.values())
+    # With a tenth, each node gets a majority's reports about any other before they expire.
+    wanted = max(0, min(max(WANTED_MIN, len(nodes) // 10), len(nodes) - 2))
     chosen = [
         node
-        for node in dict.fromkeys(candidates)
-        if (node.host or node.health is not _OK)
-        and node.id != receiver
+        for node in dict.fromkeys(cluster.rng.choices(nodes, k=3 * wanted))
+        if node is not cluster.myself
+        and node is not receiver
         and node.health is not _PFAIL
         and (node.slots or node.is_connected)
     ]
-    # All PFAIL nodes are added, so that failure reports spread fast.
-    # Differs from Redis: so are those without an address. Redis never mentions them, and so never
-    # replaces a primary at whose address another node answers.
-    chosen[wanted:] = cluster.pfail_nodes
+    return describe(cluster, [node for node in chosen[:wanted] + cluster.pfail_nodes if node.host])
+
+
+def describe(cluster: Cluster, nodes: list[KnownNode]) -> tuple[Gossip, ...]:
+    """Return the gossip entries about ``nodes``."""
     shift_ms = cluster.wall_clock_offset_ms()
-    return tuple([_entry(node, shift_ms) for node in chosen])
-
-
-def _new_members(cluster: Cluster, wanted: int) -> list[KnownNode]:
-    """Return up to ``wanted`` new members. Each is returned a limited number of times."""
-    chosen = list(cluster.new_members)[:wanted]
-    for node in chosen:
-        cluster.new_members[node] -= 1
-        if not cluster.new_members[node]:
-            del cluster.new_members[node]
-    return chosen
-
-
-def _round_robin(cluster: Cluster, count: int) -> list[KnownNode]:
-    """Return the next ``count`` nodes, round-robin. Each pass starts at a random node."""
-    if len(cluster.gossip_queue) < count:
-        others = list(cluster.nodes.values())
-        others.remove(cluster.myself)
-        first = cluster.rng.getrandbits(32) % len(others)
-        cluster.gossip_queue = others[first:] + others[:first]
-    chosen, cluster.gossip_queue = cluster.gossip_queue[:count], cluster.gossip_queue[count:]
-    return chosen
+    return tuple([_entry(node, shift_ms) for node in nodes])
 
 
 def _entry(node: KnownNode, shift_ms: int) -> Gossip:
     """Describe a node. On the wire, times are Unix seconds, and 0 stands for none."""
-    pending_ms = node.ping_pending_since_ms
-    pong_ms = node.pong_ms if pending_ms is None else None
+    pending_ms, pong_ms = node.ping_pending_since_ms, node.pong_ms
     fields = (
         node.raw_id,
         0 if pending_ms is None or pending_ms < -shift_ms else (pending_ms + shift_ms) // 1000,
@@ -111,31 +80,27 @@ def _entry(node: KnownNode, shift_ms: int) -> Gossip:
     return messages.make_gossip(fields)
 
 
-def on_gossip(cluster: Cluster, sender: KnownNode | None, gossip: tuple[Gossip, ...]) -> None:
-    """Apply the gossip of a heartbeat. ``sender`` is None for a MEET from an unknown node.
-
-    Redis: ``clusterProcessGossipSection``.
-    """
-    nodes, is_voter = cluster.nodes, sender is not None and sender.is_voter
+def on_gossip(cluster: Cluster, sender: KnownNode, gossip: tuple[Gossip, ...]) -> None:
+    """Apply the gossip of a heartbeat (``clusterProcessGossipSection``)."""
     shift_ms, now_ms = cluster.wall_clock_offset_ms(), cluster.now_ms
     for entry in gossip:
-        node = nodes.get(entry.raw_id.decode("latin-1"))
+        node = cluster.nodes.get(entry.raw_id.decode("latin-1"))
         if node is None:
             _add_node(cluster, entry)
+        elif node is cluster.myself:
+            continue
         elif entry.flags & _BAD:
-            if is_voter:
-                assert sender is not None
+            if sender.is_voter:
                 health.add_report(cluster, node, sender)
         else:
             # The sender reaches the node again, which withdraws its failure report.
-            if node.failure_reports and sender is not None:
-                node.failure_reports.pop(sender.id, None)
-            if node.health is not _OK or not node.host:
+            node.failure_reports.pop(sender.id, None)
+            if node.health is not _OK:
                 _update_address(cluster, node, entry)
             elif (
                 entry.pong_received_s
                 and node.ping_pending_since_ms is None
-                and not node.failure_reports
+                and not (node.failure_reports and health.count_reports(cluster, node))
             ):
                 pong_ms = entry.pong_received_s * 1000 - shift_ms
                 # A time in the future comes from a wrong clock, and would suppress our pings.

@@ -11,7 +11,7 @@ to do the same.
 
 A node's address is the one that it announces, or else the one that its link comes from. It may
 change at any time. If a different node answers there, the expected node has no address (NOADDR)
-until it announces one. A node that announces a host name is also looked up by that name.
+until it announces one.
 
 Specification: "Node handshake" and "Removing nodes from a cluster".
 """
@@ -20,25 +20,23 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import DropData, ReplicateFrom, StopReplicating
 from pyredis.cluster.model.events import RoleChanged, RoleReason
-from pyredis.cluster.model.nodes import Handshake, KnownNode
+from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
 from pyredis.cluster.rules import epochs
-from pyredis.cluster.rules.redirects import data_address
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.messages import Header
+    from pyredis.cluster.model.bus import Link
+    from pyredis.cluster.model.messages import Extension, Header, Message
     from pyredis.cluster.model.view import Cluster
 
 HANDSHAKE_MIN_MS: Final = 1000
 
 
 def add(cluster: Cluster, node: KnownNode) -> None:
-    """Add a node to the view, connect to it, and give it priority in gossip."""
+    """Add a node to the view. The next cron connects to it."""
     cluster.nodes[node.id] = node
-    cluster.new_members[node] = 2 * len(cluster.nodes).bit_length()  # gossip needs O(log n) rounds
-    cluster.next_random_ping_ms = cluster.now_ms
-    cluster.timers.add(node)
     cluster.changed()
 
 
@@ -62,9 +60,6 @@ def remove(cluster: Cluster, node: KnownNode) -> None:
     for nodes in (cluster.pfail_nodes, cluster.fail_nodes):
         if node in nodes:
             nodes.remove(node)
-    cluster.new_members.pop(node, None)
-    cluster.gossip_queue.clear()
-    cluster.timers.remove(node)
     cluster.changed()
 
 
@@ -72,20 +67,61 @@ def update_address(
     cluster: Cluster, node: KnownNode, host: str, port: int, other_port: int, bus_port: int
 ) -> None:
     """Update a node's address, and reconnect the bus link and replication if necessary."""
-    if (host, port, other_port, bus_port) == (
-        node.host,
-        node.port,
-        node.other_port,
-        node.bus_port,
-    ):
+    old = node.host, node.port, node.other_port, node.bus_port
+    if old == (host, port, other_port, bus_port):
         return
     if node.link is not None and (host, bus_port) != (node.host, node.bus_port):
         cluster.bus.close(node.link)
     node.host, node.port, node.other_port, node.bus_port = host, port, other_port, bus_port
-    cluster.schedule_rules_for(node)
     cluster.changed()
     if node is cluster.myself.primary:
-        cluster.actions.append(ReplicateFrom(*data_address(cluster, node)))
+        cluster.actions.append(ReplicateFrom(*cluster.data_address(node)))
+
+
+def on_ping(cluster: Cluster, link: Link, sender: KnownNode | None, message: Message) -> None:
+    """Learn addresses from a PING or MEET on an inbound link, and accept a MEET."""
+    header, myself = message.header, cluster.myself
+    # Our own address is the one that others connect to. It is outdated if none of them does.
+    is_outdated = myself.host != link.local_host and not any(
+        each.local_host == myself.host != "" for each in cluster.bus.links.values()
+    )
+    if link.local_host and (message.type == messages.MEET or is_outdated):
+        myself.host = cluster.settings.cluster_announce_ip or link.local_host
+    host = header.host or link.host
+    if sender is not None:
+        update_address(cluster, sender, host, header.port, header.other_port, header.bus_port)
+    elif message.type == messages.MEET and header.node_id != myself.id:
+        start_handshake(cluster, host, header.port, header.bus_port)
+
+
+def on_wrong_id(cluster: Cluster, link: Link, peer: Peer) -> None:
+    """Drop the address of ``peer``, at which another node has answered (NOADDR)."""
+    cluster.log("debug", f"The node at {peer.host}:{peer.port} is no longer {peer.id}")
+    peer.host, peer.port, peer.bus_port = "", 0, 0
+    cluster.drop_link(link)
+    cluster.changed()
+
+
+def apply_ping_extensions(
+    cluster: Cluster, sender: KnownNode, before: tuple[Extension, ...]
+) -> None:
+    """Apply a node's ping extensions, which differ from its previous ones, ``before``."""
+    texts = {each.type: each.text for each in sender.extensions if messages.is_word(each.text)}
+    # A restarted node sends none until it knows that we support them. Only Redis 7.0, which has no
+    # shard IDs, removes its host name by sending none.
+    if sender.extensions or all(each.type != messages.SHARD_ID for each in before):
+        sender.hostname = texts.get(messages.HOSTNAME, "")
+        sender.human_name = texts.get(messages.HUMAN_NAME, "")
+    sender.shard_id = texts.get(messages.SHARD_ID, sender.shard_id)
+    if sender is cluster.myself.primary:  # it may not have been known when we began to follow
+        cluster.myself.shard_id = sender.shard_id or cluster.myself.shard_id
+    for each in sender.extensions:
+        if messages.is_internal_secret(each):
+            cluster.internal_secret = min(cluster.internal_secret, each.data)
+        elif each.type == messages.FORGOTTEN and len(each.data) == 48:  # an ID, then seconds left
+            left_ms = 1000 * int.from_bytes(each.data[40:], "big")
+            on_ban(cluster, each.data[:40].decode("latin-1"), left_ms)
+    cluster.changed()
 
 
 # Handshakes
@@ -105,7 +141,15 @@ def start_handshake(
     end_ms = cluster.now_ms + max(HANDSHAKE_MIN_MS, cluster.node_timeout_ms)
     handshake = Handshake(cluster.new_id(), host, port, bus_port, end_ms, sends_meet)
     cluster.handshakes[handshake.id] = handshake
-    cluster.timers.add(handshake)
+
+
+def advance_handshakes(cluster: Cluster) -> None:
+    """Connect to the addresses of the handshakes, and discard those that have expired."""
+    for handshake in list(cluster.handshakes.values()):
+        if cluster.now_ms > handshake.end_ms:
+            end_handshake(cluster, handshake)
+        elif handshake.link is None:
+            cluster.connect(handshake)
 
 
 def end_handshake(cluster: Cluster, handshake: Handshake) -> None:
@@ -113,7 +157,6 @@ def end_handshake(cluster: Cluster, handshake: Handshake) -> None:
     if handshake.link is not None:
         cluster.bus.close(handshake.link)
     del cluster.handshakes[handshake.id]
-    cluster.timers.remove(handshake)
 
 
 def complete_handshake(cluster: Cluster, handshake: Handshake, header: Header) -> KnownNode | None:
@@ -176,13 +219,13 @@ def on_ban(cluster: Cluster, node_id: str, left_ms: int) -> None:
 def leave_shard(cluster: Cluster) -> None:
     """Turn this replica into an empty primary with a shard of its own."""
     myself = cluster.myself
-    myself.is_replica, myself.primary = False, None
+    myself.is_replica, myself.primary, myself.former_primary = False, None, None
     myself.shard_id = cluster.new_id()
-    cluster.lost_slots = cluster.transit_slots = 0
-    cluster.actions += [StopReplicating(), DropData()]
+    cluster.transit_slots = 0
+    cluster.role_changed(StopReplicating())
+    cluster.actions.append(DropData())
     cluster.emit(RoleChanged(None, RoleReason.COMMAND))
-    cluster.changed(is_urgent=True)
-    cluster.routing_changed()
+    cluster.save(is_urgent=True)
 
 
 def reset(cluster: Cluster, is_hard: bool) -> None:
@@ -199,7 +242,8 @@ def reset(cluster: Cluster, is_hard: bool) -> None:
         if node is not myself:
             remove(cluster, node)
     cluster.assign(myself.slots, None)
-    cluster.lost_slots = cluster.transit_slots = cluster.unconfirmed_slots = 0
+    cluster.transit_slots = 0
+    cluster.manual_failover.end(cluster)
     cluster.forgotten.clear()
     myself.had_replicas = False
     if is_hard:

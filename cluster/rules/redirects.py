@@ -123,31 +123,5 @@ def _may_read(cluster: Cluster, request: Request, owner: KnownNode) -> bool:
 
 def redirection(cluster: Cluster, word: str, slot: int, node: KnownNode, request: Request) -> Error:
     """Return the error ``word`` (ASK or MOVED), which sends the client to ``node``."""
-    port = client_port(cluster, node, request.is_tls)
-    return Error(f"{word} {slot} {endpoint(cluster, node) or ''}:{port}")
-
-
-def endpoint(cluster: Cluster, node: KnownNode) -> str | None:
-    """Return a node's IP address or host name, by ``cluster-preferred-endpoint-type``.
-
-    None (``unknown-endpoint``) tells a client to keep the host that it is connected to.
-    """
-    kind = cluster.settings.cluster_preferred_endpoint_type
-    if kind == "hostname":
-        is_self = node is cluster.myself
-        return (cluster.settings.cluster_announce_hostname if is_self else node.hostname) or "?"
-    return node.host if kind == "ip" else None
-
-
-def client_port(cluster: Cluster, node: KnownNode, is_tls: bool) -> int:
-    """Return a node's TLS or plaintext client port, or its only one."""
-    port, other_port = (
-        cluster.ports()[:2] if node is cluster.myself else (node.port, node.other_port)
-    )
-    wants_other = is_tls != cluster.settings.tls_cluster
-    return (other_port or port) if wants_other else port
-
-
-def data_address(cluster: Cluster, node: KnownNode) -> tuple[str, int]:
-    """Return the host and port to replicate from ``node``, honoring ``tls-replication``."""
-    return node.host, client_port(cluster, node, cluster.settings.tls_replication)
+    port = cluster.client_port(node, request.is_tls)
+    return Error(f"{word} {slot} {cluster.endpoint(node) or ''}:{port}")

@@ -1,15 +1,15 @@
 """Replica migration: a spare replica moves to a primary that has no working replica left.
 
-A primary is *orphaned* if it owns slots and should have replicas, but none is healthy. After five
-seconds, a replica of another primary moves to it if
+A primary is *orphaned* if it owns slots and should have replicas, but all are flagged FAIL. After
+five seconds, a replica of another primary moves to it if
 
 1. the cluster state is ``ok`` and ``cluster-allow-replica-migration`` is set,
 2. its own primary keeps at least ``cluster-migration-barrier`` healthy replicas without it,
-3. it ranks first: its primary has the most replicas, and among such replicas it has the smallest
-   ID. All nodes compute the same ranking, so only one moves, without any agreement.
+3. its primary has the most replicas, and among such replicas it has the smallest ID. All nodes
+   compute the same, so only one moves, without any agreement.
 
-A primary *should have replicas* if it has had some, or got its slots from a primary that had, as a
-promoted replica does. No message carries this flag, so a node that joins later does not know it.
+A primary *should have replicas* if it has some, or got its first slot while another primary had. No
+message carries this flag, so the nodes may disagree on it.
 
 Redis: ``clusterHandleSlaveMigration``. Specification: "Replica migration algorithm".
 """
@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.base.timers import NEVER
 from pyredis.cluster.model.events import ReplicaMigrated, RoleReason
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import roles
@@ -26,55 +25,31 @@ from pyredis.cluster.rules import roles
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
-DELAY_MS: Final = 5000
+DELAY_MS: Final = 5000  # lets the replicas of a newly promoted primary find it first
 
 
-def healthy_replicas(cluster: Cluster) -> dict[str, list[KnownNode]]:
-    """Return the healthy replicas of each voter, by the voter's ID."""
-    found: dict[str, list[KnownNode]] = {node.id: [] for node in cluster.voters()}
-    for node in cluster.nodes.values():
-        if node.primary is not None and node.health is Health.OK and node.primary.id in found:
-            found[node.primary.id].append(node)
-    return found
-
-
-def migrate(cluster: Cluster) -> int:
-    """Move to an orphaned primary if this replica's delay is over. Return the next deadline."""
-    old = cluster.myself.primary
-    if old is None:
-        return NEVER
-    now_ms, replicas = cluster.now_ms, healthy_replicas(cluster)
-    own_rank, orphans = rank(cluster, replicas), []
-    for node in cluster.voters():
-        is_orphan = node.had_replicas and node.health is Health.OK and not replicas[node.id]
-        if not is_orphan or own_rank is None:  # the delay starts only once this node could move
-            node.orphaned_ms = None
-            continue
-        if node.orphaned_ms is None:
-            node.orphaned_ms = now_ms
-        orphans.append((node.orphaned_ms, node.id))
-    if own_rank is None or not orphans:
-        return NEVER
-    since_ms, orphan_id = min(orphans)
-    # The delay lets the replicas of a newly promoted primary find it first.
-    # Differs from Redis: each further rank moves five seconds later. In Redis the primary stays
-    # orphaned if the first replica may not move, or does not know that it should.
-    at_ms = since_ms + (own_rank + 1) * DELAY_MS
-    if now_ms < at_ms:
-        return at_ms
-    cluster.emit(ReplicaMigrated(old.id, orphan_id, own_rank, now_ms - since_ms))
-    roles.become_replica(cluster, cluster.nodes[orphan_id], RoleReason.REPLICA_MIGRATION)
-    return NEVER
-
-
-def rank(cluster: Cluster, replicas: dict[str, list[KnownNode]]) -> int | None:
-    """Return how many replicas rank before this one for migration; None if it may not move."""
+def migrate(cluster: Cluster) -> None:
+    """Move to an orphaned primary if this replica is the one that should."""
     myself, settings = cluster.myself, cluster.settings
-    if not cluster.is_ok or not settings.cluster_allow_replica_migration:
-        return None
-    count = len(replicas.get(myself.shard.id, ()))
-    # The last replica of a primary stays, even with a barrier of 0.
-    if count <= max(1, settings.cluster_migration_barrier):
-        return None
-    mine = (-count, myself.id)
-    return sum((-len(nodes), node.id) < mine for nodes in replicas.values() for node in nodes)
+    healthy = sum(node.health is Health.OK for node in cluster.replicas(myself.shard))
+    # Rule 2. The last replica of a primary stays, even with a barrier of 0.
+    is_spare = healthy > max(1, settings.cluster_migration_barrier)
+    if not (cluster.is_ok and settings.cluster_allow_replica_migration and is_spare):
+        return
+    working: dict[KnownNode, list[KnownNode]] = {}
+    for node in cluster.nodes.values():
+        if node.primary is not None and node.health is not Health.FAIL:
+            working.setdefault(node.primary, []).append(node)
+    since = cluster.orphaned_ms = {
+        node: cluster.orphaned_ms.get(node, cluster.now_ms)
+        for node in cluster.voters()
+        if node.had_replicas and node.health is not Health.FAIL and node not in working
+    }
+    if not since:
+        return
+    _, first_id = min((-len(nodes), node.id) for nodes in working.values() for node in nodes)
+    orphan = min(since, key=since.__getitem__)
+    if first_id == myself.id and (waited_ms := cluster.now_ms - since[orphan]) > DELAY_MS:
+        cluster.emit(ReplicaMigrated(myself.shard.id, orphan.id, waited_ms))
+        cluster.orphaned_ms.clear()
+        roles.become_replica(cluster, orphan, RoleReason.REPLICA_MIGRATION)

@@ -3,16 +3,13 @@
 A node grants a FAILOVER_AUTH_REQUEST only if
 
 1. it is a voter: a primary with at least one slot,
-2. the request's epoch is not older than its current epoch, and it has not voted for another
-   candidate in that epoch,
+2. the request's epoch is not older than its current epoch, and it has not voted in that epoch,
 3. the candidate is a replica whose primary is flagged FAIL, or this is a manual failover,
-4. it has not voted for another replica of that primary in the last two node timeouts, unless that
-   was a repeated vote (``_grant``),
+4. it has not voted for a replica of that primary in the last two node timeouts,
 5. none of the requested slots has an owner with a larger config epoch than the request carries.
 
 Rule 2 gives an epoch at most one winner, because any two majorities share a voter. A voter that
-forgot its vote in a crash could vote twice, so the vote is synced to disk before it is sent. A vote
-that cannot be written is not sent.
+forgot its vote in a crash could vote twice, so the vote is synced to disk before it is sent.
 
 That argument assumes that all nodes count the same voters. A primary that was replaced and does not
 know it yet still votes, and so does its successor. An epoch can then have two winners, as in Redis,
@@ -29,7 +26,7 @@ from typing import TYPE_CHECKING
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.events import Refusal, VoteGranted, VoteRefused
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.rules import claims, epochs
+from pyredis.cluster.rules import epochs
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
@@ -52,8 +49,7 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     # Rule 2. A larger epoch was adopted on receipt, so past this check the two are equal.
     if epoch < cluster.current_epoch:
         return refuse(Refusal.OLD_EPOCH)
-    # Differs from Redis: the same candidate gets its vote again, in case the reply was lost.
-    if cluster.last_vote_epoch == epoch and cluster.voted_for != candidate.id:
+    if cluster.last_vote_epoch == epoch:
         return refuse(Refusal.ALREADY_VOTED)
     # Rule 3. A replica that is merely cut off from its primary must not replace it. A manual
     # failover sets FORCEACK, because it replaces a healthy primary on purpose.
@@ -62,61 +58,24 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     if primary.health is not Health.FAIL and not request.message_flags & messages.FORCEACK:
         return refuse(Refusal.PRIMARY_NOT_FAILED)
     # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn.
-    # Differs from Redis: the same candidate is exempt. If it asks again it has not won, and
-    # refusing it would make a split vote cost two node timeouts.
-    if primary.voted_ms is not None and primary.voted_replica_id != candidate.id:
+    if primary.voted_ms is not None:
         wait_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
-        if wait_ms > 0:
+        if wait_ms > 0 and not any(hook.waives_vote_interval(candidate) for hook in cluster.hooks):
             return refuse(Refusal.VOTED_FOR_SIBLING, wait_ms=wait_ms)
     # Rule 5. The winner gets the largest config epoch. With an outdated slot set, it would take
     # slots back from their newer owner.
     for owner in cluster.voters():
-        if owner.slots & header.slots and owner.config_epoch > header.config_epoch:
+        if owner.claimed & header.slots and owner.config_epoch > header.config_epoch:
             return refuse(Refusal.OUTDATED_CLAIM, owner_id=owner.id)
     return None
 
 
 def on_vote_request(cluster: Cluster, candidate: KnownNode, request: Message) -> None:
-    """Handle a FAILOVER_AUTH_REQUEST: send the vote once it is on disk, or report the refusal."""
-    refusal = why_refused(cluster, candidate, request)
-    if refusal is not None:
-        # The protocol has no negative reply. An outdated candidate (rule 5) gets an UPDATE.
-        claims.send_updates(cluster, candidate, request.header.config_epoch, request.header.slots)
-        _report_refusal(cluster, refusal)
-    elif (cluster.last_vote_epoch, cluster.voted_for) == (cluster.current_epoch, candidate.id):
-        _resend(cluster, candidate)
-    else:
-        _grant(cluster, candidate)
-
-
-def _grant(cluster: Cluster, candidate: KnownNode) -> None:
-    """Vote for ``candidate`` in the current epoch."""
-    primary = candidate.primary
-    assert primary is not None
-    # Differs from Redis: a second vote for the same candidate lifts rule 4 for its siblings. That
-    # rule exempts the candidate, so two rivals could otherwise each keep half of the voters.
-    is_second_vote = primary.voted_replica_id == candidate.id
-    primary.voted_ms = None if is_second_vote else cluster.now_ms
-    primary.voted_replica_id = candidate.id
+    """Handle a FAILOVER_AUTH_REQUEST. A refusal is not sent: the candidate times out."""
+    if (refusal := why_refused(cluster, candidate, request)) is not None:
+        cluster.emit(refusal)
+        return
     epochs.record_vote(cluster, candidate)
-    vote = VoteGranted(candidate.id, cluster.current_epoch)
-    cluster.emit(vote)
-    cluster.vote_history.append(vote)
+    candidate.shard.voted_ms = cluster.now_ms
+    cluster.emit(VoteGranted(candidate.id, cluster.current_epoch))
     cluster.send_after_save(candidate, messages.AUTH_ACK)
-
-
-def _resend(cluster: Cluster, candidate: KnownNode) -> None:
-    """Resend this epoch's vote, which the candidate has not received."""
-    if cluster.must_sync:  # the vote may not be on disk yet
-        cluster.send_after_save(candidate, messages.AUTH_ACK)
-    else:
-        cluster.send([candidate], messages.AUTH_ACK)
-
-
-def _report_refusal(cluster: Cluster, refusal: VoteRefused) -> None:
-    """Emit a refusal. A voter also logs it, unless it only repeats the previous line."""
-    cluster.emit(refusal)
-    if cluster.myself.is_voter and (text := refusal.describe()) != cluster.last_refusal:
-        cluster.last_refusal = text
-        cluster.log("warning", text)
-        cluster.vote_history.append(refusal)

@@ -11,19 +11,16 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import ReplicateFrom
-from pyredis.cluster.model.events import RoleReason
+from pyredis.cluster.model.events import FailoverMode, RoleReason, SlotImported
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import (
     claims,
     epochs,
-    heartbeats,
     manual_failover,
     members,
     roles,
-    withholding,
 )
-from pyredis.cluster.rules.redirects import data_address
 from pyredis.commands.args import c_string, integer, syntax_error
 from pyredis.commands.server.cluster import is_no_one
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
@@ -80,7 +77,6 @@ def _add_slots(cluster: Cluster, chosen: list[int]) -> Reply:
     for slot in chosen:
         cluster.importing.pop(slot, None)
     cluster.assign(wanted, cluster.myself)
-    withholding.withhold(cluster, wanted)
     return OK
 
 
@@ -151,7 +147,6 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
     else:
         raise Error("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")
     cluster.routing_changed()
-    heartbeats.announce(cluster, cluster.replicas(cluster.myself))  # they inherit open slots
     return OK
 
 
@@ -178,20 +173,20 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
             f"ERR Can't assign hashslot {slot} to a different node "
             "while I still hold keys for this hash slot."
         )
-    # Differs from Redis: our replica may win its election before it hears of this claim. The source
-    # would then give the slot to a node that has become a replica, and nobody would own it.
-    if owner is myself and not was_mine and cluster.manual_failover.is_pausing:
-        raise Error("TRYAGAIN A slot cannot be claimed during a manual failover")
     if slot in cluster.migrating and not cluster.server.count_keys(slot):
         del cluster.migrating[slot]
     cluster.assign(1 << slot, owner)
     # If the move is given up, the target stays importing: ASK must still reach the keys it has.
     if owner is myself and (source := cluster.importing.pop(slot, None)) is not None:
-        claims.claim_imported(cluster, slot, source)
+        epochs.bump(cluster)  # so that our claim beats that of the source
+        cluster.must_announce = True
+        cluster.emit(SlotImported(slot, source.id))
     # A primary that has given away its last slot becomes a replica of the new owner.
-    # Differs from Redis: not while it is importing keys, which the full sync would delete.
-    is_empty = was_mine and not myself.slots and not claims.may_hold_unique_keys(cluster)
-    if is_empty and cluster.settings.cluster_allow_replica_migration:
+    if (
+        was_mine
+        and cluster.settings.cluster_allow_replica_migration
+        and claims.may_follow(cluster, owner)
+    ):
         cluster.log("warning", f"Configuration change detected: following {owner.id} now")
         roles.become_replica(cluster, owner, RoleReason.LOST_LAST_SLOT)
 
@@ -268,7 +263,6 @@ def forget(cluster: Cluster, node_id: bytes) -> Reply:
     if node is cluster.myself.primary:
         raise Error("ERR Can't forget my master!")
     members.forget(cluster, node)
-    heartbeats.announce(cluster, list(cluster.nodes.values()))
     return OK
 
 
@@ -281,8 +275,7 @@ def kill_links(cluster: Cluster, direction: bytes, node_id: bytes) -> None:
     for node in cluster.nodes.values() if is_all else [find(cluster, node_id)]:
         for name, link in ((b"TO", node.link), (b"FROM", node.inbound)):
             if link is not None and word in (name, b"ALL"):
-                heartbeats.on_link_lost(cluster, link)
-                cluster.bus.close(link)
+                cluster.drop_link(link)
 
 
 def replicate(cluster: Cluster, node_id: bytes, *more: bytes) -> Reply:
@@ -301,7 +294,7 @@ def replicate(cluster: Cluster, node_id: bytes, *more: bytes) -> Reply:
     if myself.primary is not node:
         roles.become_replica(cluster, node)
     else:  # reconnects a replica that has stopped after an error; no effect otherwise
-        cluster.actions.append(ReplicateFrom(*data_address(cluster, node)))
+        cluster.actions.append(ReplicateFrom(*cluster.data_address(node)))
     return OK
 
 
@@ -341,13 +334,5 @@ def failover(cluster: Cluster, *arguments: bytes) -> Reply:
         raise Error("ERR I'm a replica but my master is unknown to me")
     if not word and (primary.health is Health.FAIL or not primary.is_connected):
         raise Error("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
-    if word != b"TAKEOVER" and cluster.server.has_diverged():
-        raise Error(
-            "ERR This replica has diverged from its master and needs a full sync. "
-            "CLUSTER FAILOVER TAKEOVER promotes it anyway, and loses the writes that it lacks"
-        )
-    if word == b"TAKEOVER":
-        manual_failover.take_over(cluster, primary)
-    else:
-        manual_failover.request(cluster, primary, is_forced=word == b"FORCE")
+    manual_failover.request(cluster, primary, FailoverMode[word.decode() or "DEFAULT"])
     return OK

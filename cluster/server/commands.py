@@ -51,7 +51,7 @@ _TIMELESS: Final[dict[str, Callable[..., Reply]]] = {
     "GETKEYSINSLOT": lambda ctx, slot, count: status.getkeysinslot(
         ctx.node.service.cluster, slot, count
     ),
-    "KEYSLOT": lambda ctx, key: status.keyslot(key),
+    "KEYSLOT": lambda ctx, key: slot_of(key),
     "MYID": lambda ctx: status.myid(ctx.node.service.cluster),
     "MYSHARDID": lambda ctx: status.myshardid(ctx.node.service.cluster),
 }

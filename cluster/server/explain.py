@@ -14,7 +14,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.quorum import majority
-from pyredis.base.timers import NEVER
+from pyredis.cluster.extensions.fencing import Fencing
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.model.nodes import Health, KnownNode
@@ -26,18 +26,19 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 ELECTION_MS: Final = 50  # an estimate, for a round trip of 1 ms and an fsync of 10 ms
+PLAIN_DELAY_MS: Final = election.FIXED_DELAY_MS + election.RANDOM_DELAY_MS // 2
 
 
 _INELIGIBLE: Final = {
     Ineligibility.NOT_A_REPLICA: "it is a primary",
     Ineligibility.PRIMARY_UNKNOWN: "its primary is unknown",
     Ineligibility.LOADING: "it is loading its dataset",
-    Ineligibility.DIVERGED: "a command of its primary has failed here, so it needs a full sync",
     Ineligibility.PRIMARY_NOT_FAILED: "its primary is not flagged FAIL",
-    Ineligibility.STALE_VIEW: "its process was stalled, so the FAIL flag may be outdated",
     Ineligibility.PRIMARY_WITHOUT_SLOTS: "its primary has no slots",
     Ineligibility.NO_FAILOVER: "cluster-replica-no-failover is set",
 }
+_TAKEOVER: Final = "CLUSTER FAILOVER TAKEOVER promotes it without votes."
+_OVERRULED: Final = (Ineligibility.NO_FAILOVER, Ineligibility.DATA_TOO_OLD)
 
 
 class Wait(Enum):
@@ -55,7 +56,7 @@ def why(cluster: Cluster) -> dict[bytes, object]:
         "expected-time": _expected(cluster),
         "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),
-        "votes": [decision.describe() for decision in cluster.vote_history],
+        "votes": list(cluster.vote_history),
         "last-attempt": [cluster.last_win] if cluster.last_win else [],
         "losses": _losses(cluster),
     }
@@ -81,6 +82,9 @@ def seconds(duration_ms: int) -> str:
 
 
 def _state(cluster: Cluster) -> str:
+    for hook in cluster.hooks:
+        if isinstance(hook, Fencing) and (wait := hook.describe()):
+            return f"{'ok, but' if cluster.is_ok else 'fail:'} {wait}"
     if cluster.is_ok:
         return "ok: this node serves clients"
     reason = availability.why_down(cluster)
@@ -91,8 +95,6 @@ def _state(cluster: Cluster) -> str:
     if reason is DownReason.FAILED_OWNER:
         failed = ", ".join(node.id for node in cluster.fail_nodes if node.is_voter)
         return f"fail: these primaries with slots are flagged FAIL: {failed}"
-    if availability.ready_ms(cluster) == NEVER:
-        return "fail: no majority of the voters has answered since this node started"
     wait_ms = max(0, availability.ready_ms(cluster) - cluster.now_ms)
     return f"fail for another {seconds(wait_ms)}: this primary may have been replaced"
 
@@ -105,8 +107,8 @@ def _no_majority(cluster: Cluster) -> str:
 
 
 def _ineligible(cluster: Cluster, reason: Ineligibility) -> str:
-    if reason is Ineligibility.NO_MAJORITY:
-        return _no_majority(cluster)
+    if reason is Ineligibility.POSTPONED:
+        return "".join(hook.why_postponed() for hook in cluster.hooks)
     if reason is Ineligibility.DATA_TOO_OLD:
         if (age_ms := cluster.server.silence_ms()) is None:
             return "it has not synchronized with its primary"
@@ -119,29 +121,36 @@ def _ineligible(cluster: Cluster, reason: Ineligibility) -> str:
 
 def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
     """Return the first condition that keeps this node from taking over, and a sentence on it."""
-    is_manual, attempt = cluster.manual_failover.is_electing, cluster.election
-    reason = election.why_unable(cluster) if is_manual else election.why_ineligible(cluster)
+    reason, attempt = election.why_ineligible(cluster), cluster.election
     if reason is not None:
-        return reason, f"this node is not a candidate: {_ineligible(cluster, reason)}"
-    if attempt is not None and attempt.epoch is not None:
-        count, needed = len(attempt.votes[attempt.epoch]), majority(len(cluster.voters()))
-        text = f"this node has {count} of the {needed} votes needed in epoch {attempt.epoch}"
+        way_out = ". CLUSTER FAILOVER FORCE promotes it anyway." if reason in _OVERRULED else ""
+        if reason is Ineligibility.PRIMARY_NOT_FAILED and not health.has_majority(cluster):
+            way_out = f", and cannot be: {_no_majority(cluster)}. {_TAKEOVER}"
+        return reason, f"this node is not a candidate: {_ineligible(cluster, reason)}{way_out}"
+    if attempt is None or attempt.epoch is None:
+        wait_ms = 0 if attempt is None else max(0, attempt.start_ms - cluster.now_ms)
+        return Wait.DELAY, (
+            f"this node requests votes in {wait_ms} ms: {election.rank(cluster)} other replicas of "
+            f"{name(cluster.myself.shard)} have more data"
+        )
+    count, needed = len(attempt.votes), majority(len(cluster.voters()))
+    text = f"this node has {count} of the {needed} votes needed in epoch {attempt.epoch}"
+    if not health.has_majority(cluster):
+        text += f", and only {_no_majority(cluster)}"
+    elif "fast-election" in cluster.settings.ha_extensions:
         return Wait.VOTES, text
-    at_ms = cluster.now_ms if attempt is None else election.delay_end_ms(cluster, attempt)
-    return Wait.DELAY, (
-        f"this node requests votes in {max(0, at_ms - cluster.now_ms)} ms: "
-        f"{election.rank(cluster)} other replicas of {name(cluster.myself.shard)} and "
-        f"{election.shard_rank(cluster)} other shards go first"
-    )
+    wait = seconds(max(0, election.retry_ms(cluster, attempt) - cluster.now_ms))
+    return Wait.VOTES, f"{text}. It may try again in {wait}. {_TAKEOVER}"
 
 
 def _expected(cluster: Cluster) -> str:
     """Describe how long a shard would be without a primary after a crash."""
-    timeout_ms = cluster.node_timeout_ms
-    return (
-        f"about {seconds(timeout_ms + ELECTION_MS)} after a crash, mostly "
-        f"cluster-node-timeout ({timeout_ms} ms)"
-    )
+    names, timeout_ms = cluster.settings.ha_extensions, cluster.node_timeout_ms
+    total_ms = timeout_ms + ELECTION_MS
+    # On average, the first ping and the failure reports each wait a quarter of the timeout.
+    total_ms += 0 if "fast-detection" in names else timeout_ms // 2
+    total_ms += 0 if "fast-election" in names else PLAIN_DELAY_MS
+    return f"about {seconds(total_ms)} after a crash, mostly cluster-node-timeout ({timeout_ms} ms)"
 
 
 def _pfail(cluster: Cluster, node: KnownNode) -> str:
@@ -156,7 +165,7 @@ def _pfail(cluster: Cluster, node: KnownNode) -> str:
 
 def _replicas(cluster: Cluster) -> list[str]:
     """List the replicas that could replace our shard's primary, in election order."""
-    nodes = [*election.siblings(cluster)]
+    nodes = [node for node in election.siblings(cluster) if node.health is Health.OK]
     if cluster.myself.is_replica:
         nodes.append(cluster.myself)
     offsets = {node: node.offset for node in nodes} | {cluster.myself: cluster.server.offset()}

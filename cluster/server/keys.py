@@ -5,11 +5,12 @@ for every key that is added or removed. In a cluster that index also groups the 
 built in O(n) when the keys of a slot are first requested, and maintained from then on, so a node
 whose slots never move pays nothing for it. Functions that take a bitmap work without it.
 
-Differs from Redis: Redis always stores keys by slot, which costs every write a little.
+Redis always stores keys by slot, which costs every write a little.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -17,8 +18,6 @@ from pyredis.cluster.model.slots import of, slot_of
 from pyredis.data.structures.index import KeyIndex
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from pyredis.data.keyspace.database import Database
 
 
@@ -27,25 +26,14 @@ class SlotIndex(KeyIndex):
 
     __slots__ = ("by_slot",)
 
-    def __init__(self, keys: Iterable[bytes] = ()) -> None:
-        super().__init__(keys)
-        self.by_slot: dict[int, dict[bytes, None]] = {}
-        for key in self.order:
-            self._add_to_slot(key)
-
-    @classmethod
-    def from_index(cls, index: KeyIndex) -> SlotIndex:
-        """Convert a plain key index, keeping each key's position so that no SCAN misses one."""
-        found = cls()
-        found.order, found.stale = index.order, index.stale
-        found.sweep_position, found.hashes = index.sweep_position, index.hashes
-        for key in found.order:
-            if key not in found.stale:
-                found._add_to_slot(key)
-        return found
-
-    def _add_to_slot(self, key: bytes) -> None:
-        self.by_slot.setdefault(slot_of(key), {})[key] = None
+    def __init__(self, db: Database) -> None:
+        """Take over the plain index, keeping each key's position so that no SCAN misses one."""
+        super().__init__()
+        index = db.indexed()
+        self.order, self.stale, self.sweep_position = index.order, index.stale, index.sweep_position
+        self.by_slot: defaultdict[int, dict[bytes, None]] = defaultdict(dict)
+        for key in db.data:
+            self.by_slot[slot_of(key)][key] = None
 
     def _remove_from_slot(self, key: bytes) -> None:
         slot = slot_of(key)
@@ -56,7 +44,7 @@ class SlotIndex(KeyIndex):
 
     def add(self, key: bytes) -> None:
         """Add a new key to the index."""
-        self._add_to_slot(key)
+        self.by_slot[slot_of(key)][key] = None
         super().add(key)
 
     def discard(self, key: bytes) -> None:
@@ -116,7 +104,5 @@ def some(db: Database, slot: int, limit: int) -> list[bytes]:
 
 def _index(db: Database) -> SlotIndex:
     if not isinstance(db.key_index, SlotIndex):
-        db.key_index = (
-            SlotIndex(db.data) if db.key_index is None else SlotIndex.from_index(db.key_index)
-        )
+        db.key_index = SlotIndex(db)
     return db.key_index

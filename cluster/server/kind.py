@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.cluster import configuration
-from pyredis.cluster.rules.redirects import data_address
 from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.service import ClusterNode, Shell
 from pyredis.server.assembly import NodeKind, Ports, StartError, connect_storage
@@ -38,5 +37,5 @@ class ClusterKind(NodeKind[ClusterNode]):
         # The role is set before the data is loaded, to allow a partial resynchronization.
         primary = cluster.myself.primary
         if primary is not None and primary.host:
-            node.replication.start_as_replica(*data_address(cluster, primary))
+            node.replication.start_as_replica(*cluster.data_address(primary))
         return node

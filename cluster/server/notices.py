@@ -2,8 +2,6 @@
 
 A RESP3 client that has sent CLIENT MAINT_NOTIFICATIONS ON receives these pushes:
 
-    FAILING_OVER seq seconds                  a replica is taking over: writes pause this long
-    FAILED_OVER seq                           the failover has ended, successfully or not
     SMIGRATED seq [[from, to, slots], ...]    slots have left this node; both are "host:port"
     MOVING seq seconds host:port              this node is shutting down; that one replaces it
 
@@ -15,7 +13,7 @@ with the shard ID in place of the primary's name:
 
     <shard id> <old host> <old port> <new host> <new port>
 
-Differs from Redis: a Redis 7.4 node sends none of these.
+Redis sends none of these. They belong to the extension ``client-notices``.
 """
 
 from __future__ import annotations
@@ -23,7 +21,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.cluster.model.slots import describe
-from pyredis.cluster.rules.redirects import client_port, endpoint
 from pyredis.protocol.resp import PushReply, encode
 from pyredis.replication.maintenance_notifications import MOVE_S
 
@@ -72,8 +69,8 @@ class Notices:
         return [*addresses, describe(slots).replace(" ", ",").encode()]
 
     def _address(self, session: Session, node: KnownNode) -> bytes:
-        port = client_port(self._cluster, node, session.address.tls)
-        return f"{endpoint(self._cluster, node) or ''}:{port}".encode()
+        port = self._cluster.client_port(node, session.address.tls)
+        return f"{self._cluster.endpoint(node) or ''}:{port}".encode()
 
     def notify_shutdown(self, successor: KnownNode) -> None:
         """Push MOVING: ``successor`` has taken over, and this node is about to shut down."""
@@ -88,4 +85,10 @@ class Notices:
 
     def notify_switch(self, switch: Switched) -> None:
         """Publish a failover on the ``+switch-master`` channel."""
-        self._engine.pubsub.publish(CHANNEL, " ".join(map(str, switch)).encode())
+        cluster, config = self._cluster, self._engine.config
+        if "client-notices" in config.ha_extensions:
+            ends = [
+                f"{node.host} {cluster.client_port(node, config.tls_cluster)}" for node in switch
+            ]
+            text = " ".join([switch.old.shard_id or switch.old.id, *ends])
+            self._engine.pubsub.publish(CHANNEL, text.encode())

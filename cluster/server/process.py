@@ -80,8 +80,7 @@ class NodesFile:
         try:
             self._replace(data)
         except OSError as error:
-            # Differs from Redis: a file that cannot be renamed over, such as a bind mount, is
-            # overwritten.
+            # A file that cannot be renamed over, such as a bind mount, is overwritten.
             overwrite_instead(error, self.path, data)
 
     def _replace(self, data: bytes) -> None:
@@ -146,8 +145,13 @@ class ClusterServer(DataServer):
                 "(tls-port with tls-cluster) from 1 to 55535: the bus port is then 10000 higher.",
             )
             return False
-        if config.cluster_bus_port_protected_mode and not config.tls_cluster:
-            self.log("warning", "cluster-bus-port-protected-mode needs tls-cluster yes, aborting.")
+        if config.cluster_bus_port_protected_mode and not (
+            config.tls_cluster or config.cluster_secret
+        ):
+            self.log(
+                "warning",
+                "cluster-bus-port-protected-mode needs tls-cluster or cluster-secret, aborting.",
+            )
             return False
         try:
             if config.tls_cluster:
@@ -164,11 +168,18 @@ class ClusterServer(DataServer):
             self.log("warning", str(error))
             self.log("warning", f"Failed listening on port {port} (cluster), aborting.")
             return False
-        if any(map(is_exposed, self._bus)):
+        if config.cluster_secret:
+            self.log(
+                "notice",
+                "The cluster bus requires cluster-secret. Redis and Valkey nodes cannot join: a "
+                "mixed cluster must run without it.",
+            )
+        elif any(map(is_exposed, self._bus)):
             self.log(
                 "warning",
                 f"WARNING: The cluster bus has no passwords. Any host that reaches port {port} "
-                "can join this cluster and take its slots. Set tls-cluster yes, or use a firewall.",
+                "can join this cluster and take its slots. Set cluster-secret or tls-cluster, or "
+                "use a firewall. A cluster with Redis nodes must run without cluster-secret.",
             )
         return True
 

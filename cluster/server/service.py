@@ -7,8 +7,7 @@
     keys      -->  ``admission.py`` checks them before a command runs
 
 Actions are performed in order. ``nodes.conf`` is written at most once per batch, at its end, before
-any packet or reply is sent. If the write fails, the node continues, grants no votes, and retries
-later.
+any packet or reply is sent.
 """
 
 from __future__ import annotations
@@ -19,6 +18,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from pyredis.base.interfaces.machine import Persist
 from pyredis.base.timers import NEVER
 from pyredis.cluster import configuration
+from pyredis.cluster.extensions import addresses
 from pyredis.cluster.machine import Machine
 from pyredis.cluster.model.actions import (
     OVERFLOW,
@@ -38,6 +38,7 @@ from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.server import admin, foreign_stream, keys
 from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.notices import Notices
+from pyredis.cluster.server.secret import Authenticator
 from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
 from pyredis.cluster.server.slot_usage import SlotUsage
 from pyredis.commands.data.databases import flush
@@ -49,8 +50,10 @@ from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
 from pyredis.node.shutdown import FAILED, ShutdownOptions
 from pyredis.protocol.resp import Error, PushReply, encode
+from pyredis.replication.copies import Holding
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Action as LinkAction
     from pyredis.base.interfaces.machine import Decision, Event
     from pyredis.cluster.model.actions import Action
     from pyredis.cluster.model.nodes import KnownNode
@@ -60,11 +63,11 @@ if TYPE_CHECKING:
 PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"
 UNTIL_LIFTED_MS: Final = 1 << 48  # the length of a pause that has no timeout
-PONG_WAIT_MS: Final = 1000  # a primary whose PONG takes longer may have lost its address
 SETTINGS: Final = tuple(
     row.name
     for row in TABLE
-    if row.name.startswith("cluster-") or row.name in ("port", "tls-port", "tls-cluster")
+    if row.name.startswith("cluster-")
+    or row.name in ("port", "tls-port", "tls-cluster", "ha-extensions")
 )
 
 
@@ -110,16 +113,17 @@ class Service(StateMachineComponent):
             Switched: self._notify_switch,
         }
         self._is_complete = False  # on a replica: it has synchronized with its shard at some time
+        self._has_changed_shards = False  # when it last became incomplete
         self._shard_id = ""  # the shard that the dataset belongs to
         self._primary: KnownNode | None = None  # the node that this replica followed last
         self._followed_ms: int | None = None  # when it became a replica in that shard
         self._is_started = False
-        self._had_diverged = False  # as last reported to the state machine
         engine = self.engine
+        self._authenticator = Authenticator(engine) if engine.config.cluster_secret else None
         engine.set_gate(GateOrder.REDIRECT, self.admission.check, True)
         engine.on_batch_start.append(self.catch_up)
         engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, True)
-        engine.cron_jobs += [self._limit_links, self._report_divergence]
+        engine.cron_jobs.append(self._limit_links)
         engine.on_exit.append(self._end)
         engine.config.subscribe(SETTINGS, self._settings_changed)
 
@@ -138,7 +142,13 @@ class Service(StateMachineComponent):
 
     def deliver(self, event: Event) -> None:
         """Pass a link event or a tick to the state machine, and perform its actions."""
-        self._perform_step(self.machine.step(self.engine.monotonic_ms, event))
+        for each in self._authenticator.incoming(event) if self._authenticator else (event,):
+            self._perform_step(self.machine.step(self.engine.monotonic_ms, each))
+
+    def take_actions(self) -> list[LinkAction]:
+        """Return and clear the buffered link actions, sealed if there is a ``cluster-secret``."""
+        actions = super().take_actions()
+        return self._authenticator.outgoing(actions) if self._authenticator else actions
 
     def deadline(self) -> int | None:
         """Return when the next ``Tick`` is due, as cached after the state machine's last step."""
@@ -150,13 +160,8 @@ class Service(StateMachineComponent):
             myself = self.cluster.myself
             myself.host = self.engine.config.cluster_announce_ip or myself.host
             self.machine.at(self.engine.monotonic_ms).changed()
-            self.finish()
-
-    def _report_divergence(self) -> None:
-        """Rerun the rules if this replica has diverged or was repaired: that changes its header."""
-        if self._had_diverged != self.has_diverged():
-            self._had_diverged = not self._had_diverged
-            self._settings_changed()
+        self.machine.select_extensions()
+        self.finish()
 
     def _end(self) -> None:
         """Write any pending change of ``nodes.conf`` at shutdown."""
@@ -213,9 +218,10 @@ class Service(StateMachineComponent):
     def on_save_error(self, action: Persist[str]) -> None:
         """Log the failed write; the state machine keeps its votes back and retries.
 
-        With ``cluster-config-save-behavior sync`` the server exits instead, as Redis does.
+        That is the extension ``full-disk``. Otherwise the server exits, as Redis does.
         """
-        if self.engine.config.cluster_config_save_behavior == "sync":
+        config = self.engine.config
+        if config.cluster_config_save_behavior == "sync" or "full-disk" not in config.ha_extensions:
             self.engine.log(
                 "warning", f"Fatal: can't update cluster config file: {self.save_error}"
             )
@@ -238,7 +244,7 @@ class Service(StateMachineComponent):
         is_other_shard = shard_id != self._shard_id and primary is not self._primary
         if replication.address is None or is_other_shard:
             self._is_complete = False  # these are not our primary's data, or no longer
-            self._followed_ms = self.engine.monotonic_ms
+            self._followed_ms, self._has_changed_shards = self.engine.monotonic_ms, is_other_shard
         self._shard_id, self._primary = shard_id, primary
         if action.host or replication.address is None:
             replication.follow(*address)
@@ -253,11 +259,9 @@ class Service(StateMachineComponent):
         engine.unblocker.set_pause(
             PAUSE, engine.monotonic_ms + action.duration_ms, all_commands=False
         )
-        self.node.replication.notifications.notify_failing_over(action.duration_ms // 1000)
 
     def _resume(self, action: ResumeWrites) -> None:
         self.engine.unblocker.lift_pause(PAUSE)
-        self.node.replication.notifications.notify_failed_over()
 
     def _defer_writes(self, action: DeferWrites) -> None:
         unblocker = self.engine.unblocker
@@ -364,9 +368,17 @@ class Service(StateMachineComponent):
         """Return whether the dataset is still being loaded."""
         return self.engine.loading
 
-    def has_diverged(self) -> bool:
-        """Return whether this replica has stopped at a command of its primary that failed."""
-        return self.node.replication.divergence.is_detected
+    def is_linked(self) -> bool:
+        """Return whether this replica is receiving its primary's stream."""
+        return self.node.replication.link_up
+
+    def holding(self) -> Holding:
+        """Return whose data this replica has, if any."""
+        if not self.engine.ks.dbs[0].data:
+            return Holding.EMPTY
+        if self._has_copy():
+            return Holding.HISTORY
+        return Holding.FOREIGN if self._has_changed_shards else Holding.OLD_DATA
 
     def slots_with_keys(self) -> int:
         """Return the bitmap of the slots that have keys on this node."""
@@ -416,24 +428,13 @@ class ClusterNode(DataNode):
 
     def _may_copy_primary(self) -> str | None:
         """Return None if this replica may accept a full sync, else the reason to postpone it."""
-        primary = self.service.cluster.myself.primary
-        if primary is None or primary.ping_pending_since_ms is None:
-            return None
-        if (
-            primary.is_connected
-            and self.engine.monotonic_ms - primary.ping_pending_since_ms < PONG_WAIT_MS
-        ):
-            return None
-        # Differs from Redis: a node of another shard may have the primary's address now, and its
-        # data would replace the last copy of ours. Only the bus shows the ID of that node.
-        return "the primary has not answered on the cluster bus"
+        is_checked = "addresses" in self.engine.config.ha_extensions
+        return addresses.why_no_full_sync(self.service.cluster) if is_checked else None
 
     def _may_full_sync(self, has_history: bool) -> str | None:
         """Return None if a replica may start a full synchronization, otherwise the error text."""
-        cluster = self.service.cluster
-        if len(cluster.nodes) == 1 and not cluster.myself.slots:
-            # Differs from Redis: there a primary that returns with an erased disk empties the
-            # replicas of its former ID before they can take over.
+        is_checked = "addresses" in self.engine.config.ha_extensions
+        if is_checked and addresses.is_newcomer(self.service.cluster):
             return "NOMASTERLINK this node has no slots and is not part of a cluster yet"
         return self.replication.guard.may_full_sync(has_history)
 
@@ -449,6 +450,10 @@ class ClusterNode(DataNode):
     def drop_bus_packets(self, packet_type: int) -> None:
         """Ignore incoming packets of one type. ``DROP_ALL`` ignores all, ``DROP_NONE`` none."""
         self.service.cluster.bus.dropped_type = packet_type
+
+    def internal_secret(self) -> bytes:
+        """Return the secret that the nodes of this cluster have agreed on."""
+        return self.service.cluster.internal_secret
 
     def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:
         """Close links of the bus. Raises Error for an unknown direction or node."""

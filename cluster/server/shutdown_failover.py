@@ -5,7 +5,7 @@ The primary sends MFSTART to that replica, which then acts as if it had got CLUS
 rest is an ordinary manual failover (``manual_failover.py``), so no write is lost, and no password
 or ACL rule is involved.
 
-Differs from Redis: Redis has no such option, and ignores MFSTART from a primary. A Redis replica is
+Redis has no such option, and ignores MFSTART from a primary. A Redis replica is
 therefore passed over.
 """
 
@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.health import has_majority
-from pyredis.cluster.rules.redirects import data_address
 from pyredis.node.shutdown import PAUSE
 from pyredis.node.shutdown_failover import ShutdownFailover
 
@@ -67,7 +66,7 @@ class ClusterShutdownFailover(ShutdownFailover):
         found = [
             node
             for node in cluster.replicas(cluster.myself)
-            if data_address(cluster, node)[1] == replica.port
+            if cluster.data_address(node)[1] == replica.port
         ]
         if len(found) > 1:
             found = [node for node in found if node.host in (replica.host, replica.announced_host)]

@@ -10,8 +10,6 @@ from pyredis.cluster.configuration import describe
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.messages import TYPE_NAMES
 from pyredis.cluster.model.nodes import Health, KnownNode
-from pyredis.cluster.model.slots import slot_of
-from pyredis.cluster.rules import redirects
 from pyredis.cluster.rules.health import count_reports
 from pyredis.cluster.server.admin import find, slot_number
 from pyredis.commands.args import integer, syntax_error
@@ -98,20 +96,14 @@ def _encoded_bounds(owned: int) -> Wire:
 def _slots_entry(cluster: Cluster, node: KnownNode, is_tls: bool) -> Reply:
     """Return a node's entry in CLUSTER SLOTS: endpoint, port, ID, and a map of other addresses."""
     kind, more = cluster.settings.cluster_preferred_endpoint_type, {}
-    name = hostname(cluster, node)
+    name = cluster.hostname(node)
     if kind != "ip":
         more[b"ip"] = node.host.encode()
     if kind != "hostname" and name:
         more[b"hostname"] = name.encode()
-    endpoint = redirects.endpoint(cluster, node)
-    port = redirects.client_port(cluster, node, is_tls)
+    endpoint = cluster.endpoint(node)
+    port = cluster.client_port(node, is_tls)
     return [None if endpoint is None else endpoint.encode(), port, node.id.encode(), more]
-
-
-def hostname(cluster: Cluster, node: KnownNode) -> str:
-    """Return the host name that a node announces; empty if it has none."""
-    is_self = node is cluster.myself
-    return cluster.settings.cluster_announce_hostname if is_self else node.hostname
 
 
 def offset(cluster: Cluster, node: KnownNode) -> int:
@@ -145,8 +137,8 @@ def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:
 
 def _shard_member(cluster: Cluster, node: KnownNode) -> Map:
     is_tls = cluster.settings.tls_cluster
-    port, other_port, _ = cluster.ports() if node is cluster.myself else (*_ports(node), 0)
-    port, tls_port = (other_port, port) if is_tls else (port, other_port)
+    ports = cluster.ports()[:2] if node is cluster.myself else (node.port, node.other_port)
+    port, tls_port = ports[::-1] if is_tls else ports
     data_offset, health = offset(cluster, node), b"online"
     if node.health is Health.FAIL:
         health = b"fail"
@@ -158,17 +150,13 @@ def _shard_member(cluster: Cluster, node: KnownNode) -> Map:
     if tls_port:
         found[b"tls-port"] = tls_port
     found[b"ip"] = node.host.encode()
-    found[b"endpoint"] = (redirects.endpoint(cluster, node) or "").encode()
-    if name := hostname(cluster, node):
+    found[b"endpoint"] = (cluster.endpoint(node) or "").encode()
+    if name := cluster.hostname(node):
         found[b"hostname"] = name.encode()
     found[b"role"] = b"replica" if node.is_replica else b"master"
     found[b"replication-offset"] = data_offset
     found[b"health"] = health
     return found
-
-
-def _ports(node: KnownNode) -> tuple[int, int]:
-    return node.port, node.other_port
 
 
 # The state
@@ -230,11 +218,6 @@ def _link(cluster: Cluster, direction: bytes, node: KnownNode, link: Link) -> Ma
 
 
 # Keys by slot
-
-
-def keyslot(key: bytes) -> Reply:
-    """Return the hash slot of a key: CLUSTER KEYSLOT key."""
-    return slot_of(key)
 
 
 def countkeysinslot(cluster: Cluster, text: bytes) -> Reply:

@@ -4,6 +4,8 @@
     python -m compat.tcl --quick                      the subset for continuous integration
     python -m compat.tcl --suite sentinel --jobs 4
     python -m compat.tcl --file unit/wait --file 02-failover
+    python -m compat.tcl --suite cluster --extensions none
+    python -m compat.tcl --source redis-8.6.3         the tests of that tree, beside Redis 8.8
 
 A test that passes on redis-server must pass on pyredis or have a row in ``known.py``. The exit
 status is 0 if that holds, 1 if it does not, and 2 if the tests could not be run.
@@ -13,6 +15,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -24,7 +27,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from compat.environments import cache, reference_command
+from compat.environments import cache, redis_server, reference_command
 from compat.tcl.files import QUICK, SUITES, files_of
 from compat.tcl.known import KNOWN
 from compat.tcl.results import Comparison, Results, compare
@@ -42,6 +45,8 @@ class Check:
     logs: Path
     """Holds a folder for each run that failed."""
     attempts: int
+    extensions: str
+    """The value of ``ha-extensions`` for pyredis."""
 
     def reference(self, file: str) -> Results:
         """Return the results of redis-server, from the cache if possible."""
@@ -71,9 +76,10 @@ class Check:
             for name, message in reference.items()
             if message
         ]
+        arguments = [] if self.extensions == "all" else ["--ha-extensions", self.extensions]
         for attempt in range(1, self.attempts + 1):
             folder, start_s = self.logs / f"{_flat(file)}.{attempt}", time.monotonic()
-            ours = self.runner.run(file, pyredis_command(), folder, KNOWN)
+            ours = self.runner.run(file, pyredis_command(), folder, KNOWN, arguments)
             comparison = compare(file, reference, ours, KNOWN)
             failures = _failures(comparison)
             print(
@@ -130,6 +136,8 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     add("--suite", action="append", choices=SUITES, help="only this suite; may be repeated")
     add("--file", action="append", help="only files with this name suffix; may be repeated")
     add("--quick", action="store_true", help="only the subset for continuous integration")
+    add("--extensions", default="all", help="ha-extensions of pyredis (default: all)")
+    add("--source", type=Path, help="a source tree of Redis 8, whose tests replace Debian's")
     add("--list", action="store_true", help="print the names of the files and exit")
     add("--jobs", type=int, default=2, help="files to run in parallel (default: 2)")
     add("--timeout", type=float, default=1800, help="seconds for one file (default: 1800)")
@@ -172,8 +180,14 @@ def main(words: Sequence[str] | None = None) -> int:
     options = _arguments(words)
     exit_on_signals()
     try:
+        if options.source:  # its tests also need the redis-cli of a recent release
+            os.environ["PATH"] = f"{Path(redis_server()).parent}:{os.environ['PATH']}"
         version = _reference_version()
-        tests = tests_folder(version)
+        if options.source:
+            tests = options.source.resolve() / "tests"
+            version += f"-{tests.parent.name}"
+        else:
+            tests = tests_folder(version)
         selected = _select(options, tests)
     except (OSError, subprocess.SubprocessError) as error:
         print(f"Cannot run Redis' tests: {error}", file=sys.stderr)
@@ -188,7 +202,8 @@ def main(words: Sequence[str] | None = None) -> int:
         shutil.rmtree(reference_cache, ignore_errors=True)
     reference_cache.mkdir(exist_ok=True)
     runner = Runner(tests, options.timeout, threading.Event())
-    check = Check(runner, reference_cache, Path(tempfile.mkdtemp(prefix="tcl-")), options.attempts)
+    logs = Path(tempfile.mkdtemp(prefix="tcl-"))
+    check = Check(runner, reference_cache, logs, options.attempts, options.extensions)
     print(f"{len(files)} files of Redis {version}; logs in {check.logs}", flush=True)
     pool = ThreadPoolExecutor(options.jobs)
     try:

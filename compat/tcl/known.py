@@ -32,6 +32,13 @@ KNOWN: Final[tuple[Known, ...]] = (
         "and the PRIMARY aliases",
     ),
     Known(
+        "cluster/tests/27-endpoints",
+        "Verify the nodes configured with prefer hostname only show hostname for new nodes",
+        "expects a host name in a node's first PONG; Redis 8 sends it only to a node that is known "
+        "to support extensions, and its version of this test waits for it",
+        skip=True,
+    ),
+    Known(
         "integration/replication",
         "replica can handle EINTR if use diskless load",
         "waits for the log line of Redis' software watchdog, a debugging aid that pyredis lacks",

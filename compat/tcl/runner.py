@@ -53,14 +53,19 @@ class Runner:
     """Setting it ends all runs."""
 
     def run(
-        self, file: str, server: Sequence[str], folder: Path, known: Sequence[Known] = ()
+        self,
+        file: str,
+        server: Sequence[str],
+        folder: Path,
+        known: Sequence[Known] = (),
+        arguments: Sequence[str] = (),
     ) -> Results:
         """Run a file in the new folder ``folder``; ``server`` is the command of redis-server.
 
-        The folder keeps the output of the tests and the logs of the servers. Raises
-        InterruptedError if ``stop`` is set.
+        ``arguments`` follow those that the tests give a server. The folder keeps the output of the
+        tests and the logs of the servers. Raises InterruptedError if ``stop`` is set.
         """
-        self._prepare(folder, server)
+        self._prepare(folder, f'{shlex.join(server)} "$@" {shlex.join(arguments)}')
         rows = [row for row in known if row.file == file]
         with port_range() as base_port:
             command, variables = _invocation(file, base_port, rows)
@@ -70,7 +75,7 @@ class Runner:
                 path.unlink()
         return parse(file, (folder / OUTPUT).read_text("utf-8", "replace"), status)
 
-    def _prepare(self, folder: Path, server: Sequence[str]) -> None:
+    def _prepare(self, folder: Path, server: str) -> None:
         """Create what the tests expect of Redis' source tree after a build."""
         shutil.copytree(self.tests, folder / "tests")
         for path in (folder / "tests/instances.tcl", folder / "tests/support/util.tcl"):
@@ -78,8 +83,8 @@ class Runner:
                 framework.write("\n" + Path(__file__).with_name(path.name).read_text())
         (folder / "src").mkdir()
         for name, line in {
-            "redis-server": f'{shlex.join(server)} "$@"',
-            "redis-sentinel": f'{shlex.join(server)} "$@" --sentinel',
+            "redis-server": server,
+            "redis-sentinel": f"{server} --sentinel",
             "redis-cli": 'redis-cli "$@"',
             "redis-benchmark": 'redis-benchmark "$@"',
         }.items():

@@ -87,9 +87,9 @@ class AttachedReplica:
         return self.phase is Phase.ONLINE
 
     @property
-    def receives_snapshot(self) -> bool:
-        """Whether the session's output is an RDB file, while the stream is buffered."""
-        return self.phase in (Phase.WAIT_END, Phase.SEND)
+    def is_buffering(self) -> bool:
+        """Whether the stream is held back, because the replica has yet to get or load its RDB."""
+        return self.phase in (Phase.WAIT_END, Phase.SEND) or self.starts_on_ack
 
     @property
     def attached(self) -> bool:

@@ -1,9 +1,12 @@
-"""What a replica does when a command of its primary fails on it: it stops, and never skips.
+"""The extension ``repair``: a replica stops at a command that fails on it, and never skips one.
 
-The replica applies nothing after that command, closes the link, and requests a full sync. Until
-that is complete it has *diverged*, and no failover promotes it: INFO shows Sentinels a priority of
-0, and a cluster node holds no election. The file ``replica-diverged`` keeps that state across a
-restart.
+Redis logs such an error and goes on. Its replica then differs from the primary for good, although
+the offsets are equal, and a failover makes the difference the group's data.
+
+Here the replica applies nothing after that command, closes the link, and requests a full sync.
+Until that is complete it has *diverged*. It is still a correct copy up to the offset of that
+command, so a failover ranks it by that offset, like any replica that has lost its link. The file
+``replica-diverged`` keeps the state across a restart.
 
 A command that the replica will never understand must not keep the primary busy with snapshots. So
 each such *repair* is followed by a pause in proportion to its duration. A small dataset is repaired
@@ -71,6 +74,8 @@ class Divergence:
                 f"the command '{command}'",
             )
             engine.end(1, send_replies=False)
+        if "repair" not in config.ha_extensions:
+            return
         # A replica that accepts writes or evicts keys differs by configuration: WRONGTYPE or
         # "no such key" are expected there, and would recur after a full sync.
         evicts = config.maxmemory > 0 and not config.replica_ignore_maxmemory
@@ -93,7 +98,7 @@ class Divergence:
         self.clear()
 
     def clear(self) -> None:
-        """Forget the error, because the data was replaced or an operator promoted this server."""
+        """Forget the error, because the data was replaced or this server was promoted."""
         self.error = ""
         self._update_marker(MARKER.remove)
 

@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
 PAUSE: Final = "failover"
 _FOREVER_MS: Final = 1 << 62
-_ANNOUNCED_PAUSE_S: Final = 60  # the pause announced to clients if FAILOVER has no timeout
 
 
 class State(enum.Enum):
@@ -91,9 +90,6 @@ class Failover:
         wanted = f" to {target[0]}:{target[1]}" if target is not None else ""
         engine.log("notice", f"FAILOVER requested{wanted}.")
         engine.unblocker.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
-        node.notifications.notify_failing_over(
-            _ANNOUNCED_PAUSE_S if timeout_ms is None else timeout_ms // 1000 + 1
-        )
         node.request_acks(urgent=True)
 
     def abort(self) -> None:
@@ -185,7 +181,6 @@ class Failover:
         handing_over = self.state is State.IN_PROGRESS
         node.engine.log("notice", f"FAILOVER aborted: {reason}")
         self._clear()
-        node.notifications.notify_failed_over()
         if handing_over:
             node.unfollow()
 

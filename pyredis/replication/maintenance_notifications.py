@@ -1,10 +1,10 @@
-"""Maintenance notifications: redirect clients to the new primary during a FAILOVER.
+"""The extension ``client-notices``: redirect clients to the new primary after a FAILOVER.
 
-A RESP3 client that has sent CLIENT MAINT_NOTIFICATIONS ON receives these push messages:
+After a planned switch, a client that has the old primary's address gets READONLY from Redis until
+somebody reconfigures it. Here, a RESP3 client that has sent CLIENT MAINT_NOTIFICATIONS ON receives
+this push message:
 
-    FAILING_OVER seq seconds        writes are paused, for at most this long
     MOVING seq seconds host:port    connect to the new primary at this address
-    FAILED_OVER seq                 the pause is over, and the client is not redirected
 
 After MOVING, the connection is closed at the client's next write. The client library connects to
 the new primary and resends the write, so the application sees no error. Clients that later connect
@@ -15,7 +15,10 @@ sent only if the new primary has the port that the client connected to; other cl
 as usual. It also forgets the new host after the given time, and an exiting program waits for that
 timer, so the time is short.
 
-Source: the names and formats of the notifications are those that client libraries expect.
+The pause before the switch is not announced (FAILING_OVER): redis-py would replace its timeout by
+one of 10 seconds, and wait that long if the old primary then failed.
+
+Source: the name and format of the notification are those that client libraries expect.
 """
 
 from __future__ import annotations
@@ -49,14 +52,6 @@ class MaintenanceNotifier:
         session.moved = self._redirect_on_write if wanted and self._address_for(session) else None
         self._engine.refresh(session)
 
-    def notify_failing_over(self, duration_s: int) -> None:
-        """Push FAILING_OVER to subscribed clients: writes are paused for at most ``duration_s``."""
-        self._push_all(b"FAILING_OVER", duration_s)
-
-    def notify_failed_over(self) -> None:
-        """Push FAILED_OVER to subscribed clients, after an aborted failover."""
-        self._push_all(b"FAILED_OVER")
-
     def postpone_blocked_write(self, session: Session) -> bool:
         """Postpone a subscribed client's blocking write, such as BLPOP, until the failover ends.
 
@@ -74,18 +69,15 @@ class MaintenanceNotifier:
         """Redirect subscribed clients to the new primary with MOVING, and resume postponed
         commands.
 
-        Clients that cannot use the new address get FAILED_OVER instead.
+        Clients that cannot use the new address are left alone.
         """
         engine, self._target = self._engine, (host, port)
         self._sequence += 1
         for session in list(engine.sessions.values()):
-            if not _is_subscribed(session):
-                continue
             address = self._address_for(session)
-            if address is None:
-                self._push(session, b"FAILED_OVER", self._sequence)
+            if address is None or not _is_subscribed(session):
                 continue
-            self._push(session, b"MOVING", self._sequence, MOVE_S, address)
+            engine.push(session, self._moving(address))
             session.moved = self._close_on_write
             engine.refresh(session)
             if session.postponed:
@@ -122,7 +114,7 @@ class MaintenanceNotifier:
         is_write = "write" in flags_of(engine, session, entry, argv)
         if address is not None and session.resp3 and is_write:
             self._sequence += 1
-            session.out.append(_encode_push(b"MOVING", self._sequence, MOVE_S, address))
+            session.out.append(self._moving(address))
         return self._close_on_write(engine, session, entry, argv)
 
     # Sending notifications
@@ -137,21 +129,10 @@ class MaintenanceNotifier:
             return None
         return f"{host}:{port}".encode()
 
-    def _push_all(self, *words: bytes | int) -> None:
-        name, *rest = words
-        self._sequence += 1
-        for session in list(self._engine.sessions.values()):
-            if _is_subscribed(session):
-                self._push(session, name, self._sequence, *rest)
-
-    def _push(self, session: Session, *words: bytes | int) -> None:
-        self._engine.push(session, _encode_push(*words))
+    def _moving(self, address: bytes) -> bytes:
+        return encode(PushReply([b"MOVING", self._sequence, MOVE_S, address]), True)
 
 
 def _is_subscribed(session: Session) -> bool:
     """Return whether a client has enabled notifications and uses RESP3, which pushes require."""
     return session.wants_notifications and session.resp3
-
-
-def _encode_push(*words: bytes | int) -> bytes:
-    return encode(PushReply(words), True)

@@ -252,11 +252,7 @@ class Primary:
     def _set_phase(self, replica: AttachedReplica, phase: Phase) -> None:
         replica.phase = phase
         replicas = self.replicas.values()
-        self._buffering = [
-            each
-            for each in replicas
-            if each.phase in (Phase.WAIT_END, Phase.SEND) or each.starts_on_ack
-        ]
+        self._buffering = [each for each in replicas if each.is_buffering]
         self._online = [
             each.session
             for each in replicas

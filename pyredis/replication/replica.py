@@ -185,6 +185,10 @@ class Replica:
         self.port = 0
         self.transfer = Transfer()  # the full sync in progress, or the last one
         self.down_since_ms: int | None = None  # when an established link was last lost
+        self.up_since_ms = 0  # when the link was last established
+        self.down_total_ms = 0  # from each loss of a link until the next was established
+        self.attempts = 0  # to connect, since the link was last lost
+        self.attempts_total = 0  # since the primary was chosen
         self.address: Address | None = None  # both endpoints of the link, once it is open
         self.last_io_ms = 0  # when data last arrived, or the attempt began
         self._link: int | None = None
@@ -241,6 +245,7 @@ class Replica:
         self._close_link("another primary was chosen")
         self.host, self.port, self._failover = host, port, failover
         self.is_suspended = False
+        self.attempts = self.attempts_total = 0
         self._set_state(State.CONNECT)
         self._connect_message = "Connecting to MASTER {}:{}"
         self._connect(now_ms)
@@ -266,7 +271,7 @@ class Replica:
         if self._link is not None:
             self._out.append(Resume(self._link))
         self._log("notice", "MASTER <-> REPLICA sync: Finished with success")
-        self._set_state(State.CONNECTED)
+        self._establish(now_ms)
         self.last_io_ms = now_ms
         if self._link is not None:
             self._send_ack(now_ms)
@@ -363,6 +368,8 @@ class Replica:
         self._log("notice", self._connect_message.format(self.host, self.port))
         self._link = self._next_link
         self._next_link += 1
+        self.attempts += 1
+        self.attempts_total += 1
         self._attempt_ms = self.last_io_ms = now_ms
         self._line = b""
         self.address = None
@@ -370,6 +377,12 @@ class Replica:
         self._connect_message = "Connecting to MASTER {}:{}"
         self._log("notice", "MASTER <-> REPLICA sync started")
         self._set_state(State.CONNECTING)
+
+    def _establish(self, now_ms: int) -> None:
+        self._set_state(State.CONNECTED)
+        self.up_since_ms = now_ms
+        if self.down_since_ms is not None:
+            self.down_total_ms += now_ms - self.down_since_ms
 
     def _on_lost(self, now_ms: int, reason: str) -> None:
         """Handle a link that was closed by the peer or by a network error."""
@@ -391,6 +404,7 @@ class Replica:
 
     def _on_established_link_lost(self, now_ms: int, reason: str) -> None:
         self._log("notice", "Connection with master lost.")
+        self.attempts = 0
         self.down_since_ms = now_ms
         self._fail(reason or "the link was lost")
         self._connect_message = "Reconnecting to MASTER {}:{}"
@@ -544,7 +558,7 @@ class Replica:
             self._log("notice", "Successful partial resynchronization with master.")
             found = _CONTINUE.match(line)
             self._out.append(Continue(found[1].decode() if found else ""))
-            self._set_state(State.CONNECTED)
+            self._establish(now_ms)
             self._has_offsets = True
             self._sent_ms = now_ms
             self._log(

@@ -36,13 +36,14 @@ from pyredis.engine.gates import (
 )
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
+from pyredis.persistence.aof.position import ID_CHARS, Position
 from pyredis.protocol.resp import Error, RequestReader, encode_command
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
 from pyredis.replication.failover import Failover
 from pyredis.replication.guard import WRITE_DELAY_MS, WRITE_REFUSAL, StartupGuard
 from pyredis.replication.handshake_context import ServerHandshakeContext
-from pyredis.replication.history import NO_OFFSET, History
+from pyredis.replication.history import NO_OFFSET, NO_REPLID, History
 from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError
 from pyredis.replication.local_expiry import LocalExpiry
 from pyredis.replication.maintenance_notifications import MaintenanceNotifier
@@ -129,6 +130,8 @@ class Replication(StateMachineComponent):
         engine.on_pause_end.append(self._on_pause_end)
         engine.on_stall.append(self._extend_timeouts)
         saver.aof.feed.offset_source = lambda: self.history.offset
+        saver.aof.feed.position_source = self._position
+        saver.aof.on_position_loaded = self._continue_at
         saver.aof.on_state_change.append(self.primary.subscribe)
         saver.aux_providers.append(self.aux_fields)
         saver.on_loaded.append(self._restore)
@@ -144,11 +147,6 @@ class Replication(StateMachineComponent):
     def link_up(self) -> bool:
         """Whether the link to the primary is up (``master_link_status`` in INFO)."""
         return self.replica.link_up
-
-    @property
-    def priority(self) -> int:
-        """The priority that Sentinels see (``slave_priority`` in INFO). They never promote 0."""
-        return 0 if self.divergence.is_detected else self.engine.config.replica_priority
 
     def follow(self, host: str, port: int, failover: bool = False) -> None:
         """Become a replica of ``host:port``, as REPLICAOF does.
@@ -396,16 +394,18 @@ class Replication(StateMachineComponent):
         ks = engine.ks
         self.own_writes.begin_stream()
         ks.ignore_expiry = True
+        fed = 0
         try:
-            for at in range(0, len(data), _CHUNK_BYTES):
-                engine.feed(session, data[at : at + _CHUNK_BYTES])
+            while fed < len(data) and not session.closing:
+                engine.feed(session, data[fed : fed + _CHUNK_BYTES])
+                fed += _CHUNK_BYTES
         finally:
             ks.ignore_expiry = False
             self.own_writes.end_stream()
         session.out.clear()
         if session.closing:
             if session is self.session and self.divergence.is_detected:
-                self._stop_at_error()
+                self._stop_at_error(b"".join([*self._pending, data[:fed]]), session)
             elif session is self.session:
                 self.has_history = False  # the chunk may be partly applied: no partial resync
                 self.perform(
@@ -427,14 +427,16 @@ class Replication(StateMachineComponent):
         if end:
             self.primary.append_to_stream(whole[:end])
 
-    def _stop_at_error(self) -> None:
-        """Close the link after a command has failed. Redis only logs the error and continues."""
+    def _stop_at_error(self, stream: bytes, session: Session) -> None:
+        """Close the link after a command has failed, and advance the offset up to that command."""
+        if end := _last_unit(stream[: len(stream) - session.reader.unfinished_bytes]):
+            self.primary.append_to_stream(stream[:end])
         now_ms, divergence = self.engine.monotonic_ms, self.divergence
         wait_ms = max(0, divergence.next_repair_ms - now_ms)
-        reason = f"a command of the primary failed here: {divergence.error}"
+        reason = "a command of the primary failed here"  # the log has its error already
         when = f" in {wait_ms / 1000:.0f} seconds" if wait_ms else ""
         self.engine.log("warning", f"Replication stops, as {reason}. Requesting a full sync{when}.")
-        self.perform(self.replica.drop(now_ms, reason, wait_ms))
+        self.perform(self.replica.drop(now_ms, f"{reason}: {divergence.error}", wait_ms))
         self.apply_gates()
 
     def _open_session(self) -> None:
@@ -645,6 +647,18 @@ class Replication(StateMachineComponent):
 
     # State kept across restarts
 
+    def _position(self) -> Position | None:
+        """Return the position of the dataset for the AOF, or None if it is unknown."""
+        history, last = self.history, self.saver.aof.feed.position
+        if self.address is not None and not self.was_in_sync:
+            return last  # the ID that it has drawn at its start says nothing about its data
+        is_forked = history.replid2 != NO_REPLID
+        previous = history.replid2 if is_forked or last is None else last.previous
+        return Position(history.offset, history.replid[:ID_CHARS], previous[:ID_CHARS])
+
+    def _continue_at(self, offset: int) -> None:
+        self.history.offset = offset
+
     def aux_fields(self) -> dict[str, object]:
         """Return the RDB auxiliary fields that allow a partial resync after a restart."""
         history = self.history
@@ -728,12 +742,19 @@ def _last_multi(stream: bytes, unfinished: int, queued: list[tuple[Entry, list[b
     end = len(stream) - unfinished
     if stream.endswith(transaction, 0, end):
         return end - len(transaction)
-    # It was not encoded in the usual way, so the whole stream has to be parsed again.
+    return _last_unit(stream[:end])  # it was not encoded in the usual way
+
+
+def _last_unit(stream: bytes) -> int:
+    """Return the byte position of the last command or transaction, by parsing the whole stream."""
     reader = RequestReader()
     reader.receive(stream)
     begin = at = 0
+    in_transaction = False
     while (argv := reader.next(_ANY_SIZE)) is not None:
-        if argv[0].upper() == b"MULTI":
+        name = argv[0].upper()
+        if not in_transaction:
             begin = at
+        in_transaction = name == b"MULTI" or (in_transaction and name != b"EXEC")
         at = len(stream) - reader.unfinished_bytes
     return begin

@@ -8,17 +8,13 @@ Redis' log lines and Pub/Sub messages from them.
 Sentinels are named by their IDs, and groups by their master names.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from pyredis.base.interfaces.machine import Decision
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.failover import Mode, State, Transition
-    from pyredis.sentinel.model.votes import Refusal, Tally, Vote
+from pyredis.sentinel.model.failover import Mode, State, Transition
+from pyredis.sentinel.model.votes import Refusal, Tally, Vote
 
 
 class Role(Enum):
@@ -72,7 +68,7 @@ class ReplicaAdded(GroupEvent):
 
 
 class SdownReason(Enum):
-    """Why a member is SDOWN. These are the four conditions of ``rules/detection.py``, in order."""
+    """Why a member is SDOWN. ``rules/detection.py`` has the first three conditions."""
 
     NO_VALID_REPLY = auto()
     REPORTS_REPLICA_ROLE = auto()
@@ -151,7 +147,6 @@ class ElectionScheduled(GroupEvent):
 
     delay_ms: int
     rank: int  # 0 starts first
-    splits: int  # consecutive elections without a winner, which add a random backoff
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,7 +170,7 @@ class VoteGranted(GroupEvent):
 
 @dataclass(frozen=True, slots=True)
 class VoteRefused(GroupEvent):
-    """This Sentinel has refused a vote. With ``Refusal.NOT_SAVED`` it undoes a ``VoteGranted``."""
+    """This Sentinel has refused a vote."""
 
     candidate: str
     epoch: int  # the requested epoch
@@ -221,24 +216,18 @@ class Ineligibility(Enum):
     PRIORITY_ZERO = "its priority is 0"
     UNRELATED = "an unrelated server seems to have its address"
     IS_PRIMARY = "it is the primary under another name"
-    EMPTY = "it is empty"
-    FOREIGN_DATA = "it has foreign data"
-    LINK_DOWN_TOO_LONG = "it has been disconnected from its primary"
+    LINK_DOWN_TOO_LONG = "it has been disconnected from its primary for too long"
     NOT_SYNCED = "its replication link is down"  # excludes it from a coordinated failover only
     PROMOTION_FAILED = "its promotion has failed in this attempt"
 
 
 class Rating(NamedTuple):
-    """The criteria by which an eligible server is ranked, the most important first."""
+    """What the leader knew of an eligible server."""
 
-    has_taken_over: bool
-    evidence: int  # that it has the group's data: a ``DataEvidence``; smaller is better
-    reports_primary_role: bool
-    is_superseded: bool
-    is_stale: bool
     priority: int
     offset: int
     run_id: str
+    reports_primary_role: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,7 +302,7 @@ class SwitchReason(Enum):
 
     OWN_FAILOVER = auto()
     NEWER_CONFIG = auto()  # a hello message with a greater config epoch
-    PRIMARY_MOVED = auto()  # the same server, at another address (``rules/identity.py``)
+    PRIMARY_MOVED = auto()  # the same server, at another address (``extensions/addresses.py``)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """The state of this Sentinel's failover attempt for one group, and the transitions it may take.
 
-The rules are in ``rules/failover.py``. Only ``rules/transitions.py`` changes ``Failover.state``.
+The rules are in ``rules/failover.py``. Only ``Group.take`` changes ``Failover.state``.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from pyredis.sentinel.model.info import Report
+    from pyredis.sentinel.model.events import Ineligibility
     from pyredis.sentinel.model.instances import Node
 
 
@@ -42,64 +42,62 @@ class Transition(Enum):
     REPLICA_SELECTED = "replica selected"
     NO_REPLICA = "no eligible replica"
     PROMOTION_SENT = "promotion sent"
-    TARGET_LOST = "target lost"
-    PRIMARY_LOST = "primary lost in a handover"
     PROMOTION_FAILED = "promotion failed"
     PROMOTED = "target promoted"
-    PRIMARY_RESTORED = "old primary promoted again"
     RECONFIGURED = "replicas reconfigured"
     ABANDONED = "abandoned"
+    TARGET_LOST = "target lost"
 
 
 TRANSITIONS: Final[dict[State, dict[Transition, State]]] = {
     State.NONE: {Transition.STARTED: State.WAIT_START},
-    State.WAIT_START: {
-        Transition.ELECTED: State.SELECT_SLAVE,
-        Transition.NOT_ELECTED: State.NONE,
-    },
+    State.WAIT_START: {Transition.ELECTED: State.SELECT_SLAVE, Transition.NOT_ELECTED: State.NONE},
     State.SELECT_SLAVE: {
         Transition.REPLICA_SELECTED: State.SEND_SLAVEOF_NOONE,
         Transition.NO_REPLICA: State.NONE,
     },
     State.SEND_SLAVEOF_NOONE: {
         Transition.PROMOTION_SENT: State.WAIT_PROMOTION,
-        Transition.TARGET_LOST: State.SELECT_SLAVE,
-        Transition.PRIMARY_LOST: State.SELECT_SLAVE,
         Transition.PROMOTION_FAILED: State.NONE,
     },
     State.WAIT_PROMOTION: {
         Transition.PROMOTED: State.RECONF_SLAVES,
-        Transition.TARGET_LOST: State.SELECT_SLAVE,
-        Transition.PRIMARY_LOST: State.SELECT_SLAVE,
-        Transition.PRIMARY_RESTORED: State.NONE,
         Transition.PROMOTION_FAILED: State.NONE,
     },
     State.RECONF_SLAVES: {Transition.RECONFIGURED: State.NONE},
 }
-"""The next state for each state and transition. ``ABANDONED`` also leads from any state to NONE."""
+"""The next state for each state and transition."""
 
-
-def diagram() -> str:
-    """Return ``TRANSITIONS`` as the Mermaid diagram that the README shows."""
-    lines = ["stateDiagram-v2"]
-    for state, arrows in TRANSITIONS.items():
-        lines += [f"    {state.value} --> {to.value}: {by.value}" for by, to in arrows.items()]
-    return "\n".join(lines)
+FROM_ANY_STATE: Final = {
+    Transition.ABANDONED: State.NONE,  # a later election or SENTINEL RESET
+    Transition.TARGET_LOST: State.SELECT_SLAVE,  # not in the plain rules
+}
 
 
 @dataclass
-class Promotion:
-    """The progress of the last promotion command: SLAVEOF NO ONE, or FAILOVER TO if coordinated."""
+class Selection:
+    """The result of the replica selection."""
 
-    run_id: str = ""  # of the target when it was selected
-    connected_ms: int = 0  # when the connection that carried the command was opened
-    report: Report | None = None  # the server's last INFO before its reply; None until the reply
-    is_handover: bool = False  # the old primary may be executing our FAILOVER command
-    aborted_ms: int | None = None  # when FAILOVER ABORT was sent
+    mode: Mode
+    eligible: list[Node]  # the best first
+    excluded: dict[Node, Ineligibility] = field(default_factory=dict)
+    remarks: dict[Node, str] = field(default_factory=dict)  # clauses for SENTINEL WHY
 
-    def has_result(self, node: Node) -> bool:
-        """Return whether the server has sent an INFO since its reply, which shows the effect."""
-        return self.report is not None and node.report is not self.report
+    def exclude(self, node: Node, reason: Ineligibility) -> None:
+        """Make a server ineligible, unless it already is."""
+        if node in self.eligible:
+            self.eligible.remove(node)
+            self.excluded[node] = reason
+
+    def describe(self) -> list[str]:
+        """Describe the eligible servers in order, then why each other one is not eligible."""
+        lines = {}
+        for rank, node in enumerate(self.eligible, 1):
+            numbers = f"priority {node.report.priority}, offset {node.report.replica_offset}"
+            lines[node] = f"{rank}. {node.name}: {numbers}, run ID {node.run_id}"
+        for node, reason in self.excluded.items():
+            lines[node] = f"-. {node.name}: {reason.value}"
+        return ["; ".join(filter(None, (lines[node], self.remarks.get(node)))) for node in lines]
 
 
 @dataclass
@@ -112,11 +110,7 @@ class Failover:
     epoch: int = 0  # of the election
     started_ms: int = 0
     target: Node | None = None  # the replica selected for promotion
-    promotion: Promotion = field(default_factory=Promotion)
-    failed_targets: dict[Node, str] = field(default_factory=dict)  # in this attempt, with the cause
-    # Manual failovers only
-    final_offset: int | None = None  # of the paused primary, once it has reported it
-    is_release_pending: bool = False  # the old primary is still paused, and still has its clients
+    old_primary: Node | None = None  # the primary when the attempt began
     # For SENTINEL WHY
     ranking: list[str] = field(default_factory=list)  # of the replicas at our last selection
     outcome: str = ""  # how our last attempt ended
@@ -125,11 +119,6 @@ class Failover:
     def is_active(self) -> bool:
         """Whether an attempt is in progress, including its election."""
         return self.state is not State.NONE
-
-    @property
-    def is_leading(self) -> bool:
-        """Whether this Sentinel has won the election and has not finished the failover yet."""
-        return self.state not in (State.NONE, State.WAIT_START)
 
     @property
     def is_undecided(self) -> bool:

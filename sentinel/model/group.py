@@ -1,27 +1,29 @@
 """A group: one primary, its replicas, and the other Sentinels that monitor it.
 
-Redis calls this a *master* and identifies it by the master name. ``Group`` holds the state; the
-decisions are made by the modules in ``rules/``, each a function of the group and the time:
-
-    monitoring.py   keep the links open; send PING, INFO and hello messages
-    detection.py    detect SDOWN and ODOWN
-    election.py     query the peers, start a failover, count the votes
-    failover.py     promote a replica and reconfigure the others
-    reconfigure.py  reconfigure servers that have the wrong role or follow the wrong primary
-
-``timer.py`` runs them until no work is due.
+Redis calls this a *master* and identifies it by the master name. ``Group`` holds the state, and
+keeps the books: it records what the modules in ``rules/`` decide, and reports it as events.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.sentinel.model.events import GroupEvent, GroupReset, Member, Role
-from pyredis.sentinel.model.failover import Failover
-from pyredis.sentinel.model.instances import DUE_NOW, Instance, Node, Peer, node_name
+from pyredis.sentinel.model import events
+from pyredis.sentinel.model.attachment import Extensions
+from pyredis.sentinel.model.events import AbortReason, GroupEvent, Member, Role, SdownReason
+from pyredis.sentinel.model.failover import (
+    FROM_ANY_STATE,
+    TRANSITIONS,
+    Failover,
+    Selection,
+    State,
+    Transition,
+)
+from pyredis.sentinel.model.info import read
+from pyredis.sentinel.model.instances import DUE_NOW, Instance, Node, Peer, Reconf, node_name
 from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.notifications import describe, notification
-from pyredis.sentinel.model.votes import ElectionSchedule, Vote, VoteRecord
+from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Vote, VoteRecord
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,67 +33,77 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.shared import Shared
 
 VOTE_HISTORY_MAX = 64
+PAUSE_MAX_MS = 7000  # no leader pauses the primary's writes for longer (``coordinated.py``)
+
+_ABORTS = {
+    AbortReason.NOT_ELECTED: Transition.NOT_ELECTED,
+    AbortReason.NO_ELIGIBLE_REPLICA: Transition.NO_REPLICA,
+    AbortReason.ALL_TARGETS_FAILED: Transition.NO_REPLICA,
+    AbortReason.TILT: Transition.ABANDONED,
+    AbortReason.SUPERSEDED: Transition.ABANDONED,
+}
 
 
 class Group:
     """The state of one monitored primary, its replicas and its other Sentinels."""
 
     def __init__(
-        self,
-        now_ms: int,
-        shared: Shared,
-        name: str,
-        host: str,
-        port: int,
-        settings: GroupSettings,
+        self, now_ms: int, shared: Shared, name: str, host: str, port: int, settings: GroupSettings
     ) -> None:
         self.shared = shared
         self.name = name
         self.settings = settings
 
-        # The members: discovered by identity.py and hello.py; switch.py exchanges their roles
         self.primary = self.new_node(now_ms, host, port)
         self.primary.report = self.primary.report._replace(is_primary=True)
-        self.primary.expect_change(now_ms)  # poll INFO often: its replicas may still be connecting
         self.replicas: dict[str, Node] = {}  # by ``node_name``
         self.peers: dict[str, Peer] = {}  # by ID
 
-        # epochs.py: the safety state, which is saved in the configuration file
+        # The safety state, which is saved in the configuration file; only epochs.py changes it
         self.config_epoch = 0  # epoch of the election that produced the current primary
         self.vote = Vote()  # our own last vote
 
-        # detection.py
         self.odown_since_ms: int | None = None  # None unless the primary is ODOWN
-
-        # election.py
-        self.schedule = ElectionSchedule()  # when we may start a failover
-        self.vote_history: list[VoteRecord] = []  # the last votes, for SENTINEL WHY
-
-        # failover.py
+        self.attempt_ms: int | None = None  # start of the last attempt that we made or voted for
         self.failover = Failover()
+        self.extensions = Extensions()
 
-        # switch.py
-        self.old_primary: Node | None = None  # the previous primary, if we saw the switch
-        self.switched_ms = 0  # when we learned of the current primary; 0 before the first switch
-        self.hello_delay_end_ms = 0  # until then, Redis' Sentinels get no hello message
-
-        # monitoring.py and replication_history.py
-        self.next_ping_ms = DUE_NOW
+        # Facts that the plain rules do not need
+        self.voted_ms = 0
+        self.vote_history: list[VoteRecord] = []  # the last votes, for SENTINEL WHY
+        self.switched_ms = 0  # when the primary was last exchanged; 0 before the first switch
         self.replids: list[str] = []  # replication IDs of its primaries, the latest last
+        self._logged_ms = 0  # the end of the last delay that was logged
 
-        # identity.py and hello.py: work that waits for a DNS lookup or for a reply
+        # identity.py: work that waits for a DNS lookup or for a reply
         self.probes: dict[tuple[str, int], tuple[Link, int]] = {}  # by address: link, deadline
         self.deferred: dict[str, Hello] = {}  # by sender: hello messages that wait for a lookup
         self.names_version = shared.names.version  # the lookups that the members reflect
 
-        # timer.py
-        self.rules_are_due = False  # the rules must run in this step
-        self.deadline_ms = 0  # the next deadline of the rules
+        # scheduler.py
+        self.rules_are_due = False  # something has changed since the rules last ran
+        self.deadline_ms = 0  # when they run next
 
         # configuration.py: the group's lines in the file, and the state that they were made from
         self.saved_lines: tuple[object, list[tuple[str, str]]] = (None, [])
 
     # Members
+
+    @property
+    def my_id(self) -> str:
+        """The ID of this Sentinel."""
+        return self.shared.settings.my_id
+
+    @property
+    def target(self) -> Node:
+        """The replica selected for promotion. Every state after ``select_slave`` has one."""
+        assert self.failover.target is not None
+        return self.failover.target
+
+    @property
+    def announced_primary(self) -> Node:
+        """The primary that clients, peers and the file are given: the target, once promoted."""
+        return self.target if self.failover.state is State.RECONF_SLAVES else self.primary
 
     def nodes(self) -> list[Node]:
         """Return all data nodes, the primary first."""
@@ -122,9 +134,56 @@ class Group:
             return None
         node = self.new_node(now_ms, host, port)
         self.replicas[node.name] = node
-        if self.primary.is_down:
-            node.expect_change(now_ms)
         return node
+
+    def node_at(self, now_ms: int, host: str, port: int) -> Node:
+        """Return the replica at that address, or a new entry that is not a member yet."""
+        return self.find(host, port) or self.new_node(now_ms, host, port)
+
+    def is_responsive(self, now_ms: int, member: Instance) -> bool:
+        """Return whether a reply can be expected: connected, and not halfway to SDOWN."""
+        link = member.link
+        return link.is_open and link.silence_ms(now_ms) <= self.settings.down_after_ms // 2
+
+    def owns(self, node: Node) -> bool:
+        """Return whether a server may be made a replica: it is ours, and not the primary itself."""
+        return not node.is_same(self.announced_primary) and self.extensions.admits(node)
+
+    def follows_another(self, node: Node) -> bool:
+        """Return whether a replica follows a server that is known not to be the primary."""
+        (host, port), names = node.report.primary, self.shared.names
+        awaits_lookup = names.is_pending(host) and not names.addresses(host)
+        return bool(host) and not awaits_lookup and not self.primary.is_at(host, port)
+
+    def takes_hello(self, now_ms: int, member: Instance) -> bool:
+        """Return whether a hello message may be published on a member now.
+
+        PUBLISH counts as a write. During a planned switch it would wait, and our PINGs behind it.
+        """
+        if not isinstance(member, Node):
+            return True
+        if member is self.primary:
+            has_leader = self.vote.leader != self.my_id and self.vote.epoch > self.config_epoch
+            may_be_paused = has_leader and now_ms - self.voted_ms < PAUSE_MAX_MS
+        else:
+            may_be_paused = member.report.is_failing_over
+        return not (may_be_paused or member.writes_paused) and self.extensions.admits(member)
+
+    def exchange_primary(self, now_ms: int, new: Node) -> None:
+        """Make ``new`` the primary and the old one a replica. Both keep their connections."""
+        old = self.primary
+        self.replicas.pop(new.name, None)
+        self.primary, self.replicas[old.name], self.switched_ms = new, old, now_ms
+        for node in (old, new):
+            if node.link.ping_pending_since_ms is not None:
+                node.link.ping_pending_since_ms = now_ms  # it gets a full down-after-milliseconds
+            node.down_since_ms = node.rebooted_ms = node.promoted_ms = None
+            node.role_since_ms = node.follows_since_ms = now_ms
+            node.was_primary = node.awaits_demotion = node is old
+            node.report = node.report._replace(is_primary=node is new, replica_offset=0)
+        for node in self.nodes():
+            node.info_requested_ms = DUE_NOW
+        self.schedule_rules()
 
     def new_node(self, now_ms: int, host: str, port: int) -> Node:
         """Return an entry for the data node at that address, without making it a member."""
@@ -188,12 +247,7 @@ class Group:
         Redis: ``sentinelForceHelloUpdateForMaster``.
         """
         for instance in self.members():
-            instance.hello_sent_ms = DUE_NOW
-        self.schedule_rules()
-
-    def ping_now(self) -> None:
-        """Schedule an immediate round of PINGs, as after a change of their period."""
-        self.next_ping_ms = DUE_NOW
+            instance.hello_due_ms = DUE_NOW
         self.schedule_rules()
 
     def reset(self, now_ms: int) -> None:
@@ -204,9 +258,7 @@ class Group:
         for instance in [*self.replicas.values(), *self.peers.values()]:
             self.drop(instance)
         self.failover = Failover()
-        self.old_primary = None
-        self.odown_since_ms = None
-        self.schedule = ElectionSchedule()
+        self.odown_since_ms = self.attempt_ms = None
         primary = self.primary
         primary.link.reconnect(now_ms)
         primary.link.ping_pending_since_ms = now_ms
@@ -214,9 +266,142 @@ class Group:
         primary.run_id = ""
         primary.aliases.clear()
         primary.report = primary.report._replace(replicas=())
-        primary.request_info_now()
-        self.emit(GroupReset(self.name))
+        primary.info_requested_ms = DUE_NOW
+        self.emit(events.GroupReset(self.name))
         self.schedule_rules()
+
+    # Facts about the members
+
+    def record_info(self, now_ms: int, node: Node, text: bytes) -> None:
+        """Record a reply to INFO, and the restart or change of role that it shows."""
+        old, new = node.report, read(text, node.report)
+        node.report, node.info, node.info_ms = new, text, now_ms
+        if new.is_primary != old.is_primary:
+            node.role_since_ms = node.follows_since_ms = now_ms
+            node.promoted_ms = now_ms if new.is_primary and not node.awaits_demotion else None
+        if new.run_id != node.run_id:
+            if node.run_id:
+                self.notify("notice", "+reboot", node)
+                node.aliases.clear()  # they were proven for the old process only
+                if node is self.primary and self.settings.reboot_down_after_ms:
+                    node.rebooted_ms = now_ms
+            node.run_id, node.has_shared_history, node.promoted_ms = new.run_id, False, None
+        if new.is_primary != old.is_primary:
+            sign = "+" if new.is_primary is (node is self.primary) else "-"  # "+" if expected
+            role = "master" if new.is_primary else "slave"
+            self.notify("verbose", f"{sign}role-change", node, f"new reported role is {role}")
+        if new.primary != old.primary:
+            node.follows_since_ms = now_ms
+        if not new.is_primary:
+            node.awaits_demotion = False
+
+    def mark_down(self, now_ms: int, member: Instance, reason: SdownReason) -> None:
+        """Set a member's SDOWN."""
+        member.down_since_ms = member.last_down_ms = now_ms
+        times = member.link.silence_ms(now_ms), self.settings.down_after_ms
+        self.emit(events.MarkedSdown(self.name, self.as_member(member), reason, *times))
+        if error := member.link.ping_error:
+            text = f"{self.describe(member)} is reachable, but answers PING with: {error}"
+            self.shared.log("warning", text)
+
+    def mark_up(self, now_ms: int, member: Instance) -> None:
+        """Clear a member's SDOWN."""
+        down_ms = now_ms - member.last_down_ms
+        self.emit(events.ClearedSdown(self.name, self.as_member(member), down_ms))
+        member.down_since_ms, member.up_since_ms = None, now_ms
+
+    # Votes
+
+    def record_vote(self, record: VoteRecord) -> None:
+        """Add a vote to the history for SENTINEL WHY, unless an identical record is there."""
+        if record not in self.vote_history:
+            self.vote_history.append(record)
+            del self.vote_history[:-VOTE_HISTORY_MAX]
+
+    def record_refusal(self, candidate: str, epoch: int, reason: Refusal) -> None:
+        """Report that we refuse a vote, unless the candidate only repeats a granted request."""
+        if self.vote != Vote(candidate, epoch):
+            known = self.vote, self.config_epoch
+            self.emit(events.VoteRefused(self.name, candidate, epoch, reason, *known))
+            self.record_vote(VoteRecord(self.my_id, candidate, epoch, self.vote, reason))
+
+    def record_peer_vote(self, peer: Peer, asked_epoch: int, vote: Vote) -> None:
+        """Record the vote in a peer's reply, if it has one that we do not know."""
+        if vote.leader != NO_CANDIDATE and vote != peer.reported_vote:
+            peer.reported_vote = vote
+            self.emit(events.VoteReceived(self.name, peer.run_id, vote))
+            self.shared.log("warning", f"{peer.run_id} voted for {vote.leader} {vote.epoch}")
+            self.record_vote(VoteRecord(peer.run_id, self.my_id, asked_epoch, vote))
+
+    def log_delay(self, now_ms: int, end_ms: int) -> None:
+        """Log, once, that no failover starts before ``end_ms``."""
+        if self._logged_ms != end_ms:
+            self._logged_ms = end_ms
+            text = f"I will not start a failover for {(end_ms - now_ms) / 1000:.1f} seconds"
+            self.shared.log("warning", f"Next failover delay: {text}")
+
+    # The failover
+
+    def take(self, now_ms: int, transition: Transition) -> None:
+        """Change the failover's state, by the table in ``failover.py``."""
+        attempt = self.failover
+        old = attempt.state
+        new = FROM_ANY_STATE.get(transition) or TRANSITIONS[old][transition]
+        attempt.state, attempt.state_ms = new, now_ms
+        target = None if attempt.target is None else self.as_member(attempt.target)
+        change = old, new, transition, target
+        self.emit(events.FailoverStateChanged(self.name, attempt.epoch, *change))
+        for extension in self.extensions.active:
+            extension.on_transition(now_ms, transition)
+        if new in (State.NONE, State.SELECT_SLAVE):
+            attempt.target = None
+        if new is State.NONE:
+            for node in self.nodes():
+                node.reconf = Reconf.NONE
+        self.schedule_rules()
+
+    def abort(self, now_ms: int, reason: AbortReason, detail: str) -> None:
+        """End an attempt without a promotion. ``detail`` is a clause for the log and for WHY."""
+        attempt = self.failover
+        attempt.set_outcome(f"failed: {detail}")
+        self.take(now_ms, _ABORTS.get(reason, Transition.PROMOTION_FAILED))
+        if reason not in (AbortReason.NOT_ELECTED, AbortReason.SUPERSEDED):  # these are routine
+            self.shared.log("warning", f"{self.name}: {attempt.outcome}")
+        took_ms = now_ms - attempt.started_ms
+        self.emit(events.FailoverAborted(self.name, attempt.epoch, attempt.mode, reason, took_ms))
+
+    def abandon(self, now_ms: int) -> None:
+        """End any attempt in progress, because a later election or a reset supersedes it."""
+        if self.failover.is_undecided:
+            self.abort(now_ms, AbortReason.SUPERSEDED, "a later election or a reset superseded it")
+        elif self.failover.is_active:  # only the reconfiguration stops
+            self.take(now_ms, Transition.ABANDONED)
+
+    def report_selection(self, selection: Selection) -> None:
+        """Emit the events for the leader's selection, and keep it for SENTINEL WHY."""
+        self.failover.ranking = selection.describe()
+        for node, reason in selection.excluded.items():
+            numbers = node.report.priority, node.report.link_down_ms
+            self.emit(events.ReplicaIneligible(self.name, self.as_member(node), reason, *numbers))
+        if ranking := tuple((self.as_member(node), _rating(node)) for node in selection.eligible):
+            members = ranking[0][0], self.as_member(self.primary)
+            is_odown, epoch = self.odown_since_ms is not None, self.failover.epoch
+            self.emit(events.ReplicaSelected(self.name, epoch, *members, is_odown, ranking))
+
+    def report_promotion(self, now_ms: int) -> None:
+        """Emit the event for the target's promotion, and keep its duration for SENTINEL WHY."""
+        attempt, old = self.failover, self.primary
+        self.emit(events.ReplicaPromoted(self.name, attempt.epoch, self.as_member(self.target)))
+        took_ms, since = now_ms - attempt.started_ms, "it began"
+        if old.is_down and old.link.silence_ms(now_ms):
+            took_ms, since = old.link.silence_ms(now_ms), "the primary stopped answering"
+        attempt.set_outcome(f"promoted {self.target.name}, {took_ms} ms after {since}")
+
+    def run_reconfig_script(self, role: str, old: Node, new: Node) -> None:
+        """Run the ``client-reconfig-script``, as the "leader" or an "observer"."""
+        if script := self.settings.client_reconfig_script:
+            words = self.host_of(old), str(old.port), self.host_of(new), str(new.port)
+            self.shared.scripts.schedule(script, self.name, role, "start", *words)
 
     # Events and addresses
 
@@ -238,7 +423,7 @@ class Group:
     def emit(self, event: GroupEvent) -> None:
         """Report a rule's decision to the observers, and publish Redis' notification for it."""
         self.shared.outbox.emit(event)
-        primary, old_primary = self.primary, self.old_primary or self.primary
+        primary, old_primary = self.primary, self.failover.old_primary or self.primary
         if message := notification(event, self.as_member(primary), self.as_member(old_primary)):
             self.publish(*message)
 
@@ -251,7 +436,7 @@ class Group:
 
         As in Redis, it names the old primary.
         """
-        old = self.as_member(self.old_primary or self.primary)._replace(role=Role.PRIMARY)
+        old = self.as_member(self.failover.old_primary or self.primary)._replace(role=Role.PRIMARY)
         member = old if replica is None else self.as_member(replica)
         self.publish(level, channel, describe(member, self.name, old))
 
@@ -264,17 +449,15 @@ class Group:
         if level == "warning" and self.settings.notification_script:
             self.shared.scripts.schedule(self.settings.notification_script, channel, text)
 
-    def record_vote(self, record: VoteRecord) -> None:
-        """Add a vote to the history for SENTINEL WHY, unless an identical record is there."""
-        if record in self.vote_history:
-            return
-        self.vote_history.append(record)
-        del self.vote_history[:-VOTE_HISTORY_MAX]
-
     # Time
 
     def schedule_rules(self) -> None:
-        """Schedule this group's rules to run before the current step ends."""
+        """Have the rules run at the next tick, because something has changed."""
         if not self.rules_are_due:
             self.rules_are_due = True
             self.shared.due_groups.append(self)
+
+
+def _rating(node: Node) -> events.Rating:
+    report = node.report
+    return events.Rating(report.priority, report.replica_offset, node.run_id, report.is_primary)

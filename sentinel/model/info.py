@@ -15,13 +15,12 @@ from pyredis.sentinel.model.settings import PORT_MAX
 _FIELDS: Final = select_fields(
     r"run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
     r"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
-    r"|startup_guard|uptime_in_seconds|master_sync_last_io_seconds_ago"
+    r"|replica_diverged|startup_guard|uptime_in_seconds"
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 # no whitespace: hosts are written to the configuration file
 _HOST: Final = re.compile(r"[!-~]{1,255}")
 _NO_HOST: Final = "0.0.0.0"  # stands for a primary whose address is malformed
-_IDLE_S: Final = 2  # a primary that prepares a snapshot sends a newline every second
 _NUMBER: Final = re.compile(r"\d{1,18}")
 
 
@@ -36,16 +35,17 @@ class Report(NamedTuple):
     link_down_ms: int = 0  # how long that link has been down
     priority: int = 100
     offset: int = 0  # the replication offset
+    replica_offset: int = 0  # the offset that it last reported as a replica
     is_announced: bool = True
     failover: str = ""  # master_failover_state; empty if the server has no FAILOVER command
     replica_position: tuple[str, int] = ("", 0)  # replication ID and offset reached as a replica
     replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
     has_never_synced: bool = False  # a replica that has not been connected since it became one
-    is_empty: bool = False  # it had no keys at the last INFO with a keyspace section
-    key_count: int = 0  # in all databases, at that INFO
+    is_empty: bool = False  # it has no keys
+    key_count: int = 0  # in all databases
     is_guarded: bool = False  # it has started empty, and startup-guard protects its replicas
-    uptime_ms: int = 0  # at the last INFO with a server section
-    is_receiving: bool = False  # in a full sync, and its primary has just sent something
+    uptime_ms: int = 0
+    has_diverged: bool = False  # it has stopped at a command that failed on it
 
     @property
     def is_failing_over(self) -> bool:
@@ -60,8 +60,7 @@ _KEYS: Final = re.compile(rb":keys=(\d{1,18})")
 def read(text: bytes, last: Report = _NO_REPORT) -> Report:
     """Parse an INFO reply. ``last`` is the same server's previous report.
 
-    Some facts are kept from ``last`` if the reply omits them: the priority, which a primary does
-    not report, and the uptime and the number of keys, which ``INFO replication`` does not show.
+    As in Redis, the priority and the offset as a replica are kept from ``last`` for a primary.
     """
     fields = parse_info(text, _FIELDS)
     is_primary = fields.get("role") == "master"
@@ -73,10 +72,11 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         link_down_ms=1000 * _number(fields, "master_link_down_since_seconds"),
         failover=fields.get("master_failover_state", ""),
         priority=last.priority,
+        replica_offset=last.replica_offset,
         replids=tuple(each for each in replids if each.strip("0")),
-        is_empty=b":keys=" not in keyspace if has_keyspace else last.is_empty,
-        key_count=sum(map(int, _KEYS.findall(keyspace))) if has_keyspace else last.key_count,
-        uptime_ms=1000 * _number(fields, "uptime_in_seconds", last.uptime_ms // 1000),
+        is_empty=b":keys=" not in keyspace and bool(has_keyspace),
+        key_count=sum(map(int, _KEYS.findall(keyspace))),
+        uptime_ms=1000 * _number(fields, "uptime_in_seconds"),
     )
     if is_primary:
         attached = [_replica(fields[name]) for name in fields if _SLAVE.match(name)]
@@ -95,11 +95,12 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         is_synced=fields.get("master_link_status", "").lower() == "up",
         priority=_number(fields, "slave_priority", 100),
         offset=_number(fields, "slave_repl_offset"),
+        replica_offset=_number(fields, "slave_repl_offset"),
         replica_position=(fields.get("master_replid", ""), _number(fields, "slave_repl_offset")),
         is_announced=fields.get("replica_announced", "1") != "0",
+        has_diverged=fields.get("replica_diverged") == "1",
         # Redis reports -1 until the link has been up once.
         has_never_synced=fields.get("master_link_down_since_seconds") == "-1",
-        is_receiving=_number(fields, "master_sync_last_io_seconds_ago", _IDLE_S) < _IDLE_S,
     )
 
 
@@ -117,7 +118,7 @@ def _replica(value: str) -> tuple[str, int] | None:
     fields = dict(part.split("=", 1) for part in parts if "=" in part)
     host = fields.get("ip", parts[0])
     port = fields.get("port", parts[1] if len(parts) > 1 else "")
-    # Differs from Redis: a tool that fetches a snapshot with SYNC is listed with port 0. It cannot
+    # A tool that fetches a snapshot with SYNC is listed with port 0. It cannot
     # be monitored, and would stay in the group as a replica that is down.
     return None if port == "0" else _address(host, port)
 

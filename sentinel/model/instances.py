@@ -12,16 +12,17 @@ In this package *down* means SDOWN, this Sentinel's own view. ODOWN is ``group.o
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 
+from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel.model.info import Report
+from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.votes import Vote
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.links import Link
 
 DUE_NOW: Final = 0
 """A time long past. As a deadline, or as the time of the last request, it makes a request due."""
+
+_ERROR_MAX: Final = 400  # characters
 
 
 class Reconf(Enum):
@@ -43,7 +44,8 @@ class Instance:
         self.aliases: set[tuple[str, int]] = set()  # other IP addresses with the same run ID
         self.down_since_ms: int | None = None
         self.up_since_ms = now_ms  # when it was added, or last left SDOWN
-        self.hello_sent_ms = DUE_NOW  # when we last sent it a hello message
+        self.last_down_ms = 0  # when it last became SDOWN; 0 if never
+        self.hello_due_ms = DUE_NOW
 
     @property
     def host(self) -> str:
@@ -95,25 +97,22 @@ class Node(Instance):
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         super().__init__(now_ms, name, link)
         self.report = Report()
-        self.info = b""  # the text of the last INFO with all sections
-        self.full_info_ms = 0  # when ``info`` arrived
-        self.info_ms: int | None = None  # when ``report`` arrived
-        self.info_requested_ms = DUE_NOW  # when INFO was last requested
-        self.change_since_ms: int | None = None  # set by ``expect_change``: poll INFO frequently
+        self.info = b""  # the text of the last INFO
+        self.info_ms: int | None = None  # when it arrived
+        self.info_requested_ms = DUE_NOW
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
-        self.promoted_while_down = False  # it has become a primary while ours was down
+        self.promoted_ms: int | None = None  # when this process turned from replica to primary
         self.has_shared_history = False  # this process has had a replication ID of the group
-        self.is_failover_target = False  # selected for promotion; Redis' flag ``promoted``
-        self.reconf = Reconf.NONE
-        self.reconf_ms = 0  # when SLAVEOF was sent
-        self.writes_paused = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
         self.was_primary = False  # it is a former primary of the group
         self.awaits_demotion = False  # a former primary that has not reported the replica role
-        self.reconfigured_ms = 0  # when SLAVEOF was last sent outside a failover; 0 if never
+        self.reconf = Reconf.NONE
         self.is_killing_script = False  # SCRIPT KILL was sent during the present SDOWN
+        self.writes_paused = False  # we have sent CLIENT PAUSE WRITE, which also blocks PUBLISH
+        self.commanded_ms = 0  # when ``transact`` was last called
         self.command_error = ""  # its error reply to our last SLAVEOF or FAILOVER; empty if none
+        self._report_at_reply: Report | None = None  # None until it has replied to ``transact``
 
     def address_of(self, replica: Node) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""
@@ -125,14 +124,47 @@ class Node(Instance):
         """Whether the server has restarted as the primary and has not answered PONG since."""
         return self.rebooted_ms is not None and self.link.pong_ms <= self.rebooted_ms
 
-    def request_info_now(self) -> None:
-        """Make an INFO request due; the monitoring rule sends it."""
-        self.info_requested_ms = DUE_NOW
+    def info_due_ms(self, period_ms: int) -> int:
+        """Return when INFO is due: a period after the last reply, or an unanswered request."""
+        if self.info_requested_ms == DUE_NOW:
+            return DUE_NOW
+        if self.info_requested_ms >= self.link.commands.since_ms:
+            return max(self.info_requested_ms, self.info_ms or 0) + period_ms
+        return DUE_NOW if self.info_ms is None else self.info_ms + period_ms
 
-    def expect_change(self, now_ms: int) -> None:
-        """Request INFO now and then at short intervals, because a change is expected."""
-        self.request_info_now()
-        self.change_since_ms = now_ms
+    def has_reported(self, since_ms: int) -> bool:
+        """Return whether an INFO has arrived since ``since_ms``, on the current connection.
+
+        An earlier connection may have led to another process.
+        """
+        since_ms = max(since_ms, self.link.commands.since_ms)
+        return self.info_ms is not None and self.info_ms >= since_ms
+
+    def transact(self, now_ms: int, *commands: tuple[str, ...]) -> None:
+        """Send commands in MULTI and EXEC, and keep the errors that prevent a change of role."""
+        errors: list[str] = []
+
+        def queued(now_ms: int, reply: Any) -> None:
+            if isinstance(reply, Failure):
+                errors.append(str(reply))
+
+        def executed(now_ms: int, reply: Any) -> None:
+            queued(now_ms, reply)  # EXECABORT; the reply to the rejected command has the cause
+            for command, each in zip(commands, reply if type(reply) is list else (), strict=False):
+                if command[0] == "SLAVEOF" or command[:2] == ("FAILOVER", "TO"):
+                    queued(now_ms, each)
+            self.command_error = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_ERROR_MAX]
+            self._report_at_reply = self.report
+
+        self.commanded_ms, self.command_error, self._report_at_reply = now_ms, "", None
+        for command in (("MULTI",), *commands):
+            self.link.request(*command, on_reply=queued)
+        self.link.request("EXEC", on_reply=executed)
+
+    @property
+    def shows_result(self) -> bool:
+        """Whether ``report`` is later than the reply to ``transact``, and so shows its effect."""
+        return self._report_at_reply is not None and self.report is not self._report_at_reply
 
 
 class Peer(Instance):
@@ -143,16 +175,12 @@ class Peer(Instance):
         self.run_id = run_id
         self.last_hello_ms = now_ms  # when its last hello came
         self.announced_ms = now_ms  # the last hello with the address that we use
-        self.acknowledged_epoch = 0  # the config epoch of the last hello that it has confirmed
         self.asked_ms = DUE_NOW  # when we last sent IS-MASTER-DOWN-BY-ADDR
+        self.asked_epoch = 0  # in which that requested a vote; 0 if it requested none
         self.answered_ms = now_ms
         self.reports_sdown = False  # its last reply reported the primary as SDOWN
         self.reported_vote = Vote()  # its last vote that we know of
         self.answered_epoch = 0  # the latest epoch in which it has answered our vote request
-
-    def ask_now(self) -> None:
-        """Make an IS-MASTER-DOWN-BY-ADDR request due; ``election.ask_peers`` sends it."""
-        self.asked_ms = DUE_NOW
 
 
 def node_name(host: str, port: int) -> str:

@@ -12,20 +12,16 @@ the loss of the connection if that came first; it is None while nothing is outst
 a valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
 no use to clients, so it counts as silent.
 
-**Reconnecting.** A lost connection is reopened at once, then with backoff
-(``pyredis/base/timers.py``). At least ten attempts fit into ``down-after-milliseconds``, so that a
-server that restarts within that time does not become SDOWN. An open connection that stays silent is
-replaced after a while, because it may be half-open.
+**Reconnecting.** A lost connection is reopened once per ping period (Redis:
+``sentinelReconnectInstance``). An open connection that stays silent is replaced after a while,
+because it may be half-open.
 
 **Host names.** A link connects to IP addresses only, and tries those of a name in turn
 (``names.py``). The lookup is not part of a connection attempt, and silence counts from the end of
 the first lookup. A connection is closed when its name has moved to another address.
 
-Differs from Redis: a link to a Sentinel first sends SENTINEL MYID, and is closed if a different
-Sentinel answers. Otherwise that one's vote could be counted twice.
-
-Differs from Redis: ``sentinelReconnectInstance`` tries once per ping period, and so notices later
-that a server is back, or that a new one is reachable.
+**Identity.** A link to a Sentinel first sends SENTINEL MYID, and is closed if a different Sentinel
+answers. Otherwise that one's vote could be counted twice.
 """
 
 from __future__ import annotations
@@ -33,19 +29,16 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from pyredis.base.timers import NEVER, SHORTEST_MS, next_retry_ms
+from pyredis.base.interfaces.machine import Address
+from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.config.config import decode, encode
 from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, Status
 from pyredis.protocol.resp import encode_command
-from pyredis.sentinel.model.names import REFRESH_MS, RETRY_MS, canonical_ip
-
-if TYPE_CHECKING:
-    from pyredis.base.interfaces.machine import Address
-    from pyredis.sentinel.model.actions import Outbox
-    from pyredis.sentinel.model.names import Names, Waiter
-    from pyredis.sentinel.model.settings import Periods
+from pyredis.sentinel.model.actions import Outbox
+from pyredis.sentinel.model.names import REFRESH_MS, RETRY_MS, Names, Waiter, canonical_ip
+from pyredis.sentinel.model.settings import Periods
 
 HELLO_CHANNEL: Final = b"__sentinel__:hello"
 PENDING_MAX: Final = 100  # limit of unanswered requests, per group that uses the link
@@ -180,7 +173,7 @@ class Link:
         self._on_message = on_message
         self._login_error = ""
         self._lost_ms = now_ms
-        self._tried_ms = now_ms - SHORTEST_MS
+        self._tried_ms = now_ms - self._periods.ping_ms
         self._down_after_ms = NEVER  # the shortest down-after of its users
 
     @property
@@ -230,18 +223,22 @@ class Link:
     def reconnect(self, now_ms: int) -> None:
         """Close the connections and reconnect without backoff, as after a change of password."""
         self.close()
-        self._lost_ms, self._tried_ms = now_ms, now_ms - SHORTEST_MS
+        self._lost_ms, self._tried_ms = now_ms, now_ms - self._periods.ping_ms
         self._start_silence(now_ms)
 
     # Time
 
-    def maintain(self, now_ms: int, down_after_ms: int) -> int:
-        """Reopen closed connections and replace silent ones. Return the next deadline."""
+    def maintain(self, now_ms: int, down_after_ms: int, is_eager: bool = False) -> int:
+        """Reopen closed connections and replace silent ones. Return the next deadline.
+
+        With ``is_eager``, a lost connection is reopened at once and then with backoff, at least ten
+        times in ``down_after_ms``.
+        """
         if down_after_ms < self._down_after_ms:
             self._down_after_ms = down_after_ms
         if self._has_name and not self._apply_lookup(now_ms):
             return NEVER if self._awaits_lookup else now_ms + RETRY_MS
-        at_ms = self._maintain_commands(now_ms, down_after_ms)
+        at_ms = self._maintain_commands(now_ms, down_after_ms, is_eager)
         return min(at_ms, self._maintain_messages(now_ms)) if self.messages is not None else at_ms
 
     def _apply_lookup(self, now_ms: int) -> bool:
@@ -265,7 +262,7 @@ class Link:
             self._schedule_rules()
         return bool(addresses)
 
-    def _maintain_commands(self, now_ms: int, down_after_ms: int) -> int:
+    def _maintain_commands(self, now_ms: int, down_after_ms: int, is_eager: bool) -> int:
         commands = self.commands
         if commands.is_open:
             if self.ping_pending_since_ms is None:
@@ -285,10 +282,12 @@ class Link:
                 return at_ms
             commands.close()
             self.is_refused = False
-        longest_ms = self._periods.ping_ms
-        if self.silence_ms(now_ms) < down_after_ms:  # do not miss a server that returns in time
-            longest_ms = min(longest_ms, down_after_ms // 10)
-        at_ms = next_retry_ms(self._lost_ms, self._tried_ms, longest_ms)
+        period_ms = self._periods.ping_ms
+        at_ms = self._tried_ms + period_ms
+        if is_eager:
+            if self.silence_ms(now_ms) < down_after_ms:  # do not miss a server that returns in time
+                period_ms = min(period_ms, down_after_ms // 10)
+            at_ms = next_retry_ms(self._lost_ms, self._tried_ms, period_ms)
         if now_ms < at_ms:
             return at_ms
         self._tried_ms = now_ms

@@ -9,22 +9,18 @@ The rules read the cache only. Three properties follow:
   Container platforms remove the name of a dead server just when the Sentinels discuss that server.
 - A name that no longer resolves loses an address as soon as another name is given that address.
 
-Differs from Redis: Redis calls the resolver in its event loop, so a slow lookup causes TILT.
+Redis calls the resolver in its event loop, so a slow lookup causes TILT.
 """
 
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
-from pyredis.sentinel.model.actions import Resolve
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from pyredis.sentinel.model.actions import Outbox
+from pyredis.sentinel.model.actions import Outbox, Resolve
 
 REFRESH_MS: Final = 10_000  # maximum age of an answer for a name in use
 RETRY_MS: Final = 500  # maximum age after a failed lookup, or while the server is unreachable

@@ -6,16 +6,17 @@ Redis: see "Pub/Sub messages" in the Sentinel documentation. Notifications that 
 such as ``+set``, have no typed event; the rules publish them directly with ``Group.notify``.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pyredis.sentinel.model import events
-from pyredis.sentinel.model.events import AbortReason, Member, ReconfigurationReason, Role
+from pyredis.sentinel.model.events import (
+    AbortReason,
+    GroupEvent,
+    Member,
+    ReconfigurationReason,
+    Role,
+)
 from pyredis.sentinel.model.failover import Mode, Transition
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.events import GroupEvent
 
 
 class Notification(NamedTuple):
@@ -59,8 +60,8 @@ def describe(member: Member, group: str, primary: Member) -> str:
 def notification(event: GroupEvent, primary: Member, old_primary: Member) -> Notification | None:
     """Return Redis' notification for an event, or None if it has none.
 
-    ``old_primary`` is the primary before the last switch. Redis switches only at the end of a
-    failover, so its notifications about the leader's reconfiguration of replicas name that one.
+    ``old_primary`` is the one that a failover in progress replaces, which Redis' notifications
+    about the leader's reconfiguration of replicas name.
     """
 
     def about(level: str, channel: str, member: Member, tail: str = "") -> Notification:

@@ -7,18 +7,13 @@
 The queue holds 256 jobs. When it is full, a new job replaces the oldest waiting one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyredis.base.timers import NEVER
-from pyredis.sentinel.model.actions import KillScript, RunScript, ScriptEnded, ScriptStarted
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.actions import Outbox
-    from pyredis.sentinel.model.settings import Periods
+from pyredis.sentinel.model.actions import KillScript, Outbox, RunScript, ScriptEnded, ScriptStarted
+from pyredis.sentinel.model.settings import Periods
 
 QUEUE_MAX: Final = 256
 RUNNING_MAX: Final = 16

@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from pyredis.config import ha_extensions
+
 PORT_MAX: Final = 65535
 
 
@@ -17,8 +19,8 @@ class Periods:
     """The intervals and timeouts that all groups share, in milliseconds."""
 
     info_ms: int = 10_000  # interval of INFO for a server in a steady state
-    ping_ms: int = 1000  # longest interval of PING
-    ask_ms: int = 1000  # longest interval of IS-MASTER-DOWN-BY-ADDR during an outage
+    ping_ms: int = 1000  # interval of PING
+    ask_ms: int = 1000  # interval of IS-MASTER-DOWN-BY-ADDR during an outage
     hello_ms: int = 2000  # interval of hello messages
     down_after_ms: int = 30_000  # default of a new group
     failover_timeout_ms: int = 180_000  # default of a new group
@@ -65,6 +67,8 @@ class Settings:
     resolve_hostnames: bool = False
     announce_hostnames: bool = False
     deny_scripts_reconfig: bool = True
+    ha_extensions: frozenset[str] = ha_extensions.ALL
+    ha_data_wait: int = -1  # in milliseconds; -1: ten times down-after-milliseconds
 
 
 @dataclass

@@ -1,16 +1,11 @@
-"""The state that all groups of one Sentinel share (Redis: ``sentinelState``).
-
-The *current epoch* is the largest epoch that this Sentinel has seen, in any group. Like Raft's
-``currentTerm`` it never decreases, and it is saved before a vote in it is sent
-(``rules/epochs.py``).
-"""
+"""The state that all groups of one Sentinel share (Redis: ``sentinelState``)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.base.interfaces.machine import Log
-from pyredis.sentinel.model.actions import Outbox, Publish
+from pyredis.sentinel.model.actions import Exit, Outbox, Publish
 from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.names import Names, canonical_ip
 from pyredis.sentinel.model.scripts import Scripts
@@ -22,6 +17,8 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.instances import Node
+
+CRASH_STATUS = 99  # exit status for SENTINEL SIMULATE-FAILURE
 
 
 class Environment(Protocol):
@@ -50,7 +47,7 @@ class Shared:
         self.periods = Periods()
         self.rng = rng
         self.environment = environment
-        self.current_epoch = 0  # only rules/epochs.py changes it
+        self.current_epoch = 0  # only epochs.py changes it
         self.in_tilt = False  # see tilt.py
         self.outbox = Outbox(settings.tls)
         self.names = Names(self.outbox)
@@ -62,7 +59,6 @@ class Shared:
         self.due_groups: list[Group] = []  # groups whose rules must run in this step
         self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
         self.owner = sentinel
-        self.unsaved_votes: list[Group] = []  # groups whose last vote is not on disk yet
         self.save_error = ""  # why the last save failed; empty if it succeeded
         self.crash_after_election = False  # SENTINEL SIMULATE-FAILURE
         self.crash_after_promotion = False
@@ -98,10 +94,21 @@ class Shared:
     def save_soon(self) -> None:
         """Write the configuration within 200 ms: for facts that can be learned again.
 
-        Differs from Redis: Redis writes the whole file for each discovered member, which takes
-        quadratic time with many groups.
+        A write for each discovered member would take quadratic time with many groups.
         """
         self.has_unsaved = True
+
+    def crash_if(self, is_requested: bool) -> None:
+        """Exit at once if SENTINEL SIMULATE-FAILURE has asked for it."""
+        if is_requested:
+            self.outbox.actions.append(Exit(CRASH_STATUS))
+
+    def own_address(self, link: Link) -> tuple[str, int]:
+        """Return the address to announce on a link: ``announce-ip``, or the link's local one."""
+        settings = self.settings
+        address = settings.announce_ip or link.local_ip, settings.announce_port or settings.port
+        self.announced.add(address)
+        return address
 
     def peer_link(self, now_ms: int, run_id: str, host: str, port: int) -> Link:
         """Return the link to another Sentinel, creating it if necessary. All groups share it."""

@@ -1,357 +1,144 @@
-"""The automatic failover: the five states that a candidate, and then the leader, goes through.
+"""The failover: the five states that a candidate, and then the leader, goes through.
 
-    wait_start            count the votes until one candidate has a majority (election.py)
-    select_slave          wait for a fresh INFO from the replicas, then select one (selection.py)
-    send_slaveof_noone    send SLAVEOF NO ONE to the selected replica, the *target*
-    wait_promotion        poll the target with INFO until it reports the primary role
+    wait_start            count the votes until we have a majority (election.py)
+    select_slave          choose a replica, the *target* (selection.py)
+    send_slaveof_noone    send it SLAVEOF NO ONE
+    wait_promotion        wait until its INFO reports the primary role
     reconf_slaves         point the other replicas at it, ``parallel-syncs`` at a time
 
-Each state is one function, in this order. It either takes a transition or returns its next
-deadline. Redis: ``sentinelFailoverStateMachine``.
-
-The failover commits when the target reports the primary role. Its address and the epoch of the
-election are saved, then announced in hello messages; only a later election can undo that. Before
-this point, a target that is lost, restarts or rejects the command is replaced by the next best
-replica, and any other problem aborts the attempt.
-
-``manual_failover.py`` builds SENTINEL FAILOVER on this module, by replacing some of the states.
+The failover commits when the target reports the primary role; only a later election can undo that.
+The old primary takes no part. If it is alive, it accepts writes until ``reconfigure.py`` finds it.
 """
 
-from __future__ import annotations
-
-from functools import partial
-from typing import TYPE_CHECKING, Final
-
-from pyredis.base.timers import NEVER
-from pyredis.sentinel.model.actions import Exit
-from pyredis.sentinel.model.events import (
-    AbortReason,
-    Elected,
-    ElectionLost,
-    ReconfigurationReason,
-    ReplicaPromoted,
-    SwitchReason,
-)
-from pyredis.sentinel.model.failover import Mode, Promotion, State, Transition
+from pyredis.sentinel.model import epochs, events
+from pyredis.sentinel.model.events import AbortReason, ReconfigurationReason, SwitchReason
+from pyredis.sentinel.model.failover import Mode, State, Transition
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Node, Reconf
-from pyredis.sentinel.rules import election, epochs, node_commands, selection, transitions
-from pyredis.sentinel.rules.replication_history import is_own_replica
-from pyredis.sentinel.rules.selection import INFO_WAIT_MS, candidates, has_fresh_info
-from pyredis.sentinel.rules.switch import switch_primary
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.model.votes import Tally
-
-CRASH_STATUS: Final = 99  # exit status for SENTINEL SIMULATE-FAILURE
+from pyredis.sentinel.rules import election, hello, node_commands, selection
 
 
-# 1. The election
+def step(group: Group, now_ms: int) -> None:
+    """Run the current state, if there is one. Redis: ``sentinelFailoverStateMachine``."""
+    if group.failover.is_active:
+        STATES[group.failover.state](group, now_ms)
 
 
-def wait_start(group: Group, now_ms: int) -> int:
-    """Count the votes, and end the election if it is decided or has timed out.
+def wait_start(group: Group, now_ms: int) -> None:
+    """Lead if we are elected. Give up after ten seconds. Redis: ``sentinelFailoverWaitStart``."""
+    attempt = group.failover
+    election.cast_own_vote(group, now_ms)
+    tally = election.tally(group)
+    timeout_ms = min(group.shared.periods.election_ms, group.settings.failover_timeout_ms)
+    if tally.winner == group.my_id or attempt.mode is Mode.FORCED:  # an operator needs no votes
+        group.emit(events.Elected(group.name, attempt.epoch, tally))
+        group.shared.crash_if(group.shared.crash_after_election)
+        group.take(now_ms, Transition.ELECTED)
+    elif now_ms > (group.attempt_ms or attempt.started_ms) + timeout_ms:
+        group.emit(events.ElectionLost(group.name, attempt.epoch, tally))
+        group.abort(now_ms, AbortReason.NOT_ELECTED, "this Sentinel was not elected")
 
-    Redis: ``sentinelFailoverWaitStart``.
-    """
-    tally = election.tally(group, now_ms)
-    end_ms = group.failover.started_ms + election.timeout_ms(group)
-    if tally.is_open and now_ms < end_ms:
-        return end_ms
-    end_election(group, now_ms, tally)
-    return NEVER
 
-
-def end_election(group: Group, now_ms: int, tally: Tally) -> None:
-    """Continue as the leader if we have won. Otherwise abort, and plan our next attempt."""
-    if tally.winner == group.shared.settings.my_id:
-        become_leader(group, now_ms, tally)
-        return
-    group.emit(ElectionLost(group.name, group.failover.epoch, tally))
-    election.concede(group, now_ms)
-    if tally.winner:
-        election.wait_for(group, now_ms, tally.winner)
+def select_slave(group: Group, now_ms: int) -> None:
+    """Make the best replica the target, or give up. Redis: ``sentinelFailoverSelectSlave``."""
+    selected = selection.select(group, now_ms, group.failover.mode)
+    group.report_selection(selected)
+    if selected.eligible:
+        group.failover.target = selected.eligible[0]
+        group.take(now_ms, Transition.REPLICA_SELECTED)
     else:
-        # A split vote or a timeout: no leader is known, so try again soon.
-        # Differs from Redis: Redis waits for twice failover-timeout.
-        group.schedule.splits += 1
-        election.set_election_delay(group, now_ms)
+        group.abort(now_ms, AbortReason.NO_ELIGIBLE_REPLICA, "no replica can be promoted")
 
 
-def become_leader(group: Group, now_ms: int, tally: Tally) -> None:
-    """Continue as the leader of the failover's epoch."""
-    group.schedule.splits = 0
-    group.emit(Elected(group.name, group.failover.epoch, tally))
-    if group.shared.crash_after_election:
-        group.shared.outbox.actions.append(Exit(CRASH_STATUS))
-    transitions.take(group, now_ms, Transition.ELECTED)
-    if not group.primary.is_down:  # otherwise INFO was requested when it became SDOWN
-        for node in group.nodes():
-            node.expect_change(now_ms)
+def send_slaveof_noone(group: Group, now_ms: int) -> None:
+    """Send the promotion once the link is open. Redis: ``sentinelFailoverSendSlaveOfNoOne``."""
+    target = group.target
+    if target.link.is_open:
+        node_commands.promote(group, now_ms, target)
+        group.take(now_ms, Transition.PROMOTION_SENT)
+    elif _has_timed_out(group, now_ms):
+        group.abort(now_ms, AbortReason.DISCONNECTED, f"{target.name} is disconnected")
 
 
-# 2. The selection of a replica
-
-
-def select_slave(group: Group, now_ms: int) -> int:
-    """Select the replica to promote, or abort. Redis: ``sentinelFailoverSelectSlave``."""
-    attempt = group.failover
-    if awaits_info(group, now_ms):
-        return attempt.state_ms + INFO_WAIT_MS
-    eligible = untried_candidates(group, now_ms)
-    # Differs from Redis: Redis promotes a replica with its old data although the primary is still
-    # sending it the current data, for example while that primary waits to shut down.
-    end_ms = attempt.state_ms + election.timeout_ms(group)
-    if eligible and eligible[0].report.is_receiving and now_ms < end_ms:
-        return end_ms
-    select_best(group, now_ms, eligible)
-    return NEVER
-
-
-def awaits_info(group: Group, now_ms: int) -> bool:
-    """Return whether the selection must wait, for ``INFO_WAIT_MS`` at most, for a replica's INFO.
-
-    Offsets from before the failure do not show which replica has the most data.
-    """
-    attempt, down_since_ms = group.failover, group.primary.down_since_ms
-    since_ms = attempt.started_ms if down_since_ms is None else down_since_ms
-    return now_ms < attempt.state_ms + INFO_WAIT_MS and not has_fresh_info(group, now_ms, since_ms)
-
-
-def untried_candidates(group: Group, now_ms: int) -> list[Node]:
-    """Return the eligible servers, the best first, except those that have failed as the target."""
-    attempt = group.failover
-    eligible = candidates(group, now_ms, attempt.mode)
-    return [node for node in eligible if node not in attempt.failed_targets]
-
-
-def select_best(group: Group, now_ms: int, eligible: list[Node]) -> None:
-    """Make the first of ``eligible`` the target, or abort if there is none."""
-    attempt = group.failover
-    selection.report_selection(group, now_ms, eligible)
-    if eligible:
-        attempt.target = eligible[0]
-        attempt.target.is_failover_target = True
-        attempt.promotion = Promotion(attempt.target.run_id)
-        transitions.take(group, now_ms, Transition.REPLICA_SELECTED)
-    elif attempt.failed_targets:
-        causes = [f"{node.name} {cause}" for node, cause in attempt.failed_targets.items()]
-        fail(group, now_ms, AbortReason.ALL_TARGETS_FAILED, "; ".join(causes))
-    else:
-        # Another election would end the same way, so none starts until a replica is eligible.
-        group.schedule.waits_for_replica = True
-        reason = AbortReason.NO_ELIGIBLE_REPLICA
-        transitions.abort(group, now_ms, reason, "no replica can be promoted")
-
-
-# 3. The promotion command
-
-
-def send_slaveof_noone(group: Group, now_ms: int) -> int:
-    """Send SLAVEOF NO ONE to the target. Redis: ``sentinelFailoverSendSlaveOfNoOne``."""
-    target = target_of(group)
-    if is_target_lost(group, now_ms):
-        transitions.take(group, now_ms, Transition.TARGET_LOST)
-        return NEVER
-    if not target.link.is_open:
-        return wait_for_link(group, now_ms, target)
-    promotion = group.failover.promotion
-    promotion.connected_ms = target.link.commands.since_ms
-    node_commands.promote(now_ms, target, partial(on_promotion_reply, group, promotion, target))
-    transitions.take(group, now_ms, Transition.PROMOTION_SENT)
-    return NEVER
-
-
-def wait_for_link(group: Group, now_ms: int, node: Node) -> int:
-    """Wait for a connection to ``node`` until ``failover-timeout``, as Redis does; then abort."""
-    end_ms = group.failover.state_ms + group.settings.failover_timeout_ms
-    if now_ms < end_ms:
-        return end_ms
-    fail(group, now_ms, AbortReason.DISCONNECTED, f"{node.name} is disconnected")
-    return NEVER
-
-
-def on_promotion_reply(group: Group, promotion: Promotion, node: Node) -> None:
-    """Record that a server has processed the command, so that its next INFO shows the result."""
-    promotion.report = node.report
-    node.request_info_now()
-    group.schedule_rules()
-
-
-# 4. The promotion
-
-
-def wait_promotion(group: Group, now_ms: int) -> int:
-    """Wait until the target's INFO reports the primary role, then commit the failover.
-
-    Redis detects the promotion in ``sentinelRefreshInstanceInfo``.
-    """
-    attempt, target = group.failover, target_of(group)
-    timeout_ms = group.settings.failover_timeout_ms
-    # Differs from Redis: Redis waits for failover-timeout whatever happens to the target, and then
-    # aborts. The three TARGET_LOST branches select again at once.
-    if is_target_promoted(group):
+def wait_promotion(group: Group, now_ms: int) -> None:
+    """Wait for the target's next INFO: a reply can be lost, so only the effect counts."""
+    target = group.target
+    if target.report.is_primary and (target.info_ms or 0) >= group.failover.state_ms:
         commit(group, now_ms)
-    elif is_target_lost(group, now_ms):
-        transitions.take(group, now_ms, Transition.TARGET_LOST)
-    elif attempt.promotion.has_result(target):
-        # It has processed the command and is still a replica, so another try would fail too.
-        error = target.command_error
-        attempt.failed_targets[target] = f"replied: {error}" if error else "is still a replica"
-        transitions.take(group, now_ms, Transition.TARGET_LOST)
-    elif _is_command_lost(group) and now_ms < attempt.started_ms + timeout_ms:
-        # The target is not at fault, and may be selected again.
-        transitions.take(group, now_ms, Transition.TARGET_LOST)
-    elif now_ms < attempt.state_ms + timeout_ms:
-        return attempt.state_ms + timeout_ms
-    else:
+    elif _has_timed_out(group, now_ms):
         detail = f"{target.name} was not promoted in time"
-        fail(group, now_ms, AbortReason.PROMOTION_TIMEOUT, detail)
-    return NEVER
-
-
-def is_target_promoted(group: Group) -> bool:
-    """Return whether an INFO since the command shows the target in the primary role."""
-    attempt, target = group.failover, target_of(group)
-    # The run ID must be unchanged: a replica that restarts may report the primary role too,
-    # without the data for which it was selected.
-    is_same_process = target.run_id == attempt.promotion.run_id
-    is_fresh = (target.info_ms or 0) >= attempt.state_ms
-    return is_fresh and is_same_process and target.report.is_primary
-
-
-def _is_command_lost(group: Group) -> bool:
-    """Return whether an INFO has arrived on a newer connection than the command was sent on."""
-    target, old_connection_ms = target_of(group), group.failover.promotion.connected_ms
-    link = target.link
-    return link.is_open and old_connection_ms < link.commands.since_ms < (target.info_ms or 0)
+        group.abort(now_ms, AbortReason.PROMOTION_TIMEOUT, detail)
 
 
 def commit(group: Group, now_ms: int) -> None:
-    """Commit the failover: the target becomes the primary, and our epoch the config epoch."""
-    attempt, old, target = group.failover, group.primary, target_of(group)
-    group.emit(ReplicaPromoted(group.name, attempt.epoch, group.as_member(target)))
-    attempt.promotion = Promotion()
-    took_ms, since = now_ms - attempt.started_ms, "it began"
-    if old.is_down and old.link.silence_ms(now_ms):
-        took_ms, since = old.link.silence_ms(now_ms), "the primary stopped answering"
-    attempt.set_outcome(f"promoted {target.name}, {took_ms} ms after {since}")
-    if target is old:  # see ``detection.is_demoted_without_successor``
-        _confirm_primary(group, now_ms)
-        return
-    transitions.take(group, now_ms, Transition.PROMOTED)
-    target.is_failover_target = False
-    # Differs from Redis: +switch-master is published now, not after the last replica has been
-    # reconfigured, whose full synchronization may take minutes.
-    reason = SwitchReason.OWN_FAILOVER
-    switch_primary(group, now_ms, target.host, target.port, attempt.epoch, reason)
-    if group.shared.crash_after_promotion:
-        group.shared.outbox.actions.append(Exit(CRASH_STATUS))
-    # Differs from Redis: the old primary is sent SLAVEOF even if it does not answer. A frozen one
-    # then reads the command when it resumes, before it accepts writes.
-    transitions.demote_old_primary(group, now_ms, old)
-
-
-def _confirm_primary(group: Group, now_ms: int) -> None:
-    """End a failover that has promoted the old primary, which had no successor."""
-    transitions.take(group, now_ms, Transition.PRIMARY_RESTORED)
-    # The address stays, but the new epoch overrules any switch that we have missed.
+    """Save the target as the primary of our epoch, and name it to clients and peers from now on."""
     epochs.set_config_epoch(group, group.failover.epoch)
     group.shared.save()
+    group.report_promotion(now_ms)
+    group.shared.crash_if(group.shared.crash_after_promotion)
+    group.run_reconfig_script("leader", group.primary, group.target)
     group.send_hello_now()
-    group.notify("warning", "+failover-end", group.primary)
+    group.take(now_ms, Transition.PROMOTED)
 
 
-# 5. The other replicas
-
-
-def reconf_slaves(group: Group, now_ms: int) -> int:
-    """Point the other replicas at the new primary, at most ``parallel-syncs`` at a time.
-
-    Redis: ``sentinelFailoverReconfNextSlave`` and ``sentinelFailoverDetectEnd``.
-    """
-    if group.odown_since_ms is not None:  # the new primary has failed too: allow a new failover
-        transitions.abandon(group, now_ms)
-        return NEVER
-    # A replica that is down is not waited for; reconfigure.py corrects it when it returns.
-    remaining = [
-        node
-        for node in group.replicas.values()
-        if node is not group.old_primary
-        and node.reconf is not Reconf.DONE
-        and not node.is_down
-        and is_own_replica(group, node)
-    ]
-    end_ms = group.failover.state_ms + group.settings.failover_timeout_ms
-    if not remaining or now_ms >= end_ms:
-        _end(group, now_ms, remaining)
-        return NEVER
-    next_ms = min(end_ms, _expire_commands(group, now_ms, remaining))
-    # A replica that synchronizes may be unable to serve reads. The limit keeps the others usable.
-    syncing = sum(node.reconf in (Reconf.SENT, Reconf.IN_PROGRESS) for node in remaining)
+def reconf_slaves(group: Group, now_ms: int) -> None:
+    """Point the other replicas at the target. Redis: ``sentinelFailoverReconfNextSlave``."""
+    target = group.target
+    for node in remaining_replicas(group):
+        _track_progress(group, now_ms, node)
+    remaining = remaining_replicas(group)
     waiting = [node for node in remaining if node.reconf is Reconf.NONE and node.link.is_open]
-    for node in waiting[: max(0, group.settings.parallel_syncs - syncing)]:
-        node_commands.point_at_primary(group, now_ms, node, ReconfigurationReason.NEW_PRIMARY)
-        node.reconf, node.reconf_ms = Reconf.SENT, now_ms
-    return next_ms
-
-
-def _expire_commands(group: Group, now_ms: int, replicas: list[Node]) -> int:
-    """Stop waiting for replicas that have not reacted to SLAVEOF. Return the next deadline."""
-    next_ms = NEVER
-    for node in replicas:
-        if node.reconf is Reconf.SENT:
-            late_ms = node.reconf_ms + group.shared.periods.reconf_timeout_ms
-            if late_ms <= now_ms:  # let the next replica start; reconfigure.py retries this one
-                node.reconf = Reconf.DONE
-                group.notify_reconf("notice", "-slave-reconf-sent-timeout", node)
-                group.schedule_rules()
-            next_ms = min(next_ms, late_ms)
-    return next_ms
-
-
-def _end(group: Group, now_ms: int, remaining: list[Node]) -> None:
-    """End the failover. If replicas remain, it has timed out, and they all get SLAVEOF at once."""
-    for node in remaining:
-        if node.reconf is Reconf.NONE:
-            node_commands.point_at_primary(
-                group, now_ms, node, ReconfigurationReason.FAILOVER_TIMEOUT
-            )
-    transitions.take(group, now_ms, Transition.RECONFIGURED)
-    if remaining:
+    # A replica that synchronizes may be unable to serve reads. The limit keeps the others usable.
+    syncing = sum(node.reconf is not Reconf.NONE for node in remaining)
+    room, reason = group.settings.parallel_syncs - syncing, ReconfigurationReason.NEW_PRIMARY
+    if is_late := _has_timed_out(group, now_ms):
         group.notify_reconf("warning", "+failover-end-for-timeout")
+        room, reason = len(waiting), ReconfigurationReason.FAILOVER_TIMEOUT
+    for node in waiting[: max(0, room)]:
+        node_commands.point_at(group, now_ms, node, target, reason)
+        node.reconf = Reconf.SENT
+    if is_late or not (remaining or target.is_down):
+        end(group, now_ms)
+
+
+def remaining_replicas(group: Group) -> list[Node]:
+    """Return the replicas that the leader still waits for. One that is down is corrected later."""
+    done = group.failover.target, group.failover.old_primary
+    nodes = (node for node in group.replicas.values() if node not in done and group.owns(node))
+    return [node for node in nodes if node.reconf is not Reconf.DONE and not node.is_down]
+
+
+def _track_progress(group: Group, now_ms: int, node: Node) -> None:
+    """Follow a replica, by its INFO, from SLAVEOF to a working link with the target."""
+    if node.reconf is Reconf.SENT and group.target.is_at(*node.report.primary):
+        node.reconf = Reconf.IN_PROGRESS
+        group.notify_reconf("notice", "+slave-reconf-inprog", node)
+    if node.reconf is Reconf.IN_PROGRESS and node.report.is_synced:
+        node.reconf = Reconf.DONE
+        group.notify_reconf("notice", "+slave-reconf-done", node)
+    timeout_ms = group.shared.periods.reconf_timeout_ms
+    if node.reconf is Reconf.SENT and now_ms - node.commanded_ms > timeout_ms:
+        node.reconf = Reconf.DONE  # it must not hold up the others
+        group.notify_reconf("notice", "-slave-reconf-sent-timeout", node)
+
+
+def end(group: Group, now_ms: int) -> None:
+    """End the failover. Only now does the leader itself monitor the target as the primary."""
+    target = group.target
     group.notify_reconf("warning", "+failover-end")
+    group.take(now_ms, Transition.RECONFIGURED)
+    if target is not group.primary:
+        hello.switch_primary(group, now_ms, target, group.config_epoch, SwitchReason.OWN_FAILOVER)
 
 
-# Used by several states
+def _has_timed_out(group: Group, now_ms: int) -> bool:
+    return now_ms - group.failover.state_ms > group.settings.failover_timeout_ms
 
 
-def target_of(group: Group) -> Node:
-    """Return the selected replica. Every state after ``select_slave`` has one."""
-    assert group.failover.target is not None
-    return group.failover.target
-
-
-def is_target_lost(group: Group, now_ms: int) -> bool:
-    """Return whether the target is down, or is no longer the process that was selected."""
-    target = target_of(group)
-    has_restarted = target.run_id != group.failover.promotion.run_id
-    return has_restarted or selection.is_lost(group, now_ms, target)
-
-
-def fail(group: Group, now_ms: int, reason: AbortReason, detail: str) -> None:
-    """End an attempt in which the promotion has failed."""
-    # An operator's failed attempt must not delay the response to a real failure.
-    if group.failover.mode is Mode.AUTOMATIC:
-        election.back_off(group, now_ms)
-    transitions.abort(group, now_ms, reason, detail)
-
-
-STATES: Final = {
+STATES = {
     State.WAIT_START: wait_start,
     State.SELECT_SLAVE: select_slave,
     State.SEND_SLAVEOF_NOONE: send_slaveof_noone,
     State.WAIT_PROMOTION: wait_promotion,
     State.RECONF_SLAVES: reconf_slaves,
 }
-"""The function that runs each state."""

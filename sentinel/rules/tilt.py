@@ -14,19 +14,10 @@ TILT begins when one of these exceeds ``TILT-TRIGGER`` (2 s by default):
    monotonic clock, so setting the wall clock is harmless in itself. But it looks the same as a
    suspended host, whose monotonic clock stands still. Redis' Sentinel, which measures time with the
    wall clock, also enters TILT on such a jump.
-
-Differs from Redis: a shorter gap (``stalled_ms``) is subtracted from every server's silence. With a
-short ``down-after-milliseconds``, Redis marks all servers as SDOWN after such a gap.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from pyredis.sentinel.model.events import TiltEntered, TiltExited, TiltReason
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.shared import Shared
+from pyredis.sentinel.model.shared import Shared
 
 
 class Tilt:

@@ -8,27 +8,26 @@ Arguments must not contain control characters. A line break would inject a line 
 configuration file, and such a line can name a script to run.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final, NoReturn
 
 from pyredis.base.quorum import majority
-from pyredis.config.config import encode
-from pyredis.protocol.glob import compile_glob
+from pyredis.config import ha_extensions
+from pyredis.config.config import ConfigError, encode
+from pyredis.protocol.glob import compile_glob, compile_search
 from pyredis.protocol.resp import Error
+from pyredis.sentinel import extensions
+from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.events import MonitoringStarted
-from pyredis.sentinel.model.failover import Mode
+from pyredis.sentinel.model.failover import Mode, State
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.names import RETRY_MS, is_ip
 from pyredis.sentinel.model.settings import PERIODS, PORT_MAX
-from pyredis.sentinel.rules import election, epochs, transitions
-from pyredis.sentinel.rules.selection import candidates
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.machine import Sentinel
-    from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.rules import election, selection
+from pyredis.sentinel.rules.failover import end as end_failover
 
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,18}")
 _LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
@@ -84,7 +83,7 @@ def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, qu
     if name in sentinel.groups:
         raise Error("ERR Duplicate master name.")
     group = sentinel.add_group(now_ms, name, host, number, quorum_size)
-    # Differs from Redis: a group that was removed a moment ago may have had our vote in this epoch.
+    # A group that was removed a moment ago may have had our vote in this epoch.
     epochs.use_up_vote(group, sentinel.shared.current_epoch)
     sentinel.shared.save()
     group.emit(MonitoringStarted(name, group.as_member(group.primary), quorum_size))
@@ -96,7 +95,7 @@ def remove(sentinel: Sentinel, now_ms: int, name: str) -> None:
     group = find(sentinel, name)
     group.notify("warning", "-monitor", group.primary)
     del sentinel.groups[name]
-    transitions.abandon(group, now_ms)
+    group.abandon(now_ms)
     group.close()
     sentinel.shared.save()
 
@@ -106,8 +105,11 @@ def reset(sentinel: Sentinel, now_ms: int, pattern: str) -> int:
     matches = compile_glob(encode(pattern))
     found = [group for name, group in sentinel.groups.items() if matches(encode(name))]
     for group in found:
-        transitions.abandon(group, now_ms)
+        if group.failover.state is State.RECONF_SLAVES:  # the promotion stands
+            end_failover(group, now_ms)
+        group.abandon(now_ms)
         group.reset(now_ms)
+        epochs.use_up_vote(group, group.vote.epoch)  # as in Redis, only its epoch is kept
     if found:
         sentinel.shared.save()
     return len(found)
@@ -128,11 +130,11 @@ def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None
     if group.failover.is_active:
         raise Error("INPROG Failover already in progress")
     manual_mode = Mode.COORDINATED if is_coordinated else Mode.FORCED
-    if not candidates(group, now_ms, manual_mode):
+    if not selection.select(group, now_ms, manual_mode).eligible:
         raise Error("NOGOODSLAVE No suitable replica to promote")
     kind = "coordinated " if is_coordinated else ""
     sentinel.shared.log("warning", f"Executing user requested {kind}FAILOVER of '{name}'")
-    election.become_candidate(group, now_ms, manual_mode)
+    election.start(group, now_ms, manual_mode)
 
 
 def check_quorum(sentinel: Sentinel, name: str) -> str:
@@ -189,10 +191,7 @@ def _script_option(attribute: str, title: str) -> Callable[[Group, str, str], No
 
 
 def _login_option(attribute: str) -> Callable[[Group, str, str], None]:
-    def change(group: Group, option: str, value: str) -> None:
-        setattr(group.settings, attribute, value)
-
-    return change
+    return lambda group, option, value: setattr(group.settings, attribute, value)
 
 
 OPTIONS: Final[dict[str, Callable[[Group, str, str], None]]] = {
@@ -239,7 +238,7 @@ def set_options(sentinel: Sentinel, now_ms: int, name: str, words: Sequence[str]
                     node.link.reconnect(now_ms)
     finally:
         if has_changed:
-            group.ping_now()  # the period may be shorter now
+            group.schedule_rules()  # a period may be shorter now
             sentinel.shared.save()
 
 
@@ -259,35 +258,43 @@ def _boolean_setting(value: str) -> bool | None:
     return {"yes": True, "no": False}.get(value.lower())
 
 
-def _port_setting(value: str) -> int | None:
-    return _integer(value, 0, PORT_MAX)
+def _extensions_setting(value: str) -> frozenset[str] | None:
+    try:
+        return ha_extensions.parse(value)
+    except ConfigError:
+        return None
 
 
-def _level_setting(value: str) -> str | None:
-    return value.lower() if value.lower() in _LEVELS else None
-
+OWN_SETTINGS: Final = ("ha-extensions", "ha-data-wait")
+"""The settings that Redis does not have."""
 
 SETTINGS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
     "resolve-hostnames": ("resolve_hostnames", _boolean_setting),
     "announce-hostnames": ("announce_hostnames", _boolean_setting),
     "announce-ip": ("announce_ip", str),
-    "announce-port": ("announce_port", _port_setting),
+    "announce-port": ("announce_port", lambda value: _integer(value, 0, PORT_MAX)),
     "sentinel-user": ("sentinel_user", str),
     "sentinel-pass": ("sentinel_pass", str),
-    "loglevel": ("loglevel", _level_setting),
+    "loglevel": ("loglevel", lambda value: value.lower() if value.lower() in _LEVELS else None),
+    "ha-extensions": ("ha_extensions", _extensions_setting),
+    "ha-data-wait": ("ha_data_wait", lambda value: _integer(value, -1)),
 }
 """For each global setting: its ``Settings`` attribute, and a parser (None for a bad value)."""
 
 
 def get_settings(sentinel: Sentinel, patterns: Sequence[str]) -> dict[bytes, bytes]:
     """Handle SENTINEL CONFIG GET: return the global settings that match any of the globs."""
-    matchers = [compile_glob(encode(pattern), nocase=True) for pattern in patterns]
+    # A tool that copies the result of "*" to one of Redis' Sentinels must not get our own.
+    search = compile_search([name.encode() for name in SETTINGS if name not in OWN_SETTINGS])
+    search_own = compile_search([name.encode() for name in OWN_SETTINGS])
     found = {}
-    for name, (attribute, _) in SETTINGS.items():
-        if any(matches(name.encode()) for matches in matchers):
-            value = getattr(sentinel.settings, attribute)
+    for each in patterns:
+        for name in (search_own if each[:2].lower() == "ha" else search)(encode(each)):
+            value = getattr(sentinel.settings, SETTINGS[name.decode()][0])
+            if isinstance(value, frozenset):
+                value = ha_extensions.show(value)
             shown = ("yes" if value else "no") if isinstance(value, bool) else str(value)
-            found[name.encode()] = encode(shown)
+            found[name] = encode(shown)
     return found
 
 
@@ -298,17 +305,17 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
     for name, text in zip_longest(words[::2], words[1::2]):
         if name.lower() not in SETTINGS:
             raise Error(f"ERR Invalid argument '{name}' to SENTINEL CONFIG SET")
+        attribute, parse = SETTINGS[name.lower()]
+        if attribute in new:
+            raise Error(f"ERR Duplicate argument '{name}' to SENTINEL CONFIG SET")
         if text is None:
             raise Error(f"ERR Missing argument '{name}' value")
-        attribute, parse = SETTINGS[name.lower()]
         value = parse(text)
         if value is None:
             raise Error(f"ERR Invalid value '{text}' to SENTINEL CONFIG SET '{name}'")
-        if attribute in new:
-            raise Error(f"ERR Duplicate argument '{name}' to SENTINEL CONFIG SET")
         new[attribute] = value
     if new.get("resolve_hostnames") is False:
-        # Differs from Redis: Redis accepts this, and writes a file that it cannot read again.
+        # Redis accepts this, and writes a file that it cannot read again.
         for member in (each for group in sentinel.groups.values() for each in group.members()):
             if not member.link.ip:
                 raise Error(f"ERR Can't disable resolve-hostnames: '{member.host}' has no address")
@@ -319,6 +326,7 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
             if link.users:
                 link.reconnect(now_ms)
     for group in sentinel.groups.values():
+        extensions.attach(group)
         group.send_hello_now()
     sentinel.shared.save()
 
@@ -345,7 +353,7 @@ def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
             raise Error(f"ERR Invalid argument '{text}' for SENTINEL DEBUG '{name}'")
         setattr(sentinel.shared.periods, PERIODS[name.upper()], value)
     for group in sentinel.groups.values():
-        group.ping_now()
+        group.send_hello_now()
 
 
 def simulate_failure(sentinel: Sentinel, words: Sequence[str]) -> tuple[str, ...]:

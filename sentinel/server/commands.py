@@ -10,9 +10,9 @@ Source: redis.io, "High availability with Redis Sentinel". The aliases with "pri
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import cache
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.connection import acl, clients, connection, pubsub, tracking
@@ -24,6 +24,7 @@ from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import Catalog, CommandGroup, Table, catalog_of
 from pyredis.protocol.specs.secrets import after_words
 from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.links import HELLO_CHANNEL
 from pyredis.sentinel.model.votes import NO_CANDIDATE
 from pyredis.sentinel.server import admin, explain, status
@@ -31,7 +32,9 @@ from pyredis.sentinel.server.service import SentinelContext, Service
 
 command = CommandGroup("sentinel")
 
+_Handler = TypeVar("_Handler", bound=Callable[..., Any])
 _LOOKUP_POLL_MS: Final = 10
+_ABOUT_DATA: Final = ("CLIENT NO-TOUCH", "CLIENT CAPA", "CLIENT IMPORT-SOURCE")
 _SHARED: Final = frozenset(
     "ACL AUTH CLIENT COMMAND HELLO INFO PING PSUBSCRIBE PUNSUBSCRIBE SHUTDOWN SUBSCRIBE "
     "UNSUBSCRIBE".split()
@@ -42,6 +45,7 @@ _SHARED: Final = frozenset(
 def _catalog() -> Catalog:
     shared = catalog_of(acl, clients, connection, pubsub, tracking, introspection, server)
     chosen = [spec for spec in shared.specs() if spec.name.split(" ")[0] in _SHARED]
+    chosen = [spec for spec in chosen if spec.name not in _ABOUT_DATA]
     return Catalog([*chosen, *catalog_of(sys.modules[__name__]).specs()])
 
 
@@ -56,9 +60,25 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     return table
 
 
+def subcommand(
+    name: str, arity: int, since: str, usage: str = "", counted: str = "", **more: Any
+) -> Callable[[_Handler], _Handler]:
+    """Return the decorator that registers an administrative subcommand of SENTINEL.
+
+    ``counted`` names what its time is proportional to, if that is not constant.
+    """
+    complexity = f"O(N) where N is the number of {counted}" if counted else "O(1)"
+    facts = {"since": since, "usage": usage, "complexity": complexity, **more}
+    return command(f"SENTINEL {name}", arity=arity, flags="admin", **facts)
+
+
 def _unpack(ctx: SentinelContext) -> tuple[Service, Sentinel, int]:
     service = ctx.node.service
     return service, service.machine, service.now_ms
+
+
+def _find(ctx: SentinelContext, name: bytes) -> tuple[Group, int]:
+    return admin.find(ctx.node.service.machine, decode(name)), ctx.node.service.now_ms
 
 
 def _saved(service: Service) -> Reply:
@@ -114,59 +134,35 @@ def sentinel(ctx: SentinelContext) -> Reply:
     raise Error("ERR wrong number of arguments for 'sentinel' command")
 
 
-@command("SENTINEL PRIMARIES", arity=2, flags="admin", since="8.0.0", complexity="O(N)")
-@command("SENTINEL MASTERS", arity=2, flags="admin", since="2.8.4", complexity="O(N)")
+@subcommand("PRIMARIES", 2, "8.0.0", counted="groups")
+@subcommand("MASTERS", 2, "2.8.4", counted="groups")
 def masters(ctx: SentinelContext) -> Reply:
     """Returns the state of all monitored primaries."""
     _, machine, now_ms = _unpack(ctx)
     return [status.fields(group, now_ms, group.primary) for group in machine.groups.values()]
 
 
-@command(
-    "SENTINEL PRIMARY",
-    arity=3,
-    flags="admin",
-    since="8.0.0",
-    complexity="O(1)",
-    usage="primary-name",
-)
-@command(
-    "SENTINEL MASTER",
-    arity=3,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="master-name",
-)
+@subcommand("PRIMARY", 3, "8.0.0", "primary-name")
+@subcommand("MASTER", 3, "2.8.4", "master-name")
 def master(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the state of a monitored primary."""
-    _, machine, now_ms = _unpack(ctx)
-    group = admin.find(machine, decode(name))
+    group, now_ms = _find(ctx, name)
     return status.fields(group, now_ms, group.primary)
 
 
-@command(
-    "SENTINEL SLAVES",
-    arity=3,
-    flags="admin",
-    since="2.8.0",
-    complexity="O(N) where N is the number of replicas",
-    usage="master-name",
+@subcommand(
+    "SLAVES",
+    3,
+    "2.8.0",
+    "master-name",
+    counted="replicas",
     deprecated="`SENTINEL REPLICAS`",
     deprecated_since="5.0.0",
 )
-@command(
-    "SENTINEL REPLICAS",
-    arity=3,
-    flags="admin",
-    since="5.0.0",
-    complexity="O(N) where N is the number of replicas",
-    usage="master-name",
-)
+@subcommand("REPLICAS", 3, "5.0.0", "master-name", counted="replicas")
 def replicas(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the state of a primary's replicas, except those with replica-announced no."""
-    _, machine, now_ms = _unpack(ctx)
-    group = admin.find(machine, decode(name))
+    group, now_ms = _find(ctx, name)
     return [
         status.fields(group, now_ms, node)
         for node in group.replicas.values()
@@ -174,72 +170,37 @@ def replicas(ctx: SentinelContext, name: bytes) -> Reply:
     ]
 
 
-@command(
-    "SENTINEL SENTINELS",
-    arity=3,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(N) where N is the number of Sentinels",
-    usage="master-name",
-)
+@subcommand("SENTINELS", 3, "2.8.4", "master-name", counted="Sentinels")
 def sentinels(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the state of the other Sentinels of a group."""
-    _, machine, now_ms = _unpack(ctx)
-    group = admin.find(machine, decode(name))
+    group, now_ms = _find(ctx, name)
     return [status.fields(group, now_ms, peer) for peer in group.peers.values()]
 
 
-@command(
-    "SENTINEL GET-PRIMARY-ADDR-BY-NAME",
-    arity=3,
-    flags="admin",
-    since="8.0.0",
-    complexity="O(1)",
-    usage="primary-name",
-)
-@command(
-    "SENTINEL GET-MASTER-ADDR-BY-NAME",
-    arity=3,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="master-name",
-)
+@subcommand("GET-PRIMARY-ADDR-BY-NAME", 3, "8.0.0", "primary-name")
+@subcommand("GET-MASTER-ADDR-BY-NAME", 3, "2.8.4", "master-name")
 def get_master_addr_by_name(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the address and port of a group's primary."""
     group = _unpack(ctx)[1].groups.get(decode(name))
     if group is None:
         return NULL_ARRAY
-    return [encode(group.host_of(group.primary)), b"%d" % group.primary.port]
+    primary = group.announced_primary
+    return [encode(group.host_of(primary)), b"%d" % primary.port]
 
 
-@command("SENTINEL MYID", arity=2, flags="admin", since="6.2.0", complexity="O(1)")
+@subcommand("MYID", 2, "6.2.0")
 def myid(ctx: SentinelContext) -> Reply:
     """Returns the id of this Sentinel."""
     return encode(_unpack(ctx)[1].settings.my_id)
 
 
-@command(
-    "SENTINEL CKQUORUM",
-    arity=3,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="master-name",
-)
+@subcommand("CKQUORUM", 3, "2.8.4", "master-name")
 def ckquorum(ctx: SentinelContext, name: bytes) -> Reply:
     """Checks whether enough Sentinels can be reached for a failover."""
     return Simple(admin.check_quorum(_unpack(ctx)[1], decode(name)).encode())
 
 
-@command(
-    "SENTINEL INFO-CACHE",
-    arity=-3,
-    flags="admin",
-    since="3.2.0",
-    complexity="O(N) where N is the number of servers",
-    usage="master-name [master-name ...]",
-)
+@subcommand("INFO-CACHE", -3, "3.2.0", "master-name [master-name ...]", counted="servers")
 def info_cache(ctx: SentinelContext, *names: bytes) -> Reply:
     """Returns the cached INFO of each server in the given groups, with its age in milliseconds."""
     _, machine, now_ms = _unpack(ctx)
@@ -251,21 +212,14 @@ def info_cache(ctx: SentinelContext, *names: bytes) -> Reply:
     return found
 
 
-@command("SENTINEL PENDING-SCRIPTS", arity=2, flags="admin", since="2.8.4", complexity="O(N)")
+@subcommand("PENDING-SCRIPTS", 2, "2.8.4", counted="scripts")
 def pending_scripts(ctx: SentinelContext) -> Reply:
     """Returns the scripts that are running or queued."""
     _, machine, now_ms = _unpack(ctx)
     return status.pending_scripts(machine, now_ms)
 
 
-@command(
-    "SENTINEL WHY",
-    arity=3,
-    flags="admin",
-    since="7.0.0",
-    complexity="O(N) where N is the number of servers and Sentinels",
-    usage="master-name",
-)
+@subcommand("WHY", 3, "7.0.0", "master-name", counted="servers and Sentinels")
 def why(ctx: SentinelContext, name: bytes) -> Reply:
     """Explains what prevents a failover from starting or finishing, and lists recent votes."""
     _, machine, now_ms = _unpack(ctx)
@@ -275,22 +229,8 @@ def why(ctx: SentinelContext, name: bytes) -> Reply:
 # SENTINEL: requests between Sentinels
 
 
-@command(
-    "SENTINEL IS-PRIMARY-DOWN-BY-ADDR",
-    arity=6,
-    flags="admin",
-    since="8.0.0",
-    complexity="O(1)",
-    usage="ip port current-epoch runid",
-)
-@command(
-    "SENTINEL IS-MASTER-DOWN-BY-ADDR",
-    arity=6,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="ip port current-epoch runid",
-)
+@subcommand("IS-PRIMARY-DOWN-BY-ADDR", 6, "8.0.0", "ip port current-epoch runid")
+@subcommand("IS-MASTER-DOWN-BY-ADDR", 6, "2.8.4", "ip port current-epoch runid")
 def is_master_down_by_addr(
     ctx: SentinelContext, host: bytes, port: bytes, epoch: bytes, run_id: bytes
 ) -> Reply:
@@ -300,8 +240,6 @@ def is_master_down_by_addr(
     candidate = decode(run_id)
     # Only the ID needs this check. The empty words give it its index in the error message.
     admin.reject_control_characters("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
-    if candidate != NO_CANDIDATE:
-        service.candidates.append(ctx.session)
     is_down, leader, leader_epoch = machine.is_master_down(
         now_ms, decode(host), number, asked_epoch, candidate
     )
@@ -312,14 +250,7 @@ def is_master_down_by_addr(
 # SENTINEL: administration
 
 
-@command(
-    "SENTINEL MONITOR",
-    arity=6,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="name ip port quorum",
-)
+@subcommand("MONITOR", 6, "2.8.4", "name ip port quorum")
 def monitor(
     ctx: SentinelContext, name: bytes, host: bytes, port: bytes, quorum: bytes
 ) -> Reply | Block:
@@ -331,14 +262,7 @@ def monitor(
     return _saved(service)
 
 
-@command(
-    "SENTINEL REMOVE",
-    arity=3,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="master-name",
-)
+@subcommand("REMOVE", 3, "2.8.4", "master-name")
 def remove(ctx: SentinelContext, name: bytes) -> Reply:
     """Stops monitoring a primary."""
     service, machine, now_ms = _unpack(ctx)
@@ -346,14 +270,7 @@ def remove(ctx: SentinelContext, name: bytes) -> Reply:
     return _saved(service)
 
 
-@command(
-    "SENTINEL RESET",
-    arity=3,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(N) where N is the number of groups",
-    usage="pattern",
-)
+@subcommand("RESET", 3, "2.8.4", "pattern", counted="groups")
 def reset(ctx: SentinelContext, pattern: bytes) -> Reply:
     """Clears the replicas, Sentinels and failover state of matching groups; returns their count."""
     service, machine, now_ms = _unpack(ctx)
@@ -362,13 +279,11 @@ def reset(ctx: SentinelContext, pattern: bytes) -> Reply:
     return count
 
 
-@command(
-    "SENTINEL SET",
-    arity=-5,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="master-name option value [option value ...]",
+@subcommand(
+    "SET",
+    -5,
+    "2.8.4",
+    "master-name option value [option value ...]",
     secrets=after_words(auth_pass=1),
 )
 def set_(ctx: SentinelContext, name: bytes, *words: bytes) -> Reply:
@@ -382,14 +297,7 @@ def set_(ctx: SentinelContext, name: bytes, *words: bytes) -> Reply:
     return _saved(service)
 
 
-@command(
-    "SENTINEL FAILOVER",
-    arity=-3,
-    flags="admin",
-    since="2.8.4",
-    complexity="O(1)",
-    usage="master-name [COORDINATED]",
-)
+@subcommand("FAILOVER", -3, "2.8.4", "master-name [COORDINATED]")
 def failover(ctx: SentinelContext, name: bytes, *mode: bytes) -> Reply:
     """Starts a manual failover. COORDINATED loses no writes, but needs a healthy primary."""
     service, machine, now_ms = _unpack(ctx)
@@ -400,7 +308,7 @@ def failover(ctx: SentinelContext, name: bytes, *mode: bytes) -> Reply:
     return OK
 
 
-@command("SENTINEL FLUSHCONFIG", arity=2, flags="admin", since="2.8.4", complexity="O(1)")
+@subcommand("FLUSHCONFIG", 2, "2.8.4")
 def flushconfig(ctx: SentinelContext) -> Reply:
     """Rewrites the configuration file."""
     service, machine, _ = _unpack(ctx)
@@ -408,13 +316,11 @@ def flushconfig(ctx: SentinelContext) -> Reply:
     return _saved(service)
 
 
-@command(
-    "SENTINEL CONFIG",
-    arity=-4,
-    flags="admin",
-    since="6.2.0",
-    complexity="O(1)",
-    usage="<SET parameter value [parameter value ...] | GET parameter [parameter ...]>",
+@subcommand(
+    "CONFIG",
+    -4,
+    "6.2.0",
+    "<SET parameter value [parameter value ...] | GET parameter [parameter ...]>",
     secrets=after_words(sentinel_pass=1),
 )
 def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
@@ -429,18 +335,13 @@ def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
             "SET <param> <value> [<param> <value> ...] are supported."
         )
     admin.set_settings(machine, now_ms, arguments)
-    ctx.config.set([("loglevel", machine.settings.loglevel)])
+    # These are directives of every server, so it is the server that writes them to the file.
+    general = admin.get_settings(machine, ["loglevel", *admin.OWN_SETTINGS])
+    ctx.config.set([(decode(name), decode(value)) for name, value in general.items()])
     return _saved(service)
 
 
-@command(
-    "SENTINEL DEBUG",
-    arity=-2,
-    flags="admin",
-    since="7.0.0",
-    complexity="O(1)",
-    usage="[parameter value [parameter value ...]]",
-)
+@subcommand("DEBUG", -2, "7.0.0", "[parameter value [parameter value ...]]")
 def debug(ctx: SentinelContext, *words: bytes) -> Reply:
     """Returns or changes Sentinel's timing parameters, in milliseconds."""
     service, machine, _ = _unpack(ctx)
@@ -451,13 +352,8 @@ def debug(ctx: SentinelContext, *words: bytes) -> Reply:
     return OK
 
 
-@command(
-    "SENTINEL SIMULATE-FAILURE",
-    arity=-3,
-    flags="admin",
-    since="3.2.0",
-    complexity="O(1)",
-    usage="[CRASH-AFTER-ELECTION | CRASH-AFTER-PROMOTION | HELP ...]",
+@subcommand(
+    "SIMULATE-FAILURE", -3, "3.2.0", "[CRASH-AFTER-ELECTION | CRASH-AFTER-PROMOTION | HELP ...]"
 )
 def simulate_failure(ctx: SentinelContext, *modes: bytes) -> Reply:
     """Makes this Sentinel crash at a chosen point of the next failover that it leads."""

@@ -5,37 +5,22 @@ met. This module decides nothing: its times and counts come from the functions t
 Redis has no such command.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
-from typing import TYPE_CHECKING
 
 from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
+from pyredis.sentinel import toolkit
+from pyredis.sentinel.extensions.best_copy import has_lost_data
+from pyredis.sentinel.extensions.failed_handover import has_no_successor
 from pyredis.sentinel.model.events import TiltReason
 from pyredis.sentinel.model.failover import Mode, State
-from pyredis.sentinel.model.instances import Reconf
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.votes import Refusal, VoteRecord
 from pyredis.sentinel.rules import election
-from pyredis.sentinel.rules.detection import (
-    confirms_sdown,
-    down_at_ms,
-    has_lost_data,
-    is_demoted_without_successor,
-)
-from pyredis.sentinel.rules.selection import candidates, ranking
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.rules.tilt import Tilt
-
-STEP_MS = 10  # estimate for one phase of a failover, with round trips of a millisecond
-_REFUSALS = {
-    Refusal.STALE_EPOCH: "has a configuration from a later epoch",
-    Refusal.LEADING: "was leading a failover itself",
-    Refusal.EPOCH_TOO_LARGE: "the epoch is implausibly large",
-    Refusal.NOT_SAVED: "could not save the vote",
-}
+from pyredis.sentinel.rules.detection import confirms_sdown, down_at
+from pyredis.sentinel.rules.failover import remaining_replicas
+from pyredis.sentinel.rules.selection import select
+from pyredis.sentinel.rules.tilt import Tilt
 
 
 class Requirement(Enum):
@@ -44,10 +29,8 @@ class Requirement(Enum):
     NO_TILT = auto()
     SDOWN = auto()
     QUORUM = auto()
-    VOTERS = auto()  # enough Sentinels answer
-    REPLICA = auto()  # checked only after an attempt that has found none
-    TURN = auto()  # no other leader is at work, and no retry delay is running
-    DELAY = auto()
+    TURN = auto()  # no attempt was made or voted for in twice failover-timeout
+    NO_HOLD = auto()  # no extension delays the start
     VOTES = auto()
     SELECTION = auto()
     PROMOTION = auto()
@@ -60,7 +43,7 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
     answers: dict[str, str | list[str]] = {
         "failover": reason + _failure_cause(group) + _save_problem(group),
         "expected-time": _expected(group),
-        "replicas": ranking(group, now_ms, candidates(group, now_ms)),
+        "replicas": select(group, now_ms, Mode.AUTOMATIC).describe(),
         "last-attempt": group.failover.outcome,
         "rejected-commands": [
             f"{each.name}: {each.command_error}" for each in group.nodes() if each.command_error
@@ -96,7 +79,7 @@ def first_unmet(group: Group, tilt: Tilt, now_ms: int) -> tuple[Requirement, str
         return _progress(group, now_ms)
     primary, settings = group.primary, group.settings
     if not primary.is_down:
-        at_ms = down_at_ms(group, primary)
+        at_ms = down_at(group, primary)[0]
         if at_ms < NEVER and primary.link.ping_pending_since_ms is not None:
             silence = seconds(primary.link.silence_ms(now_ms))
             return Requirement.SDOWN, (
@@ -120,7 +103,7 @@ def _failure_cause(group: Group) -> str:
         return f"; the primary answers PING with: {link.ping_error}"
     if has_lost_data(group):
         return "; the primary has restarted empty, and startup-guard protects its replicas"
-    if is_demoted_without_successor(group):
+    if has_no_successor(group):
         return "; the primary is now a replica of a server that is down or that follows it"
     if primary.is_down and primary.info_ms is None:
         return f"; {primary.name} has not answered since this Sentinel started monitoring it"
@@ -129,56 +112,50 @@ def _failure_cause(group: Group) -> str:
 
 def _save_problem(group: Group) -> str:
     error = group.shared.save_error
-    return f"; this Sentinel cannot vote while its file cannot be saved: {error}" if error else ""
+    return (
+        f"; this Sentinel cannot save its file, so a restart would forget its votes: {error}"
+        if error
+        else ""
+    )
 
 
 def _start(group: Group, now_ms: int) -> tuple[Requirement, str]:
     """Explain why this Sentinel has not started a failover although the primary is ODOWN."""
-    responsive = 1 + len(election.responsive_peers(group, now_ms))
-    needed = election.votes_needed(group)
-    if responsive < needed:
-        return Requirement.VOTERS, (
-            f"{responsive} of {len(group.peers) + 1} Sentinels can vote; {needed} votes are needed"
-        )
-    schedule = group.schedule
-    if schedule.waits_for_replica and not candidates(group, now_ms):
-        if candidates(group, now_ms, Mode.FORCED):
-            return Requirement.REPLICA, (
-                "no replica can be promoted safely (see replicas); SENTINEL FAILOVER overrides this"
-            )
-        return Requirement.REPLICA, "no replica can be promoted" + (
-            " (see replicas)" if group.replicas else ": none is known"
-        )
-    if schedule.leader:
-        remaining = seconds(schedule.wait_end_ms - now_ms)
-        text = f"waiting for the failover of {schedule.leader} to end, for at most {remaining}"
-        return Requirement.TURN, text
-    if schedule.retry_ms > now_ms:
-        remaining = seconds(schedule.retry_ms - now_ms)
-        return Requirement.TURN, f"earliest retry in {remaining}: {group.failover.outcome}"
-    wait_ms = max(0, schedule.start_ms - now_ms, schedule.wait_end_ms - now_ms)
-    unmet = Requirement.TURN if schedule.wait_end_ms > now_ms else Requirement.DELAY
-    return unmet, f"this Sentinel starts an election in {wait_ms} ms"
+    has_replica = bool(select(group, now_ms, Mode.AUTOMATIC).eligible)
+    lack = "no replica can be promoted" + (
+        " (see replicas)" if group.replicas else ": none is known"
+    )
+    way_out = f"SENTINEL FAILOVER {group.name} does not wait" if has_replica else lack
+    if (wait_ms := election.next_attempt_ms(group) - now_ms) > 0:
+        is_own = group.vote.leader == group.my_id
+        cause = group.failover.outcome if is_own else f"it has voted for {group.vote.leader}"
+        text = f"no attempt for up to {seconds(wait_ms)} (twice failover-timeout): {cause}"
+        return Requirement.TURN, f"{text}; {way_out}"
+    hold = group.extensions.hold(now_ms)
+    if hold is None:
+        return Requirement.NO_HOLD, "this Sentinel starts an election at its next tick"
+    text = f"waiting for up to {seconds(hold.end_ms - now_ms)}: {hold.reason}"
+    is_stated = has_replica and "SENTINEL FAILOVER" in text
+    return Requirement.NO_HOLD, text if is_stated else f"{text}; {way_out}"
 
 
 def _progress(group: Group, now_ms: int) -> tuple[Requirement, str]:
     failover = group.failover
     state = f"{failover.state.value} for {seconds(now_ms - failover.state_ms)}"
     if failover.state is State.WAIT_START:
-        tally = election.tally(group, now_ms)
+        tally = election.tally(group)
         received = tally.votes.count(group.shared.settings.my_id)
         text = f"{state}: {received} of {tally.needed} required votes in epoch {failover.epoch}"
+        if (voters := 1 + len(toolkit.responsive_peers(group, now_ms))) < tally.needed:
+            text += f"; only {voters} of {len(group.peers) + 1} Sentinels can vote"
         return Requirement.VOTES, text
     if failover.state is State.RECONF_SLAVES:
-        remaining = [
-            node.name
-            for node in group.replicas.values()
-            if node is not group.old_primary and not node.is_down and node.reconf is not Reconf.DONE
-        ]
+        remaining = [node.name for node in remaining_replicas(group)]
         text = f"{state}: these replicas are not reconfigured yet: {', '.join(remaining)}"
         return Requirement.RECONFIGURATION, text
     if failover.target is None:
-        return Requirement.SELECTION, state
+        hold = group.extensions.hold(now_ms)
+        return Requirement.SELECTION, f"{state}: {hold.reason}" if hold else state
     return Requirement.PROMOTION, f"{state}: {failover.target.name} is being promoted"
 
 
@@ -186,7 +163,9 @@ def _expected(group: Group) -> str:
     """Describe how long clients would be without a primary if it crashed now."""
     detect_ms = group.settings.down_after_ms
     setting = f"down-after-milliseconds {detect_ms}"
-    return f"about {seconds(detect_ms + 3 * STEP_MS)} after a crash, mostly due to {setting}"
+    # A few round trips, or a few ticks and the wait for the target's next INFO.
+    failover_ms = 30 if "fast-failover" in group.shared.settings.ha_extensions else 1200
+    return f"about {seconds(detect_ms + failover_ms)} after a crash, mostly due to {setting}"
 
 
 def _sentinels(group: Group, now_ms: int) -> list[str]:
@@ -213,11 +192,10 @@ def _describe_vote(record: VoteRecord) -> str:
     request = f"epoch {epoch}: {voter} was asked by {candidate}"
     if vote == (candidate, epoch):
         return f"{request} and granted its vote"
-    if refusal in _REFUSALS:
-        return f"{request}, but {_REFUSALS[refusal]}"
+    if refusal is Refusal.EPOCH_TOO_LARGE:
+        return f"{request}, but the epoch is implausibly large"
     if vote.epoch == epoch:
         return f"{request}, but had voted for {vote.leader or 'an unknown candidate'}"
     if vote.epoch > epoch:
         return f"{request}, but had already voted in epoch {vote.epoch}"
-    # The reply of a peer does not say which of the two applies.
-    return f"{request}, but is leading a failover or knows a later epoch"
+    return f"{request}, but knew of a later epoch"

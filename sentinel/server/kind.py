@@ -1,20 +1,16 @@
 """Sentinel as a kind of server, for ``build_node`` (``pyredis/server/assembly.py``)."""
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
+from pyredis.base.interfaces.system import Clock, Rng
 from pyredis.config.config import Config, LineError
+from pyredis.engine.engine import Engine
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.model.shared import Environment
 from pyredis.sentinel.server.commands import command_table
 from pyredis.sentinel.server.service import SentinelNode, Shell
 from pyredis.server.assembly import NodeKind, Ports, StartError
-
-if TYPE_CHECKING:
-    from pyredis.base.interfaces.system import Clock, Rng
-    from pyredis.engine.engine import Engine
-    from pyredis.sentinel.model.shared import Environment
 
 PORT: Final = 26379
 
@@ -54,6 +50,8 @@ def new_machine(config: Config, clock: Clock, rng: Rng, host: Environment) -> Se
         tls=config.tls_replication,
         requirepass=config.requirepass,
         loglevel=config.loglevel,
+        ha_extensions=config.ha_extensions,
+        ha_data_wait=config.ha_data_wait,
     )
     machine = Sentinel(settings, clock, rng, host)
     machine.load(clock.monotonic_ns() // 1_000_000, config.sentinel_lines)

@@ -1,11 +1,9 @@
 """Sentinel's Prometheus metrics: the state of each group, and its failovers."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
+from pyredis.base.interfaces.machine import Decision
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.events import (
     ClearedSdown,
@@ -20,15 +18,12 @@ from pyredis.sentinel.model.events import (
     SwitchReason,
 )
 from pyredis.sentinel.model.failover import Mode
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.server.admin import check_quorum
+from pyredis.sentinel.server.service import Service
 from pyredis.sentinel.server.status import primary_status
 from pyredis.server.metrics.failovers import FailoverStats, Onset
 from pyredis.server.metrics.samples import Sample
-
-if TYPE_CHECKING:
-    from pyredis.base.interfaces.machine import Decision
-    from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.server.service import Service
 
 
 class SentinelMetrics:

@@ -4,27 +4,22 @@ Sentinel keeps its state in its configuration file, so it does not start without
 file is durably rewritten before a vote is sent.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pyredis.base.interfaces.system import SystemClock
+from pyredis.config.config import Config
 from pyredis.sentinel.machine import Event
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.server.kind import SentinelKind, new_machine
 from pyredis.sentinel.server.service import SentinelNode
+from pyredis.server.metrics.samples import Source
 from pyredis.server.net.resolver import Resolver
+from pyredis.server.process.log import Log
+from pyredis.server.process.process import Supervisor
 from pyredis.server.process.programs import Programs
 from pyredis.server.program import Program
-
-if TYPE_CHECKING:
-    from pyredis.config.config import Config
-    from pyredis.server.metrics.samples import Source
-    from pyredis.server.process.log import Log
-    from pyredis.server.process.process import Supervisor
 
 
 class SentinelProcess(Program):

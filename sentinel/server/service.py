@@ -15,23 +15,20 @@ The real process and the simulator each provide a ``Shell`` for DNS and scripts.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from pyredis.base.interfaces.machine import Persist
 from pyredis.config.config import encode
 from pyredis.config.file import Files, rewrite_file
+from pyredis.engine.engine import Engine
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import NodeContext
 from pyredis.node.info import Section, lines_of
 from pyredis.node.node import Node
+from pyredis.sentinel.machine import Event, Sentinel
 from pyredis.sentinel.model.actions import Exit, KillScript, Lines, Publish, Resolve, RunScript
 from pyredis.sentinel.server import status
-
-if TYPE_CHECKING:
-    from pyredis.engine.engine import Engine
-    from pyredis.engine.sessions.session import Session
-    from pyredis.sentinel.machine import Event, Sentinel
 
 Save = Callable[[Lines], None]
 """Rewrites the configuration file durably with these ``(option, line)`` pairs. Raises OSError."""
@@ -64,7 +61,6 @@ class Service(StateMachineComponent):
         self.machine = machine
         self._write_file = save
         self.shell = shell
-        self.candidates: list[Session] = []  # clients that requested a vote since the last flush
         self.handlers |= {
             Publish: self._publish,
             Resolve: lambda action: shell.resolve(action.name),
@@ -108,7 +104,6 @@ class Service(StateMachineComponent):
         """Perform all pending actions. Return the error if they fail to save the file, else ""."""
         self.save_error = ""
         self.perform(self.machine.take())
-        self.candidates.clear()
         return self.save_error
 
     def write_state(self, action: Persist[Lines]) -> None:
@@ -118,12 +113,10 @@ class Service(StateMachineComponent):
         self.engine.log("notice", "Sentinel new configuration saved on disk")
 
     def on_save_error(self, action: Persist[Lines]) -> None:
-        """Log the failed write, and withdraw the votes that it should have saved."""
+        """Log the failed write, and have it repeated."""
         text = "WARNING: Sentinel was not able to save the new configuration on disk!!!: "
         self.engine.log("warning", f"{text}{self.save_error}")
-        if self.machine.saved(self.save_error):
-            for session in self.candidates:
-                self.engine.close(session, "now")  # its buffered reply contains the vote
+        self.machine.saved(self.save_error)
 
     def _publish(self, action: Publish) -> None:
         self.engine.pubsub.publish(encode(action.channel), encode(action.message))

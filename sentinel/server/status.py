@@ -4,19 +4,14 @@ Client libraries parse these, so field names, order and format are those of Redi
 member are strings, and its timestamps are given as the milliseconds since the event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from pyredis.config.config import encode
+from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.failover import Mode
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
 from pyredis.sentinel.rules.detection import confirms_sdown
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.machine import Sentinel
-    from pyredis.sentinel.model.group import Group
 
 Fields = dict[bytes, bytes]
 
@@ -48,13 +43,13 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
     if is_primary and failover.is_active:
         yield "failover_in_progress"
     if isinstance(instance, Node):
-        if instance.is_failover_target:
+        if instance is failover.target and not is_primary:
             yield "promoted"
         if instance.reconf is not Reconf.NONE and not is_primary:
             yield instance.reconf.value
-    if is_primary and failover.mode is Mode.FORCED:
+    if is_primary and failover.is_active and failover.mode is Mode.FORCED:
         yield "force_failover"
-    if is_primary and failover.mode is Mode.COORDINATED:
+    if is_primary and failover.is_active and failover.mode is Mode.COORDINATED:
         yield "coordinated_failover"
     if isinstance(instance, Node):
         if instance.is_killing_script:
@@ -109,12 +104,12 @@ def _primary(group: Group) -> Pairs:
 
 def _replica(node: Node) -> Pairs:
     report = node.report
-    yield "master-link-down-time", report.link_down_ms
+    yield "master-link-down-time", -1000 if report.has_never_synced else report.link_down_ms
     yield "master-link-status", "ok" if report.is_synced else "err"
     yield "master-host", report.primary[0] or "?"
     yield "master-port", report.primary[1]
     yield "slave-priority", report.priority
-    yield "slave-repl-offset", report.offset
+    yield "slave-repl-offset", report.replica_offset
     yield "replica-announced", int(report.is_announced)
 
 
@@ -155,9 +150,9 @@ def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
 
 
 def info_cache(group: Group, now_ms: int) -> list[list[object]]:
-    """Return ``[age_ms, text]`` of each data node's last full INFO, the primary first."""
+    """Return ``[age_ms, text]`` of each data node's last INFO, the primary first."""
     return [
-        [now_ms - node.full_info_ms, node.info] if node.info else [0, None]
+        [now_ms - (node.info_ms or 0), node.info] if node.info else [0, None]
         for node in group.nodes()
     ]
 

@@ -5,19 +5,22 @@ A test changes one fact, calls one rule, and looks at what the rule has sent, or
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, TypeVar
 
 from pyredis.base.interfaces.machine import Send
 from pyredis.base.timers import NEVER
+from pyredis.cluster.model.hooks import Hooks
 from pyredis.cluster.model.messages import MEET, Body, Header, Heartbeat, Message
-from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.model.slots import ALL, span
-from pyredis.cluster.rules import dispatch, members, roles
+from pyredis.cluster.rules import health, members, roles
+from pyredis.config.ha_extensions import parse
 from tests.cluster.world import World
 
 A, B = span(0, 99), span(100, 199)
 C = ALL & ~A & ~B
+H = TypeVar("H", bound=Hooks)
 
 
 class Rig:
@@ -26,11 +29,12 @@ class Rig:
     The primaries ``a``, ``b``, ``c`` have the slots A, B, C and the config epochs 1, 2, 3.
 
     ``r`` and ``s`` are replicas of ``a``, ``t`` of ``b``; ``e`` is a primary without slots. Each ID
-    consists of the node's letter. ``me`` names the node that has this view.
+    consists of the node's letter. ``me`` names the node that has this view. It runs the plain
+    rules, and the ``extensions`` that are named.
     """
 
-    def __init__(self, me: str, **options: Any) -> None:
-        world = World(primaries=1, replicas=0, **options)
+    def __init__(self, me: str, extensions: str = "none", **options: Any) -> None:
+        world = World(primaries=1, replicas=0, ha_extensions=parse(extensions), **options)
         self.machine, self.server = world.members[0].machine, world.members[0].server
         self.cluster = cluster = self.machine.cluster
         self.now = cluster.now_ms
@@ -43,8 +47,7 @@ class Rig:
             cluster.current_epoch = node.config_epoch = epoch
         for replica, primary in ((self.r, self.a), (self.s, self.a), (self.t, self.b)):
             roles.set_primary_of(cluster, replica, primary)
-        cluster.is_ok, cluster.start_delay_end_ms = True, 0
-        cluster.new_members.clear()
+        cluster.is_ok, cluster.writable_ms = True, 0
         self.clear()
 
     def _add(self, letter: str) -> KnownNode:
@@ -66,8 +69,10 @@ class Rig:
         cluster.after_save.clear()
         cluster.rules_are_due = cluster.must_sync = False
         cluster.save_at_ms = NEVER
-        while cluster.timers.pop(self.now):
-            pass
+
+    def hook(self, kind: type[H]) -> H:
+        """Return the extension of this class."""
+        return next(each for each in self.cluster.hooks if isinstance(each, kind))
 
     def wait(self, duration_ms: int) -> None:
         self.now = self.cluster.now_ms = self.now + duration_ms
@@ -94,7 +99,7 @@ class Rig:
         message = Message(
             kind, self.header(node, **header), epoch, node.offset, message_flags, body
         )
-        dispatch.receive(self.cluster, node.link, message)
+        self.machine.receive(node.link, message)
 
     def sent_to(self, kind: int) -> str:
         """Return the sorted one-letter names of the nodes that were sent a message of this type."""
@@ -107,13 +112,23 @@ class Rig:
         """Return the recorded actions of the given type."""
         return [action for action in self.cluster.actions if type(action) is kind]
 
-    def is_due(self, node: KnownNode) -> bool:
-        """Return whether the timer for ``node`` has expired, so that it is due to be
-        checked now.
-        """
-        return node in iter(lambda: self.cluster.timers.pop(self.now), None)
-
     @property
     def is_saved(self) -> bool:
         """Whether a write of ``nodes.conf`` is scheduled. ``must_sync`` marks an urgent one."""
         return self.cluster.save_at_ms != NEVER
+
+
+def fail(rig: Rig, *nodes: KnownNode, how: Health = Health.FAIL) -> None:
+    """Flag nodes as if they had been silent for the node timeout."""
+    for node in nodes:
+        node.ping_pending_since_ms = rig.now - 2000
+        health.set_health(rig.cluster, node, how)
+    rig.clear()
+
+
+def candidate(extensions: str = "none", **options: Any) -> Rig:
+    """Return the cluster view of replica ``r``, the best successor of the failed primary ``a``."""
+    rig = Rig("r", extensions, **options)
+    rig.server.written, rig.s.last_message_ms = 10, rig.now
+    fail(rig, rig.a)
+    return rig

@@ -7,7 +7,8 @@ import struct
 import pytest
 
 from pyredis.base.interfaces.machine import Close
-from pyredis.base.timers import NEVER
+from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.open_slots import OpenSlots
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import (
     DropKeys,
@@ -16,7 +17,7 @@ from pyredis.cluster.model.actions import (
     StopReplicating,
     Switched,
 )
-from pyredis.cluster.model.events import RoleChanged, RoleReason
+from pyredis.cluster.model.events import RoleChanged, RoleReason, SlotImported
 from pyredis.cluster.model.messages import (
     PING,
     PONG,
@@ -26,7 +27,7 @@ from pyredis.cluster.model.messages import (
 )
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import span
-from pyredis.cluster.rules import claims, members, open_slots, roles, withholding
+from pyredis.cluster.rules import members, roles
 from pyredis.cluster.server import admin
 from pyredis.protocol.resp import Error
 from tests.cluster.rig import A, B, Rig
@@ -59,9 +60,11 @@ def test_the_header_of_a_replica_claims_nothing() -> None:
 
 
 @pytest.mark.parametrize("by_update", [False, True])
-def test_a_replaced_primary_follows_its_successor(by_update: bool) -> None:
-    rig = Rig("a", cluster_allow_replica_migration=False)
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_a_replaced_primary_follows_its_successor(by_update: bool, extensions: str) -> None:
+    rig = Rig("a", extensions, cluster_allow_replica_migration=False)
     rig.cluster.migrating[0] = rig.cluster.importing[100] = rig.b
+    rig.server.keys = 1 << 100
     if by_update:
         rig.receive(rig.b, UPDATE, Update(rig.r.id, 4, A))
     else:
@@ -85,20 +88,20 @@ def test_an_update_about_this_node_an_unknown_node_or_an_old_epoch_is_ignored() 
 
 
 def test_only_a_current_header_of_the_claimant_confirms_a_loss() -> None:
-    rig = Rig("a")
+    rig = Rig("a", "keep-keys")
     rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
     assert rig.sent_to(PING) == "b"
     rig.receive(rig.b, PONG, config_epoch=2, slots=B)
-    assert (rig.cluster.unconfirmed_slots, rig.actions_of(DropKeys)) == (1, [])
+    assert (rig.hook(KeepKeys).unconfirmed, rig.actions_of(DropKeys)) == (1, [])
     rig.receive(rig.b, PONG)
-    assert (rig.cluster.unconfirmed_slots, rig.actions_of(DropKeys)) == (0, [DropKeys(1)])
+    assert (rig.hook(KeepKeys).unconfirmed, rig.actions_of(DropKeys)) == (0, [DropKeys(1)])
 
 
 @pytest.mark.parametrize(("me", "epoch", "returns"), [("a", 1, 1), ("a", 3, 0), ("r", 0, 0)])
 def test_only_a_primary_with_an_unchanged_epoch_reclaims_slots_after_a_false_update(
     me: str, epoch: int, returns: int
 ) -> None:
-    rig = Rig(me)
+    rig = Rig(me, "keep-keys")
     rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
     rig.cluster.myself.config_epoch = epoch
     rig.receive(rig.c, UPDATE, Update(rig.e.id, 5, 2))  # a second loss keeps the first epoch
@@ -107,16 +110,21 @@ def test_only_a_primary_with_an_unchanged_epoch_reclaims_slots_after_a_false_upd
 
 
 def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary() -> None:
-    rig = Rig("r")
+    rig = Rig("r", "open-slots")
     rig.receive(rig.b, PONG, slots=B | 1)
     rig.receive(rig.c, PONG)
-    assert (rig.cluster.lost_slots, rig.actions_of(DropKeys)) == (1, [])
-    rig.receive(rig.a, PONG)
-    assert rig.cluster.lost_slots == 0
+    assert (rig.cluster.transit_slots, rig.actions_of(DropKeys)) == (1, [])
+    rig.a.offset = 7
+    for duration_ms, offset, left in ((0, 7, 1), (2000, 6, 1), (0, 7, 0)):
+        rig.wait(duration_ms)
+        rig.receive(rig.a, PONG)
+        rig.server.written = offset
+        rig.hook(OpenSlots).advance()
+        assert rig.cluster.transit_slots == left, "until the deletions have arrived"
 
 
 def test_keys_are_kept_only_for_the_migration_target_that_has_claimed_their_slot() -> None:
-    rig = Rig("a")
+    rig = Rig("a", "keep-keys")
     rig.cluster.migrating = {0: rig.b, 1: rig.c, 2: rig.b, 3: rig.b}
     rig.server.keys = 0b1011
     rig.receive(rig.b, PONG, slots=B | 0b0111)
@@ -131,7 +139,7 @@ def test_keys_are_kept_only_for_the_migration_target_that_has_claimed_their_slot
 def test_a_primary_that_loses_its_last_slot_follows_the_claimant(
     may_migrate: bool, claimant: str, keys: int, follows: bool
 ) -> None:
-    rig = Rig("a", cluster_allow_replica_migration=may_migrate)
+    rig = Rig("a", "keep-keys", cluster_allow_replica_migration=may_migrate)
     rig.cluster.importing[200], rig.server.keys = rig.c, keys << 200
     node = rig.cluster.nodes[claimant * 40]
     rig.receive(node, PONG, config_epoch=4, slots=node.slots | A)
@@ -140,21 +148,23 @@ def test_a_primary_that_loses_its_last_slot_follows_the_claimant(
 
 @pytest.mark.parametrize(
     ("letter", "slots"),
-    [("e", B), ("e", 1 << 100), ("c", B)],
-    ids=["failover", "one slot", "merge"],
+    [("t", B), ("e", B), ("c", B)],
+    ids=["failover", "new shard", "merge"],
 )
 def test_an_open_slot_changes_its_peer_only_in_a_failover(letter: str, slots: int) -> None:
-    rig = Rig("a")
+    rig = Rig("a", "open-slots")
     rig.cluster.migrating = {0: rig.b, 1: rig.c}
     node = rig.cluster.nodes[letter * 40]
-    rig.receive(node, PONG, config_epoch=4, slots=node.slots | slots)
-    assert rig.cluster.migrating == {0: rig.e if rig.e.slots == B else rig.b, 1: rig.c}
+    rig.receive(node, PONG, primary_id="", config_epoch=4, slots=node.slots | slots)
+    rig.hook(OpenSlots).advance()
+    assert rig.cluster.migrating == {0: rig.t if letter == "t" else rig.b, 1: rig.c}
 
 
 @pytest.mark.parametrize("case", ["at once", "late", "leaving", "older"])
 def test_a_slot_that_was_just_imported_is_defended_against_its_source(case: str) -> None:
-    rig = Rig("a")
-    claims.claim_imported(rig.cluster, 0, rig.b)
+    rig = Rig("a", "keep-keys")
+    admin.bumpepoch(rig.cluster)
+    rig.cluster.emit(SlotImported(0, rig.b.id))
     assert rig.a.config_epoch == 4
     rig.wait(2001 * (case == "late"))
     rig.cluster.migrating = {0: rig.b} if case == "leaving" else {}
@@ -171,59 +181,64 @@ def test_a_slot_that_was_just_imported_is_defended_against_its_source(case: str)
 def test_a_claim_that_only_a_replica_remembers_is_resumed(
     epoch: int, slots: int, resumes: bool
 ) -> None:
-    rig = Rig("a")
+    rig = Rig("a", "full-disk")
     rig.receive(rig.r, PONG, config_epoch=epoch, slots=slots)
     assert (rig.a.config_epoch, rig.a.slots) == ((epoch, slots) if resumes else (1, A))
 
 
-def test_added_slots_are_withheld_while_a_connected_primary_claims_them() -> None:
-    rig = Rig("a")
-    for node in (rig.b, rig.t):
-        rig.receive(node, PONG)
-    admin.delslots(rig.cluster, b"100")
-    admin.addslots(rig.cluster, b"100")
-    rig.clear()
-    end_ms = rig.now + withholding.WITHHOLD_MS
-    assert withholding.end_withholding(rig.cluster) == rig.now + withholding.WITHHOLD_MIN_MS
-    rig.wait(withholding.WITHHOLD_MIN_MS)
-    assert withholding.end_withholding(rig.cluster) == end_ms
-    assert (rig.cluster.header().slots, rig.is_saved) == (A, False)
-    rig.b.link = None
-    assert withholding.end_withholding(rig.cluster) == NEVER
-    assert rig.cluster.header().slots == A | 1 << 100
-
-
 def test_a_primary_with_unconfirmed_losses_does_not_become_a_replica() -> None:
-    rig = Rig("a")
+    rig = Rig("a", "keep-keys")
     rig.receive(rig.b, UPDATE, Update(rig.c.id, 4, rig.c.slots | 1))
     rig.receive(rig.b, PONG, slots=B | A & ~1)
     assert (rig.a.slots, rig.a.is_replica) == (0, False)
 
 
 def test_a_successor_inherits_only_valid_open_slots() -> None:
-    rig = Rig("r")
+    rig = Rig("r", "open-slots")
     entries = [(1, True, rig.b.raw_id), (2, True, b"f" * 40), (16384, False, rig.b.raw_id)]
     data = b"".join(struct.pack(">H?x40s", *each) for each in entries)
     other = struct.pack(">H?x40s", 3, True, rig.b.raw_id)
     rig.a.extensions = (Extension(messages.OPEN_SLOTS, data), Extension(messages.HOSTNAME, other))
-    roles.become_primary(rig.cluster, A, 4)
+    roles.become_primary(rig.cluster, A, 4, RoleReason.ELECTED)
     rig.clear()
-    open_slots.inherit(rig.cluster, rig.a)
+    rig.hook(OpenSlots).on_promotion(rig.a)
     assert (rig.cluster.migrating, rig.cluster.importing) == ({1: rig.b}, {})
     assert rig.actions_of(RoutesChanged)
+
+
+@pytest.mark.parametrize("extension", ["none", "open-slots"])
+def test_a_claim_to_a_slot_that_we_import_is_left_to_the_operator(extension: str) -> None:
+    rig = Rig("a", extension)
+    rig.cluster.importing[100] = rig.b
+    rig.receive(rig.t, PONG, primary_id="", config_epoch=4)
+    assert rig.b.slots == (extension == "none") << 100
+    rig.machine.finish()
+    assert rig.cluster.importing == {100: rig.b if extension == "none" else rig.t}
+
+
+def test_the_plain_rule_deletes_keys_on_any_claim_that_wins() -> None:
+    rig = Rig("a")
+    rig.cluster.migrating[0], rig.server.keys = rig.b, 1
+    rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
+    assert (rig.actions_of(DropKeys), rig.cluster.importing) == ([DropKeys(1)], {})
 
 
 # Roles
 
 
-def test_a_slot_owner_is_demoted_only_after_half_a_node_timeout() -> None:
+def test_the_slots_of_an_owner_that_joins_another_shard_have_no_owner() -> None:
     rig = Rig("t")
-    for duration_ms in (0, 999, 1):
-        assert (rig.b.slots, rig.b.is_replica) == (B, False)
-        rig.wait(duration_ms)
-        rig.receive(rig.b, PONG, primary_id=rig.c.id)
-    assert (rig.b.slots, rig.b.primary, rig.sent_to(PING)) == (0, rig.c, "bb")
+    rig.receive(rig.b, PONG, primary_id=rig.c.id)
+    assert (rig.cluster.table.owned & B, rig.b.primary) == (0, rig.c)
     assert rig.t.primary is rig.c, "there are no replicas of replicas"
+
+
+@pytest.mark.parametrize("epoch", [0, 4])
+def test_an_owner_that_follows_its_own_replica_has_been_replaced(epoch: int) -> None:
+    rig = Rig("s")
+    rig.receive(rig.a, PONG, primary_id=rig.r.id, config_epoch=epoch)
+    owner = rig.r if epoch else rig.a
+    assert (owner.slots, owner.is_replica, rig.s.primary) == (A, False, owner)
 
 
 @pytest.mark.parametrize("letter", "xs")
@@ -240,7 +255,7 @@ def test_a_change_of_our_role_is_saved_at_once_and_reroutes_clients() -> None:
     roles.become_replica(rig.cluster, rig.b)
     assert (rig.cluster.save_at_ms, len(rig.actions_of(RoutesChanged))) == (rig.now, 1)
     rig.clear()
-    roles.become_primary(rig.cluster, 0, 4)
+    roles.become_primary(rig.cluster, 0, 4, RoleReason.COMMAND)
     assert rig.cluster.must_sync
     assert rig.cluster.actions == [
         RoutesChanged(),
@@ -320,9 +335,10 @@ def test_a_manual_failover_without_its_primary_needs_an_option(trouble: str) -> 
 
 
 def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
-    rig = Rig("a")
+    rig = Rig("a", "open-slots")
     cluster, rig.server.keys = rig.cluster, 1
     admin.setslot(cluster, b"1", b"MIGRATING", rig.b.raw_id)
+    rig.hook(OpenSlots).advance()
     assert (cluster.save_at_ms, cluster.must_sync, rig.sent_to(PONG)) == (rig.now, False, "rs")
     admin.setslot(cluster, b"0", b"MIGRATING", rig.b.raw_id)
     assert cluster.must_sync, "keys may leave now"
@@ -339,7 +355,7 @@ def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
 
 @pytest.mark.parametrize("obstacle", ["", "forbidden", "importing", "not ours"])
 def test_a_primary_that_gives_away_its_last_slot_follows_the_new_owner(obstacle: str) -> None:
-    rig = Rig("a", cluster_allow_replica_migration=obstacle != "forbidden")
+    rig = Rig("a", "keep-keys", cluster_allow_replica_migration=obstacle != "forbidden")
     rig.cluster.assign(span(obstacle != "not ours", 99), rig.b)
     rig.cluster.importing[200], rig.server.keys = rig.c, (obstacle == "importing") << 200
     admin.setslot(rig.cluster, b"0", b"NODE", rig.b.raw_id)
@@ -350,7 +366,7 @@ def test_a_primary_that_gives_away_its_last_slot_follows_the_new_owner(obstacle:
 def test_debug_closes_the_links_of_one_direction(direction: bytes, closed: int) -> None:
     rig = Rig("a")
     admin.kill_links(rig.cluster, direction, rig.b.raw_id)
-    assert (len(rig.actions_of(Close)), rig.is_due(rig.b)) == (closed, closed)
+    assert len(rig.actions_of(Close)) == closed
 
 
 def test_a_config_epoch_is_set_only_once() -> None:
@@ -396,11 +412,3 @@ def test_meet_starts_a_handshake_and_a_hard_reset_draws_a_new_id() -> None:
     assert [each.bus_port for each in rig.cluster.handshakes.values()] == [10_001]
     admin.reset(rig.cluster, b"HARD")
     assert list(rig.cluster.nodes) == [rig.a.id] != ["a" * 40]
-
-
-@pytest.mark.parametrize("shard_id", ["shard", ""])  # Redis 7.0 has no shard IDs
-def test_a_switch_names_its_shard_or_else_the_old_primary(shard_id: str) -> None:
-    rig = Rig("b")
-    rig.a.shard_id = shard_id
-    roles.notify_switch(rig.cluster, rig.a, rig.r)
-    assert rig.actions_of(Switched)[0][0] == (shard_id or rig.a.id)

@@ -8,11 +8,10 @@ from __future__ import annotations
 import pytest
 
 from pyredis.cluster import configuration
-from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Update
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import span
-from pyredis.cluster.rules import claims, election, withholding
+from pyredis.cluster.rules import claims
 from pyredis.cluster.rules.redirects import stable_slots
 from tests.cluster.test_commands import run
 from tests.cluster.world import StubNode, World
@@ -94,15 +93,6 @@ def test_a_replica_keeps_its_keys_after_a_false_update(slots: int) -> None:
     assert replica.server.keys == SLOT
 
 
-def test_the_header_of_a_replica_is_no_claim() -> None:
-    world = formed()
-    owner, other, _, _, replica, _ = world.members
-    header = replica.cluster.header()._replace(config_epoch=99, slots=span(0, 10_000))
-    owner.command(lambda: claims.on_header(owner.cluster, seen_by(owner, replica), header))
-    assert owner.cluster.myself.slots == span(0, 5460)
-    assert seen_by(owner, other).config_epoch < 99
-
-
 def release_behind_the_replica(world: World) -> None:
     """Migrate slot 0 while the source's replica can reach only the source.
 
@@ -121,7 +111,7 @@ def release_behind_the_replica(world: World) -> None:
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_a_released_slot_is_neither_passed_on_nor_inherited(restarts: bool) -> None:
+def test_a_released_slot_is_not_inherited(restarts: bool) -> None:
     world = formed()
     source, target, _, replica = world.members[:4]
     release_behind_the_replica(world)
@@ -129,7 +119,6 @@ def test_a_released_slot_is_neither_passed_on_nor_inherited(restarts: bool) -> N
     if restarts:
         world.kill(replica)
         replica.start()
-    assert not replica.cluster.header().slots & SLOT
     run(replica, "FAILOVER", "TAKEOVER")
     world.heal()
     assert world.run(20_000, world.is_settled)
@@ -142,7 +131,7 @@ def test_an_update_names_no_released_slot(monkeypatch: pytest.MonkeyPatch) -> No
     release_behind_the_replica(world)
     sent: list[Update] = []
     monkeypatch.setattr(replica.cluster, "send", lambda nodes, kind, body: sent.append(body))
-    claims.send_updates(replica.cluster, seen_by(replica, target), 0, span(0, 9))
+    claims.send_update(replica.cluster, seen_by(replica, target), 0, span(0, 9))
     assert [(each.node_id, each.slots) for each in sent] == [(source.id, span(1, 5460))]
 
 
@@ -239,39 +228,15 @@ def test_the_successor_of_a_dead_source_keeps_the_keys_that_have_not_moved() -> 
     assert successor.cluster.importing == {0: seen_by(successor, target)}
 
 
-@pytest.mark.parametrize("is_released", [False, True])
-def test_addslots_is_not_announced_while_the_old_owner_claims_the_slot(is_released: bool) -> None:
-    """A node delays announcing a slot from ADDSLOTS while the old owner still claims it.
-
-    The test repeats the steps of ``redis-cli --cluster fix`` for a target that has most of the
-    keys.
-    """
+def test_a_slot_with_keys_is_not_announced_between_two_commands_of_fix() -> None:
     world = formed()
     source, target = half_moved(world)
     for words in (["DELSLOTS", 0], ["ADDSLOTS", 0], ["BUMPEPOCH"]):
         run(target, *words)
-    world.run(withholding.WITHHOLD_MS - 100)
+    world.run(20)
     assert source.cluster.myself.slots & SLOT
-    if is_released:
-        run(source, "DELSLOTS", 0)
-    world.run(20 if is_released else 120)
-    assert source.cluster.table.owners[0] is seen_by(source, target)
-
-
-def test_addslots_with_keys_is_not_announced_between_two_commands_of_fix() -> None:
-    """A slot from ADDSLOTS is not announced in the middle of ``redis-cli --cluster fix``.
-
-    If DELSLOTS fails at the old owner, redis-cli continues only if the slot is unassigned.
-    """
-    world = formed()
-    source, target = half_moved(world)
-    run(source, "DELSLOTS", 0)
-    world.run(10)
-    for words in (["DELSLOTS", 0], ["ADDSLOTS", 0], ["BUMPEPOCH"]):
-        run(target, *words)
-    world.run(100)
-    assert source.cluster.table.owners[0] is None
-    assert world.run(withholding.WITHHOLD_MIN_MS, world.is_settled)
+    assert world.run(1100, world.is_settled)
+    assert target.cluster.myself.slots & SLOT
 
 
 @pytest.mark.parametrize("source_has_keys", [False, True])
@@ -347,26 +312,10 @@ def test_moved_keys_survive_when_the_claim_of_their_target_was_never_received(
     assert source.cluster.migrating == {0: seen_by(source, target)}
 
 
-# Epochs and votes
+# Epochs
 
 
 def test_a_config_epoch_that_cannot_grow_is_refused() -> None:
     member = World(primaries=1, replicas=0).members[0]
     assert run(member, "SET-CONFIG-EPOCH", 2**63 - 1).startswith(b"ERR Invalid config epoch")
     assert run(member, "SET-CONFIG-EPOCH", 2**61) == b"OK"
-
-
-def test_the_vote_of_a_node_without_slots_is_not_counted() -> None:
-    world = formed()
-    _, voter, _, candidate, slotless, _ = world.members
-    run(candidate, "FAILOVER", "FORCE")
-    cluster = candidate.cluster
-    for member in (slotless, voter):
-        vote = messages.Message(
-            messages.AUTH_ACK, member.cluster.header(), cluster.current_epoch, 0
-        )
-        candidate.command(
-            lambda m=member, v=vote: election.on_vote(cluster, seen_by(candidate, m), v)
-        )
-    assert not candidate.is_primary
-    assert cluster.election.votes[cluster.current_epoch] == {voter.id}

@@ -34,7 +34,7 @@ COMMANDS: dict[str, Callable[..., Any]] = {
         )
     },
     "SLOTS": status.slot_ranges,
-    "KEYSLOT": lambda _, key: status.keyslot(key),
+    "KEYSLOT": lambda _, key: slots.slot_of(key),
 }
 
 

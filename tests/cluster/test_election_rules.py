@@ -7,10 +7,9 @@ from typing import Any
 import pytest
 
 from pyredis.base.interfaces.machine import Log
-from pyredis.base.timers import NEVER
-from pyredis.cluster.model.actions import DeferWrites, DropKeys, PauseWrites, ResumeWrites, Switched
-from pyredis.cluster.model.events import DownReason, Ineligibility
-from pyredis.cluster.model.failover import ManualState, Stall
+from pyredis.cluster.model.actions import DropKeys, PauseWrites, ResumeWrites, Switched
+from pyredis.cluster.model.events import DownReason, FailoverMode, Ineligibility
+from pyredis.cluster.model.failover import ManualState
 from pyredis.cluster.model.messages import (
     AUTH_ACK,
     AUTH_REQUEST,
@@ -18,45 +17,23 @@ from pyredis.cluster.model.messages import (
     MFSTART,
     PAUSED,
     PING,
-    UPDATE,
+    PONG,
     Failure,
 )
-from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import tag_of
 from pyredis.cluster.rules import (
     availability,
+    cron,
     election,
     epochs,
-    failure_reports,
     health,
-    heartbeats,
     manual_failover,
     replica_migration,
     roles,
 )
 from pyredis.cluster.rules.redirects import Request, redirect, stable_slots
-from tests.cluster.rig import A, B, C, Rig
-
-
-def fail(rig: Rig, *nodes: KnownNode, how: Health = Health.FAIL) -> None:
-    for node in nodes:
-        node.ping_pending_since_ms = rig.now - 2000
-        health.set_health(rig.cluster, node, how)
-    rig.clear()
-
-
-def candidate(**options: Any) -> Rig:
-    """Return the cluster view of replica ``r``, the best successor of the failed primary ``a``."""
-    rig = Rig("r", **options)
-    rig.server.written, rig.s.offset_ms = 10, rig.now
-    fail(rig, rig.a)
-    return rig
-
-
-def election_delay_ms(rig: Rig) -> int:
-    assert rig.cluster.election is not None
-    return election.delay_end_ms(rig.cluster, rig.cluster.election) - rig.now
-
+from tests.cluster.rig import A, Rig, candidate, fail
 
 # PFAIL and FAIL
 
@@ -67,9 +44,11 @@ def test_fail_requires_our_own_pfail() -> None:
         health.add_report(rig.cluster, rig.t, voter)
     assert not rig.cluster.fail_nodes
     rig.t.ping_pending_since_ms = rig.now - 1999
-    assert health.check(rig.cluster, rig.t) == rig.now + 1
-    rig.wait(1)
-    health.check(rig.cluster, rig.t)
+    for duration_ms, flag in ((0, Health.OK), (1, Health.PFAIL)):
+        rig.wait(duration_ms)
+        cron.watch(rig.cluster, rig.t)
+        assert rig.t.health is flag
+    health.add_report(rig.cluster, rig.t, rig.b)  # reports are counted only when one arrives
     assert (rig.cluster.fail_nodes, rig.sent_to(FAIL), rig.is_saved) == ([rig.t], "bcerst", True)
 
 
@@ -86,103 +65,117 @@ def test_only_voters_count_towards_a_failure(me: str, count: int) -> None:
     assert not rig.cluster.myself.failure_reports
 
 
-def test_fail_is_not_set_for_a_node_timeout_after_a_stall() -> None:
-    rig = Rig("a")
-    fail(rig, rig.c, how=Health.PFAIL)
-    rig.cluster.stale_until_ms = rig.now + 2000
-    health.add_report(rig.cluster, rig.c, rig.b)
-    assert health.check(rig.cluster, rig.c) == rig.now + 2000
-    assert not rig.cluster.fail_nodes
-    rig.wait(2000)
-    assert health.check(rig.cluster, rig.c) == NEVER
-    assert rig.cluster.fail_nodes == [rig.c]
-
-
 def test_fail_is_cleared_late_only_for_a_slot_owner() -> None:
     rig = Rig("a")
     fail(rig, rig.b, rig.t)
     fail(rig, rig.c, how=Health.PFAIL)
     for node in (rig.b, rig.c, rig.t):
-        node.ping_pending_since_ms = None
-        health.check(rig.cluster, node)
+        health.on_pong(rig.cluster, node)
     assert (rig.cluster.fail_nodes, rig.cluster.pfail_nodes) == ([rig.b], [])
-    rig.wait(4000)
-    health.check(rig.cluster, rig.b)
-    assert not rig.cluster.fail_nodes
+    for duration_ms, flag in ((4000, Health.FAIL), (1, Health.OK)):
+        rig.wait(duration_ms)
+        health.on_pong(rig.cluster, rig.b)
+        assert rig.b.health is flag
 
 
 def test_a_fail_message_applies_to_other_known_nodes() -> None:
     rig = Rig("a")
-    rig.receive(rig.b, FAIL, Failure(rig.a.id))
-    rig.cluster.stall = Stall(rig.now, 3)
-    for letter in "xcc":
+    for letter in "axcc":
         rig.receive(rig.b, FAIL, Failure(letter * 40))
-    assert not rig.cluster.stall.is_failed
-    rig.receive(rig.b, FAIL, Failure(rig.a.id))
-    assert (rig.cluster.fail_nodes, rig.cluster.stall.is_failed) == ([rig.c], True)
+    assert rig.cluster.fail_nodes == [rig.c]
 
 
-@pytest.mark.parametrize(
-    ("me", "delay_ms"), [("b", 0), ("r", 0), ("t", failure_reports.BYSTANDER_DELAY_MS)]
-)
-def test_healthy_voters_are_pinged_when_a_voter_is_flagged_pfail(me: str, delay_ms: int) -> None:
-    rig = Rig(me)
-    fail(rig, rig.e, how=Health.PFAIL)
-    assert failure_reports.collect_failure_reports(rig.cluster) == NEVER
-    fail(rig, rig.a, how=Health.PFAIL)
-    failure_reports.collect_failure_reports(rig.cluster)
-    assert bool(rig.sent_to(PING)) == (delay_ms == 0)
-    rig.wait(delay_ms)
-    failure_reports.collect_failure_reports(rig.cluster)
-    assert rig.sent_to(PING) == "bc".replace(me, "")
-    assert rig.cluster.myself.ping_pending_since_ms is None
+def test_the_only_voter_sets_fail_without_a_report() -> None:
+    rig = Rig("a")
+    rig.cluster.assign(rig.cluster.table.owned, rig.a)
+    rig.r.ping_pending_since_ms = rig.now - 2000
+    health.check_timeout(rig.cluster, rig.r)
+    assert rig.r.health is Health.FAIL
 
 
 # The candidate
 
 
+def run_after(rig: Rig, duration_ms: int) -> str:
+    """Run the election later, and return the nodes that it has asked for votes."""
+    rig.clear()
+    rig.wait(duration_ms)
+    election.run(rig.cluster)
+    return rig.sent_to(AUTH_REQUEST)
+
+
 def test_only_votes_of_primaries_with_slots_in_our_epoch_count() -> None:
     rig = candidate()
-    rig.cluster.lost_slots = 1 << 100
-    election.run(rig.cluster)
-    assert (rig.sent_to(AUTH_REQUEST), rig.cluster.must_sync) == ("abcest", True)
-    assert (rig.cluster.last_vote_epoch, rig.cluster.voted_for) == (4, rig.r.id)
+    rig.cluster.transit_slots = 1 << 100
+    assert (run_after(rig, 0), run_after(rig, 1000), rig.cluster.must_sync) == ("", "abcest", True)
     for voter, epoch in ((rig.e, 4), (rig.t, 4), (rig.c, 3), (rig.b, 4), (rig.b, 4)):
         rig.receive(voter, AUTH_ACK, epoch=epoch)
-    rig.clear()
-    rig.wait(10)
-    election.run(rig.cluster)
-    assert (rig.r.is_replica, len(rig.cluster.vote_history)) == (True, 1)
-    assert rig.sent_to(AUTH_REQUEST) == "ac", "those that have not voted are asked again"
+    assert (run_after(rig, 10), rig.r.is_replica) == ("", True)
     rig.receive(rig.c, AUTH_ACK)
     assert rig.cluster.rules_are_due
-    election.run(rig.cluster)
+    cron.after_change(rig.cluster)
     assert (rig.r.slots, rig.r.config_epoch, rig.cluster.must_sync) == (A, 4, True)
     assert (rig.actions_of(DropKeys), len(rig.actions_of(Switched))) == ([DropKeys(1 << 100)], 1)
+    assert rig.sent_to(PONG) == "abcest"
 
 
-def test_an_election_without_a_majority_is_repeated_in_a_new_epoch() -> None:
+@pytest.mark.parametrize(
+    ("sibling", "rank"), [("equal", 0), ("ahead", 1), ("late", 1), ("failed", 1), ("barred", 0)]
+)
+def test_the_delay_is_half_a_second_to_one_and_a_second_for_each_rank(
+    sibling: str, rank: int
+) -> None:
     rig = candidate()
-    election.run(rig.cluster)
-    rig.wait(199)
-    election.run(rig.cluster)
-    assert rig.cluster.current_epoch == 4
-    rig.wait(201)
-    election.run(rig.cluster)
-    assert rig.cluster.current_epoch == 5
-    health.set_health(rig.cluster, rig.a, Health.OK)
-    election.run(rig.cluster)
-    assert rig.cluster.election is None, "votes do not outlast the failure"
+    rig.s.offset, rig.s.no_failover = 10 + (sibling not in ("equal", "late")), sibling == "barred"
+    fail(rig, *[rig.s] * (sibling == "failed"))
+    assert (run_after(rig, 0), rig.sent_to(PONG)) == ("", "s")
+    rig.s.offset += sibling == "late"
+    assert not run_after(rig, 499 + 1000 * rank)
+    assert run_after(rig, 500)
+
+
+def test_a_manual_failover_that_the_failed_primary_never_answered_removes_the_delay() -> None:
+    rig = candidate()
+    rig.s.offset = 11
+    manual_failover.request(rig.cluster, rig.a, FailoverMode.DEFAULT)
+    assert run_after(rig, 0)
+
+
+@pytest.mark.parametrize("is_manual", [False, True])
+def test_an_election_expires_after_two_node_timeouts_and_is_repeated_after_four(
+    is_manual: bool,
+) -> None:
+    rig = candidate()
+    election.schedule(rig.cluster, 0)
+    assert run_after(rig, 0)
+    rig.wait(4001)
+    for voter in (rig.b, rig.c):
+        rig.receive(voter, AUTH_ACK)
+    if is_manual:
+        manual_failover.request(rig.cluster, rig.a, FailoverMode.FORCE)
+    assert (run_after(rig, 0), run_after(rig, 3999), rig.r.is_replica) == ("", "", True)
+    assert bool(run_after(rig, 1)) == is_manual
+    run_after(rig, 1000)
+    assert (rig.cluster.current_epoch, rig.r.is_replica) == (5, True)
+
+
+def test_the_votes_of_an_election_that_was_won_promote_no_second_time() -> None:
+    rig = candidate()
+    election.schedule(rig.cluster, 0)
+    run_after(rig, 0)
+    for voter in (rig.b, rig.c):
+        rig.receive(voter, AUTH_ACK)
+    run_after(rig, 0)
+    rig.receive(rig.a, PONG, epoch=5, config_epoch=5, slots=A)
+    manual_failover.request(rig.cluster, rig.a, FailoverMode.FORCE)
+    assert (run_after(rig, 0), rig.r.primary) == ("", rig.a)
 
 
 OBSTACLES = {
     Ineligibility.PRIMARY_UNKNOWN: lambda rig: setattr(rig.r, "primary", None),
-    Ineligibility.NO_MAJORITY: lambda rig: fail(rig, rig.b, how=Health.PFAIL),
     Ineligibility.LOADING: lambda rig: setattr(rig.server, "loading", True),
-    Ineligibility.DIVERGED: lambda rig: setattr(rig.server, "diverged", True),
-    Ineligibility.STALE_VIEW: lambda rig: setattr(rig.cluster, "stale_until_ms", NEVER),
     Ineligibility.PRIMARY_NOT_FAILED: lambda rig: health.set_health(rig.cluster, rig.a, Health.OK),
-    Ineligibility.PRIMARY_WITHOUT_SLOTS: lambda rig: setattr(rig.a, "released", A),
+    Ineligibility.PRIMARY_WITHOUT_SLOTS: lambda rig: rig.cluster.assign(A, None),
     Ineligibility.NO_FAILOVER: lambda rig: setattr(
         rig.cluster.settings, "cluster_replica_no_failover", True
     ),
@@ -199,50 +192,13 @@ def test_each_reason_for_ineligibility_prevents_an_election(reason: Ineligibilit
     assert election.why_ineligible(rig.cluster) is None
     OBSTACLES[reason](rig)
     assert election.why_ineligible(rig.cluster) is reason
-    assert election.run(rig.cluster) == NEVER
+    assert (run_after(rig, 0), rig.cluster.election) == ("", None)
 
 
 def test_validity_factor_zero_allows_data_of_any_age() -> None:
     rig = candidate(cluster_replica_validity_factor=0)
     rig.server.last_contact_ms = 0
     assert election.why_ineligible(rig.cluster) is None
-
-
-def test_only_siblings_that_can_win_delay_a_candidate() -> None:
-    rig = candidate()
-    rig.s.offset = 11
-    assert election.run(rig.cluster) >= rig.now + 3 * election.base_ms(rig.cluster)
-    assert (rig.sent_to(PING), rig.sent_to(AUTH_REQUEST)) == ("s", "")
-    rig.s.no_failover = True
-    assert election_delay_ms(rig) == 0
-    rig.s.no_failover = False
-    fail(rig, rig.s, how=Health.PFAIL)
-    assert election_delay_ms(rig) == 0
-
-
-def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
-    rig = candidate()
-    rig.s.offset_ms = rig.now - 1
-    at_ms = election.run(rig.cluster)
-    assert rig.now < at_ms < rig.now + election.NO_DATA_MS
-    rig.server.written = 0
-    assert election_delay_ms(rig) == at_ms - rig.now + election.NO_DATA_MS
-    rig.receive(rig.t, AUTH_ACK)
-    assert not rig.cluster.rules_are_due
-    rig.receive(rig.s, AUTH_ACK)
-    assert (rig.cluster.rules_are_due, election_delay_ms(rig)) == (True, 0)
-
-
-def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> None:
-    rig = Rig("t")
-    election.prepare(rig.cluster)
-    rig.a.ping_pending_since_ms = rig.now - 999
-    assert election.shard_rank(rig.cluster) == 0
-    rig.wait(1)
-    assert election.shard_rank(rig.cluster) == 1
-    assert election_delay_ms(rig) > 0
-    fail(rig, rig.r, rig.s)
-    assert election.shard_rank(rig.cluster) == 0
 
 
 # The voter
@@ -253,7 +209,6 @@ def test_a_vote_is_sent_only_after_it_is_on_disk() -> None:
     fail(rig, rig.a)
     rig.cluster.current_epoch = rig.r.current_epoch = 4
     for _ in range(2):
-        rig.cluster.after_save.clear()
         rig.receive(rig.r, AUTH_REQUEST)
         assert (rig.sent_to(AUTH_ACK), len(rig.cluster.after_save)) == ("", 1)
     write = rig.machine.take_persist()
@@ -261,28 +216,15 @@ def test_a_vote_is_sent_only_after_it_is_on_disk() -> None:
     assert (write.is_synced, len(write.then), rig.cluster.after_save) == (True, 1, {})
     rig.machine.not_saved(write)
     assert (rig.cluster.must_sync, len(rig.cluster.after_save)) == (True, 1)
-    rig.clear()
-    rig.receive(rig.r, AUTH_REQUEST)
-    assert (rig.sent_to(AUTH_ACK), rig.cluster.must_sync) == ("r", False)
 
 
 @pytest.mark.parametrize("me", ["b", "t"])
-def test_a_candidate_with_an_old_claim_gets_an_update_and_no_vote(me: str) -> None:
+def test_a_candidate_with_an_old_claim_gets_no_vote(me: str) -> None:
     rig = Rig(me)
     fail(rig, rig.a)
     rig.receive(rig.r, AUTH_REQUEST, epoch=4, config_epoch=0)
-    assert "r" in rig.sent_to(UPDATE)
     rig.receive(rig.r, AUTH_REQUEST, config_epoch=0)
     assert (rig.cluster.last_vote_epoch, len(rig.actions_of(Log))) == (0, me == "b")
-
-
-def test_a_request_itself_shows_that_its_sender_is_a_replica() -> None:
-    rig = Rig("b")
-    fail(rig, rig.a)
-    rig.receive(rig.e, AUTH_REQUEST, epoch=4)
-    assert rig.cluster.last_vote_epoch == 0
-    rig.receive(rig.e, AUTH_REQUEST, primary_id=rig.a.id, config_epoch=1, slots=A)
-    assert (rig.cluster.last_vote_epoch, rig.cluster.voted_for) == (4, rig.e.id)
 
 
 # Epochs
@@ -327,14 +269,13 @@ def test_a_primary_pauses_only_for_its_own_replica() -> None:
         "r",
         True,
     )
-    for duration_ms in (9, 1):
-        rig.wait(duration_ms)
-        manual_failover.advance(rig.cluster)
+    rig.receive(rig.r, PONG)
+    cron.watch(rig.cluster, rig.r)
     assert rig.sent_to(PING) == "rr", "the offset is sent again"
     rig.receive(rig.s, MFSTART)
     assert (rig.cluster.manual_failover.peer, len(rig.actions_of(ResumeWrites))) == (rig.s, 1)
-    rig.wait(5000)
-    manual_failover.advance(rig.cluster)
+    rig.wait(5001)
+    manual_failover.check_timeout(rig.cluster)
     assert (rig.cluster.manual_failover.state, len(rig.actions_of(ResumeWrites))) == (
         ManualState.IDLE,
         2,
@@ -353,26 +294,19 @@ def test_a_replica_asks_for_votes_at_exactly_the_final_offset_of_its_primary() -
 
     def state_at(offset: int) -> ManualState:
         rig.server.written = offset
-        manual_failover.advance(rig.cluster)
+        manual_failover.check_offset(rig.cluster)
         return rig.cluster.manual_failover.state
 
-    manual_failover.request(rig.cluster, rig.a, is_forced=False)
+    manual_failover.request(rig.cluster, rig.a, FailoverMode.DEFAULT)
     rig.a.offset = 7
     rig.receive(rig.b, AUTH_ACK, message_flags=PAUSED)
     rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED << 1)
     assert state_at(0) is ManualState.REQUESTED
     rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED)
-    rig.clear()
-    rig.receive(rig.a, AUTH_ACK, message_flags=PAUSED)
-    assert rig.cluster.rules_are_due
     rig.wait(100)
     assert state_at(6) is state_at(8) is ManualState.CATCHING_UP
     assert not rig.sent_to(PING)
-    rig.server.last_contact_ms = 0
-    assert state_at(7) is ManualState.CATCHING_UP, "it is not connected to its primary"
-    rig.server.last_contact_ms = rig.now
     assert state_at(7) is ManualState.ELECTION
-    assert manual_failover.advance(rig.cluster) == rig.now - 100 + 5000
     roles.become_replica(rig.cluster, rig.b)
     assert state_at(7) is ManualState.IDLE
 
@@ -407,69 +341,12 @@ def test_a_primary_that_rejoins_the_majority_waits_before_it_serves(me: str, del
     rig = Rig(me)
     fail(rig, rig.b, rig.c, how=Health.PFAIL)
     availability.update(rig.cluster)
-    assert (rig.cluster.is_ok, rig.cluster.rules_are_due) == (False, True)
+    assert not rig.cluster.is_ok
     health.set_health(rig.cluster, rig.b, Health.OK)
-    assert availability.update(rig.cluster) == (rig.now + delay_ms if delay_ms else NEVER)
-    rig.wait(delay_ms)
-    availability.update(rig.cluster)
-    assert rig.cluster.is_ok
-
-
-def test_a_starting_primary_serves_only_after_a_majority_has_answered() -> None:
-    rig = Rig("a")
-    rig.wait(1)
-    rig.cluster.is_ok, rig.cluster.started_ms, rig.cluster.start_delay_end_ms = (
-        False,
-        rig.now,
-        NEVER,
-    )
-    rig.wait(5000)
-    assert (availability.update(rig.cluster), rig.cluster.is_ok) == (NEVER, False)
-    rig.b.pong_ms = rig.now
-    assert availability.update(rig.cluster) == rig.now + availability.REJOIN_MIN_MS
-
-
-@pytest.mark.parametrize(
-    ("me", "news", "serves"),
-    [("a", "", True), ("a", "epoch", False), ("a", "FAIL", False), ("c", "epoch", True)],
-)
-def test_after_a_stall_writes_wait_for_a_majority(me: str, news: str, serves: bool) -> None:
-    rig = Rig(me)
-    rig.wait(5000)
-    rig.t.health, rig.t.ping_pending_since_ms = Health.FAIL, 1
-    heartbeats.on_stall(rig.cluster, rig.now - 4000)
-    assert (rig.cluster.bus.links, rig.cluster.rules_are_due, rig.is_due(rig.b)) == ({}, True, True)
-    assert (rig.t.ping_pending_since_ms, rig.cluster.myself.ping_pending_since_ms) == (1, None)
-    availability.end_stall(rig.cluster)
-    assert rig.actions_of(DeferWrites) == [DeferWrites(True)]
-    rig.cluster.current_epoch += news == "epoch"
-    if news == "FAIL":
-        health.on_fail(rig.cluster, rig.b, Failure(me * 40))
-    heartbeats.on_stall(rig.cluster, rig.now)  # a second stall keeps that evidence
-    rig.b.pong_ms = rig.now
-    availability.end_stall(rig.cluster)
-    assert (rig.actions_of(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)
-
-
-@pytest.mark.parametrize("loss", ["majority", "slots"])
-def test_deferred_writes_do_not_wait_for_answers_that_no_longer_matter(loss: str) -> None:
-    rig = Rig("a")
-    rig.cluster.stall = Stall(rig.now + 1, 3, is_failed=loss == "slots")
-    if loss == "slots":
-        rig.cluster.assign(A, rig.e)
-    else:
-        fail(rig, rig.b, rig.c)
-    availability.end_stall(rig.cluster)
-    assert (rig.actions_of(DeferWrites), rig.cluster.is_ok) == ([DeferWrites(False)], True)
-
-
-def test_a_stall_is_distinguished_from_idling_and_defers_no_writes_on_a_replica() -> None:
-    rig = Rig("r")
-    rig.machine.finish()
-    rig.machine.at(rig.now + 1999)
-    assert rig.cluster.bus.links
-    rig.machine.at(rig.now + 3999)
-    assert (rig.cluster.bus.links, rig.actions_of(DeferWrites)) == ({}, [])
+    for duration_ms, is_ok in ((1999, not delay_ms), (1, True)):
+        rig.wait(duration_ms)
+        availability.update(rig.cluster)
+        assert rig.cluster.is_ok == is_ok
 
 
 # Replica migration
@@ -481,22 +358,14 @@ def test_a_stall_is_distinguished_from_idling_and_defers_no_writes_on_a_replica(
 def test_a_spare_replica_moves_to_an_orphan(obstacle: str) -> None:
     rig = Rig("r", cluster_allow_replica_migration=obstacle != "forbidden")
     rig.cluster.settings.cluster_migration_barrier = 2 if obstacle == "barrier" else 1
+    rig.c.had_replicas = False
     rig.cluster.is_ok, rig.b.had_replicas = obstacle != "down", obstacle != "never had one"
     fail(rig, rig.t, *{"sibling": [rig.s], "failed": [rig.b]}.get(obstacle, []))
-    for duration_ms in (0, replica_migration.DELAY_MS - 1, 1):
+    for duration_ms in (0, replica_migration.DELAY_MS, 1):
         assert rig.r.primary is rig.a
         rig.wait(duration_ms)
         replica_migration.migrate(rig.cluster)
     assert rig.r.primary is (rig.a if obstacle else rig.b)
-
-
-def test_replicas_of_a_primary_without_slots_are_no_spares() -> None:
-    rig = Rig("r")
-    rig.cluster.assign(B | C, rig.c)
-    assert replica_migration.healthy_replicas(rig.cluster) == {
-        rig.a.id: [rig.r, rig.s],
-        rig.c.id: [],
-    }
 
 
 # Redirects
@@ -516,6 +385,6 @@ def test_the_timeout_of_a_manual_failover_can_be_set() -> None:
     rig = Rig("a", cluster_manual_failover_timeout=300)
     rig.receive(rig.r, MFSTART)
     assert rig.actions_of(PauseWrites) == [PauseWrites(600)]
-    rig.wait(300)
-    manual_failover.advance(rig.cluster)
+    rig.wait(301)
+    manual_failover.check_timeout(rig.cluster)
     assert rig.cluster.manual_failover.state is ManualState.IDLE

@@ -9,7 +9,7 @@ from pyredis.cluster.model import events
 from pyredis.cluster.model.events import ClaimReason, DownReason, Refusal, RoleReason
 from pyredis.cluster.model.messages import AUTH_REQUEST
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.rules import claims, election, epochs, health
+from pyredis.cluster.rules import claims, epochs, health
 from pyredis.cluster.server import admin
 from tests.cluster.rig import Rig
 from tests.cluster.test_service import make_node
@@ -35,8 +35,8 @@ def test_a_failover_is_explained_by_its_events(world: World) -> None:
         assert len(member.decided(events.MarkedFail, events.FailReceived)) == 1
     assert events.MarkedFail(old.id, 2, 2) in voter.decisions + other.decisions
     assert new.decided(events.ElectionScheduled, events.ElectionStarted, events.ElectionWon) == [
-        events.ElectionScheduled(old.id, offset=0, rank=0, shard_rank=0, delay_ms=0),
-        events.ElectionStarted(old.id, epoch=7, attempt=1, needed=2),
+        events.ElectionScheduled(old.id, offset=0, rank=0, delay_ms=0),
+        events.ElectionStarted(old.id, epoch=7, needed=2),
         events.ElectionWon(old.id, 7, tuple(sorted((voter.id, other.id))), needed=2),
     ]
     assert [each.votes for each in new.decided(events.VoteReceived)] == [1, 2]
@@ -64,10 +64,11 @@ def test_a_manual_failover_is_explained_by_its_events(world: World) -> None:
     new.command(lambda: admin.failover(new.cluster))
     assert world.run(100, lambda: not old.is_primary)
     assert old.decisions[0] == events.ManualFailoverPaused(new.id, 10_000)
-    assert new.decisions[:3] == [
+    assert new.decisions[:4] == [
         events.ManualFailoverStarted(old.id, events.FailoverMode.DEFAULT),
         events.ManualFailoverCaughtUp(offset=1),
-        events.ElectionStarted(old.id, epoch=7, attempt=1, needed=2),
+        events.ElectionScheduled(old.id, offset=1, rank=0, delay_ms=0),
+        events.ElectionStarted(old.id, epoch=7, needed=2),
     ]
 
 
@@ -75,7 +76,7 @@ def test_a_manual_failover_that_times_out_is_reported(world: World) -> None:
     primary, replica = world.members[0], world.members[3]
     world.partition([primary], [replica])
     replica.command(lambda: admin.failover(replica.cluster))
-    world.run(5001)
+    world.run(5101)
     assert replica.decided(events.ManualFailoverTimedOut) == [events.ManualFailoverTimedOut(5000)]
 
 
@@ -87,7 +88,7 @@ def test_replica_migration_names_both_primaries() -> None:
     world.run(8000)
     [(spare, move)] = [(m, e) for m in world.members for e in m.decided(events.ReplicaMigrated)]
     old = world.members[world.members.index(spare) % 3]
-    assert move == events.ReplicaMigrated(old.id, world.members[0].id, rank=0, orphaned_ms=5000)
+    assert move == events.ReplicaMigrated(old.id, world.members[0].id, orphaned_ms=5100)
     assert spare.decided(events.RoleChanged)[-1].reason is RoleReason.REPLICA_MIGRATION
 
 
@@ -116,28 +117,11 @@ def test_a_refusal_carries_the_time_until_it_ends() -> None:
     assert refusal.describe().endswith("can't vote about this master before 3000 milliseconds")
 
 
-def test_an_election_times_out_and_is_canceled_when_the_primary_recovers() -> None:
-    rig = Rig("t")
-    health.set_health(rig.cluster, rig.b, Health.FAIL)
-    for duration_ms in (0, 400):
-        rig.wait(duration_ms)
-        election.run(rig.cluster)
-    assert rig.actions_of(events.ElectionTimedOut) == [
-        events.ElectionTimedOut(4, votes=0, needed=2)
-    ]
-    assert [each.attempt for each in rig.actions_of(events.ElectionStarted)] == [1, 2]
-    health.set_health(rig.cluster, rig.b, Health.OK)
-    for _ in range(2):
-        election.run(rig.cluster)
-    reason = events.Ineligibility.PRIMARY_NOT_FAILED
-    assert rig.actions_of(events.ElectionCanceled) == [events.ElectionCanceled(reason)]
-
-
 def test_a_cleared_pfail_and_an_epoch_collision_are_reported() -> None:
     rig = Rig("a")
     health.set_health(rig.cluster, rig.b, Health.PFAIL)
     rig.wait(30)
-    health.check(rig.cluster, rig.b)
+    health.on_pong(rig.cluster, rig.b)
     rig.b.config_epoch = 1
     epochs.resolve_collision(rig.cluster, rig.b)
     assert rig.cluster.actions == [
@@ -155,8 +139,8 @@ def test_the_service_passes_all_events_to_observers_and_logs_those_with_a_level(
     logged: list[tuple[str, str]] = []
     node.service.observers.append(seen.append)
     monkeypatch.setattr(node.engine, "log", lambda *line: logged.append(line))
-    decisions = [events.PfailCleared("x", 1), events.VoteGranted("x", 2)]
+    decisions = [events.PfailCleared("x", 1), events.ElectionStarted("x", 2, 1)]
     for decision in decisions:
         node.service.cluster.emit(decision)
     node.service.finish()
-    assert (seen, logged) == (decisions, [("warning", "Failover auth granted to x for epoch 2")])
+    assert (seen, logged) == (decisions, [("warning", "Starting a failover election for epoch 2.")])

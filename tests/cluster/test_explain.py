@@ -43,7 +43,9 @@ def test_why_names_a_replica_that_has_never_synchronized() -> None:
     replica.server.silence_ms = lambda: None
     world.kill(world.members[0])
     world.run(4000)
-    assert why(replica)["failover"].endswith(": it has not synchronized with its primary")
+    assert why(replica)["failover"].endswith(
+        ": it has not synchronized with its primary. CLUSTER FAILOVER FORCE promotes it anyway."
+    )
 
 
 def test_why_ranks_the_replicas_by_offset() -> None:

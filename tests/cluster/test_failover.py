@@ -7,21 +7,22 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.timers import NEVER
+from pyredis.cluster.extensions.fast_detection import FastDetection
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.events import (
     ClusterStateChanged,
+    ElectionStarted,
     FailCleared,
+    FailoverMode,
     MarkedFail,
     MarkedPfail,
     Refusal,
     VoteRefused,
 )
-from pyredis.cluster.model.nodes import Health, KnownNode
-from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import (
-    dispatch,
     election,
-    failure_reports,
     health,
     heartbeats,
     manual_failover,
@@ -48,7 +49,7 @@ def test_a_killed_primary_is_replaced(node_timeout_ms: int) -> None:
     (successor,) = shard(world, victim)
     killed_ms = world.now_ms
     world.kill(victim)
-    assert world.run(node_timeout_ms + 500, lambda: successor.is_primary and world.is_served())
+    assert world.run(node_timeout_ms + 50, lambda: successor.is_primary and world.is_served())
     assert world.now_ms >= killed_ms + node_timeout_ms
     assert successor.cluster.myself.config_epoch > victim.cluster.myself.config_epoch
     victim.start()
@@ -57,19 +58,12 @@ def test_a_killed_primary_is_replaced(node_timeout_ms: int) -> None:
     world.check_settled()
 
 
-def test_all_nodes_collect_failure_reports_if_the_voters_do_not(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    rule = failure_reports.witnesses
+def test_all_nodes_collect_failure_reports_if_the_voters_do_not() -> None:
     world = formed(node_timeout_ms=15_000)
     victim = world.members[0]
-
-    def witnesses(cluster: Cluster) -> list[KnownNode]:
-        myself = cluster.myself
-        is_like_redis = myself.is_voter or myself.shard.id == victim.id
-        return [] if is_like_redis else rule(cluster)
-
-    monkeypatch.setattr(failure_reports, "witnesses", witnesses)
+    for member in world.members[1:4]:  # they notice in time, but ask nobody
+        detection: Any = next(h for h in member.cluster.hooks if isinstance(h, FastDetection))
+        detection._poll_ms = lambda node: NEVER
     world.kill(victim)
     assert world.run(15_000 + 200, world.is_served)
 
@@ -181,7 +175,9 @@ def test_a_manual_failover_loses_no_write() -> None:
     replica.server.written -= 3  # it lags behind
     begin_ms = world.now_ms
     replica.command(
-        lambda: manual_failover.request(replica.cluster, replica.cluster.myself.shard, False)
+        lambda: manual_failover.request(
+            replica.cluster, replica.cluster.myself.shard, FailoverMode.DEFAULT
+        )
     )
     assert world.run(100, lambda: primary.server.is_paused)
     written = primary.server.written
@@ -201,14 +197,18 @@ def test_a_manual_failover_times_out_when_the_primary_does_not_answer() -> None:
     (replica,) = shard(world, primary)
     world.freeze(primary)
     replica.command(
-        lambda: manual_failover.request(replica.cluster, replica.cluster.myself.shard, False)
+        lambda: manual_failover.request(
+            replica.cluster, replica.cluster.myself.shard, FailoverMode.DEFAULT
+        )
     )
     assert replica.cluster.manual_failover.state is manual_failover.ManualState.REQUESTED
-    world.run(5100)
+    world.run(5200)
     assert replica.cluster.manual_failover.state is manual_failover.ManualState.IDLE
     assert not replica.is_primary
     replica.command(
-        lambda: manual_failover.request(replica.cluster, replica.cluster.myself.shard, True)
+        lambda: manual_failover.request(
+            replica.cluster, replica.cluster.myself.shard, FailoverMode.FORCE
+        )
     )
     assert world.run(100, lambda: replica.is_primary)
 
@@ -222,22 +222,6 @@ def test_one_spare_replica_migrates_to_an_orphaned_primary() -> None:
     assert world.run(12_000, lambda: len(shard(world, orphan)) == 1)
     world.run(20_000)
     assert len(shard(world, orphan)) == 1, "only one replica migrates"
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("is_forbidden", [False, True])
-def test_the_next_spare_replica_migrates_if_the_first_does_not(is_forbidden: bool) -> None:
-    world = formed(replicas=2)
-    orphan = world.members[0]
-    for replica in shard(world, orphan):
-        world.kill(replica)
-    first, second, *_ = sorted((m for m in world.running if not m.is_primary), key=lambda m: m.id)
-    if is_forbidden:
-        first.config.cluster_allow_replica_migration = False
-    else:  # as if it had joined after those replicas died
-        first.cluster.nodes[orphan.id].had_replicas = False
-    world.run(60_000)
-    assert shard(world, orphan) == [second]
 
 
 def test_no_replica_moves_if_that_is_forbidden() -> None:
@@ -342,7 +326,7 @@ def test_a_node_that_crashes_right_after_joining_is_still_a_member() -> None:
     one, other = world.members
     one.command(lambda: admin.set_config_epoch(one.cluster, b"1"))
     one.command(lambda: admin.meet(one.cluster, other.host.encode(), b"%d" % other.port))
-    assert world.run(100, world.is_known)
+    assert world.run(300, world.is_known)
     world.kill(other)
     other.start()
     assert world.run(5000, world.is_known)
@@ -451,7 +435,7 @@ def test_a_stall_of_exactly_one_node_timeout_is_detected(phase_ms: int) -> None:
 def test_an_idle_node_detects_no_stall() -> None:
     world = formed(primaries=1, replicas=0, node_timeout_ms=200)
     world.run(5000)
-    assert world.members[0].cluster.stale_until_ms is None
+    assert not any("stalled" in line for line in world.members[0].log)
 
 
 def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
@@ -466,7 +450,7 @@ def test_an_old_request_of_the_promoted_replica_undoes_no_failover() -> None:
     assert world.run(1000, lambda: not old.is_primary)
     link = old.cluster.nodes[successor.id].inbound
     assert link is not None
-    old.command(lambda: dispatch.receive(old.cluster, link, request))
+    old.command(lambda: old.machine.receive(link, request))
     assert not world.run(1000, lambda: old.is_primary)
 
 
@@ -488,7 +472,7 @@ def test_an_old_fail_flag_of_a_replica_replaces_no_healthy_primary() -> None:
     flagged = replica.cluster.nodes[primary.id]
     replica.command(lambda: health.set_health(replica.cluster, flagged, Health.FAIL))
     assert not world.run(10_000, lambda: replica.is_primary)
-    assert replica.cluster.election.attempts > 1
+    assert len(replica.decided(ElectionStarted)) > 1
 
 
 def test_flapping_links_cause_no_failover() -> None:

@@ -10,7 +10,7 @@ from pyredis.base.interfaces.machine import Received
 from pyredis.cluster.configuration import read, write
 from pyredis.cluster.model.messages import HOSTNAME, HUMAN_NAME, Gossip, text_extension
 from pyredis.cluster.model.packets import HEADER_BYTES, encode
-from pyredis.cluster.rules import gossip, heartbeats
+from pyredis.cluster.rules import gossip, members
 from tests.cluster.world import World
 
 PLACES = (range(10, 40), range(40, 80), range(2128, HEADER_BYTES), range(HEADER_BYTES, 1 << 16))
@@ -57,10 +57,10 @@ def test_names_from_the_bus_cannot_corrupt_nodes_conf() -> None:
     member, other = world.members[0].cluster, world.members[1].cluster
     node = member.nodes[other.myself.id]
     node.extensions = (text_extension(HOSTNAME, "a b\nc"), text_extension(HUMAN_NAME, "d,e"))
-    heartbeats._apply_extensions(member, node, ())
+    members.apply_ping_extensions(member, node, ())
     assert (node.hostname, node.human_name) == ("", "")
     node.extensions = (text_extension(HOSTNAME, "tls-port=x"),)
-    heartbeats._apply_extensions(member, node, ())
+    members.apply_ping_extensions(member, node, ())
     gossip.on_gossip(member, node, (Gossip(b"x y" * 13 + b"z", 0, 0, b"::1", 1, 2, 1),))
     gossip.on_gossip(member, node, (Gossip(b"a" * 40, 0, 0, b"1 2", 1, 2, 1),))
     again = World(1).members[0].cluster

@@ -122,3 +122,15 @@ def test_runs_repeat_byte_for_byte() -> None:
     scenario = parse_scenario(CLUSTER + text)
     hashes = {Runner(CLUSTERS).run(scenario, seed).trace_hash for seed in (1, 1, 2)}
     assert len(hashes) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("extensions", "state"), [("none", "ok"), ("all", "fail")])
+def test_an_erased_voter_counts_as_reached_only_in_redis(extensions: str, state: str) -> None:
+    run(
+        f"config *: ha-extensions {extensions}\nload w to slot 5461 by b1 from 2s until 9s\n"
+        "at 3s kill a1\nat 3s erase a1\nat 3100ms start a1\n"
+        "at 4s partition {a1,b1} from {a2,b2,c1,c2}\n"
+        f"expect at 8s b1: CLUSTER INFO contains cluster_state:{state}\n"
+        "end 9s\n"
+    )

@@ -33,7 +33,7 @@ def test_killed_links_are_opened_again(direction: bytes, closed: list[bool]) -> 
     links = [peer.link, peer.inbound, bystander.link, bystander.inbound]
     one.command(lambda: admin.kill_links(one.cluster, direction, two.id.encode()))
     assert [link is not None and not link.is_open for link in links] == [*closed, False, False]
-    assert world.run(100, lambda: peer.is_connected and peer.inbound is not None)
+    assert world.run(150, lambda: peer.is_connected and peer.inbound is not None)
 
 
 @pytest.mark.parametrize(
@@ -76,3 +76,24 @@ def test_a_host_name_is_kept_while_its_node_restarts_but_can_be_removed() -> Non
     assert not world.run(2000, lambda: peer.hostname != "name.example")
     restarted.config.cluster_announce_hostname = ""
     assert world.run(2000, lambda: peer.hostname == "")
+
+
+def test_the_ping_interval_can_be_set() -> None:
+    counts = []
+    for interval_ms in (0, 100):
+        world = World(replicas=0, node_timeout_ms=60_000, cluster_ping_interval=interval_ms)
+        world.form()
+        sent = world.members[0].cluster.bus.sent
+        sent.clear()
+        world.run(4000)
+        counts.append(sent[messages.PING])
+    assert counts[0] < 20 < counts[1]
+
+
+def test_all_nodes_adopt_the_smallest_internal_secret() -> None:
+    world = World(replicas=0)
+    secrets = {member.cluster.internal_secret for member in world.members}
+    world.form()
+    world.run(2000)
+    assert len(secrets) == 3
+    assert {member.cluster.internal_secret for member in world.members} == {min(secrets)}

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pyredis.base.interfaces.system import ManualClock
+from pyredis.cluster.model.events import RoleReason
 from pyredis.cluster.model.slots import ALL, describe, of, parse, slot_of
 from pyredis.cluster.rules import roles
 from pyredis.cluster.rules.claims import accept
@@ -128,7 +129,6 @@ def test_a_promoted_replica_deletes_what_its_primary_has_not() -> None:
     old.config_epoch = 2
     lose(node, ALL >> 1)
     assert len(node.engine.ks.dbs[0].data) == 100  # only the primary deletes keys
-    roles.become_primary(cluster, old.slots, 9)
-    roles.drop_lost_keys(cluster)
+    roles.replace_primary(cluster, 9, RoleReason.ELECTED)
     node.service.finish()
     assert not node.engine.ks.dbs[0].data

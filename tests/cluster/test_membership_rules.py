@@ -10,7 +10,6 @@ from pyredis.base.interfaces.machine import Address, Close, Connect, Connected, 
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import Deliver, DropData, ReplicateFrom, RoutesChanged
-from pyredis.cluster.model.failover import Stall
 from pyredis.cluster.model.messages import (
     FAIL,
     MEET,
@@ -22,7 +21,7 @@ from pyredis.cluster.model.messages import (
 )
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
-from pyredis.cluster.rules import gossip, health, heartbeats, members
+from pyredis.cluster.rules import cron, gossip, health, heartbeats, members
 from pyredis.cluster.server import admin
 from tests.cluster.rig import B, Rig
 
@@ -36,9 +35,9 @@ def entry(node: KnownNode, flags: int = 0, **changes: Any) -> Gossip:
 
 def test_only_a_voter_can_make_and_withdraw_a_failure_report() -> None:
     rig = Rig("a")
-    for sender in (None, rig.t, rig.b):
+    for sender in (rig.t, rig.b):
         gossip.on_gossip(rig.cluster, sender, (entry(rig.c, messages.PFAIL),))
-    gossip.on_gossip(rig.cluster, None, (entry(rig.c),))
+    gossip.on_gossip(rig.cluster, rig.t, (entry(rig.c),))
     assert list(rig.c.failure_reports) == [rig.b.id]
     gossip.on_gossip(rig.cluster, rig.b, (entry(rig.c),))
     assert not rig.c.failure_reports
@@ -61,6 +60,7 @@ def test_a_pong_that_another_node_has_seen_saves_a_ping(doubt: str) -> None:
 def test_gossip_introduces_and_moves_nodes_only_with_a_usable_address(flaw: Any) -> None:
     rig = Rig("a")
     health.set_health(rig.cluster, rig.c, Health.PFAIL)
+    health.set_health(rig.cluster, rig.e, Health.PFAIL)
     rig.e.host = ""
     for node in (rig.b, rig.c, rig.e, KnownNode("f" * 40)):
         moved = entry(node, raw_host=b"10.0.0.8", port=1)
@@ -74,58 +74,42 @@ def test_gossip_includes_all_pfail_nodes_and_no_unusable_node() -> None:
     health.set_health(rig.cluster, rig.t, Health.PFAIL)
     health.set_health(rig.cluster, rig.s, Health.FAIL)
     rig.c.link = rig.e.link = None
-    rig.r.host = rig.s.host = ""
+    rig.r.host = ""
     rig.s.no_failover = rig.c.supports_extensions = True
     seen = set()
     for _ in range(12):
-        about = gossip.collect(rig.cluster, rig.b.id)
+        about = gossip.collect(rig.cluster, rig.b)
         assert [each.raw_id for each in about].count(rig.t.raw_id) == 1
         seen |= {(each.raw_id.decode()[0], each.flags) for each in about}
     assert seen == {
         ("c", messages.PRIMARY | messages.EXTENSIONS),
-        ("s", messages.REPLICA | messages.FAILED | messages.NOFAILOVER | messages.NOADDR),
+        ("s", messages.REPLICA | messages.FAILED | messages.NOFAILOVER),
         ("t", messages.REPLICA | messages.PFAIL),
     }
-
-
-def test_gossip_omits_the_pong_time_of_a_node_with_an_unanswered_ping() -> None:
-    rig = Rig("a")
-    seconds = rig.server.wall_ms() // 1000
-    for pinged_ms, times in ((None, (0, seconds)), (rig.now, (seconds, 0))):
-        rig.c.ping_pending_since_ms, rig.cluster.new_members[rig.c] = pinged_ms, 1
-        assert gossip.collect(rig.cluster, "")[0][:3] == (rig.c.raw_id, *times)
-        assert not rig.cluster.new_members
 
 
 # Links
 
 
-def test_a_silent_link_is_replaced_before_its_node_is_flagged_pfail() -> None:
+def test_a_node_is_pinged_after_half_a_timeout_and_its_silent_link_is_replaced() -> None:
     rig = Rig("a")
-    rig.wait(3000)
-    for duration_ms in (0, 999):
+    steps = [(1000, "", 0, 0), (1, "b", 0, 0), (1000, "b", 0, 0), (1, "b", 1, 0), (100, "b", 1, 1)]
+    for duration_ms, pinged, closed, opened in steps:
         rig.wait(duration_ms)
-        heartbeats.run_rules(rig.cluster, rig.b)
-    assert (rig.sent_to(PING), rig.actions_of(Close)) == ("b", [])
-    rig.wait(1)
-    heartbeats.run_rules(rig.cluster, rig.b)
-    assert (len(rig.actions_of(Close)), len(rig.actions_of(Connect)), rig.b.health) == (
-        1,
-        1,
-        Health.OK,
-    )
-    assert rig.b.link_lost_ms == rig.now, "a link that has lasted starts a new backoff"
+        cron.watch(rig.cluster, rig.b)
+        counts = len(rig.actions_of(Close)), len(rig.actions_of(Connect))
+        assert (rig.cluster.bus.sent[PING], *counts) == (len(pinged), closed, opened)
+    assert rig.b.health is Health.OK
 
 
-def test_a_lost_link_counts_as_an_unanswered_ping() -> None:
+def test_the_timeout_starts_at_the_next_ping_and_not_when_the_link_is_lost() -> None:
     rig = Rig("a")
-    rig.c.ping_pending_since_ms = 1
-    for node in (rig.b, rig.c):
-        assert node.link is not None
-        heartbeats.on_link_lost(rig.cluster, node.link)
-        assert rig.is_due(node)
-    assert (rig.b.ping_pending_since_ms, rig.c.ping_pending_since_ms) == (rig.now, 1)
-    assert rig.b.link_lost_ms is None, "a link that has not lasted continues the backoff"
+    assert rig.b.link is not None
+    rig.cluster.drop_link(rig.b.link)
+    for duration_ms, is_pending in ((1000, False), (1, True)):
+        rig.wait(duration_ms)
+        cron.watch(rig.cluster, rig.b)
+        assert (rig.b.ping_pending_since_ms == rig.now) == is_pending
 
 
 def test_only_a_pong_answers_a_ping() -> None:
@@ -144,20 +128,14 @@ def test_only_a_pong_answers_a_ping() -> None:
     )
 
 
-@pytest.mark.parametrize("hostname", ["", "name"])
-def test_another_node_at_a_known_address_is_not_followed(hostname: str) -> None:
+def test_a_node_at_whose_address_another_answers_is_never_flagged() -> None:
     rig = Rig("r")
-    rig.a.hostname = hostname
-    for node in (rig.a, rig.b):
-        rig.receive(node, PONG, node_id="f" * 40)
-        assert (node.link, node.ping_pending_since_ms) == (None, rig.now)
-    assert (bool(rig.a.host), rig.a.uses_hostname) == (bool(hostname), bool(hostname))
-    assert (rig.actions_of(ReplicateFrom), rig.is_saved) == (
-        [] if hostname else [ReplicateFrom("", 0)],
-        True,
-    )
-    heartbeats.run_rules(rig.cluster, rig.b)
-    assert not rig.actions_of(Connect)
+    rig.receive(rig.a, PONG, node_id="f" * 40)
+    assert (rig.a.link, rig.a.host, rig.is_saved) == (None, "", True)
+    for _ in range(2):
+        rig.wait(5000)
+        cron.run(rig.cluster)
+    assert (rig.a.link, rig.a.health, rig.b.health) == (None, Health.OK, Health.PFAIL)
 
 
 @pytest.mark.parametrize("letter", "fa")
@@ -171,10 +149,10 @@ def test_messages_from_unknown_nodes_and_from_this_node_are_ignored(letter: str)
     assert (rig.cluster.fail_nodes, rig.cluster.current_epoch, len(rig.cluster.nodes)) == ([], 3, 7)
     assert not rig.cluster.handshakes
     rig.receive(rig.b, MEET, news, node_id="f" * 40)
-    assert (len(rig.cluster.handshakes), len(rig.cluster.nodes)) == (1, 8)
+    assert (len(rig.cluster.handshakes), len(rig.cluster.nodes)) == (1, 7)
 
 
-def test_a_new_inbound_link_replaces_the_old_one_and_resets_our_backoff() -> None:
+def test_a_new_inbound_link_replaces_the_old_one() -> None:
     rig = Rig("a")
     sender = KnownNode(rig.b.id)
     rig.b.link = None
@@ -183,11 +161,7 @@ def test_a_new_inbound_link_replaces_the_old_one_and_resets_our_backoff() -> Non
     for number in (-1, -2, -2):
         sender.link = rig.cluster.bus.links[number]
         rig.receive(sender, messages.AUTH_ACK)
-    assert (rig.actions_of(Close), rig.b.inbound, rig.is_due(rig.b)) == (
-        [Close(-1)],
-        sender.link,
-        True,
-    )
+    assert (rig.actions_of(Close), rig.b.inbound) == ([Close(-1)], sender.link)
 
 
 # Membership
@@ -202,19 +176,13 @@ def test_a_forgotten_node_leaves_no_trace_and_is_banned(
     rig = Rig("a", **settings)
     cluster = rig.cluster
     cluster.migrating, cluster.importing = {0: rig.b, 1: rig.c}, {100: rig.b}
-    cluster.new_members[rig.b], cluster.gossip_queue, rig.c.failure_reports = (
-        1,
-        [rig.b] * 99,
-        {rig.b.id: rig.now},
-    )
+    rig.c.failure_reports = {rig.b.id: rig.now}
     health.set_health(cluster, rig.b, Health.FAIL)
-    cluster.schedule_rules_for(rig.b)
     admin.forget(cluster, rig.b.raw_id)
     assert (cluster.migrating, cluster.importing, cluster.table.owned & B) == ({1: rig.c}, {}, 0)
-    assert not any((cluster.new_members, cluster.fail_nodes, rig.c.failure_reports, rig.b.link))
-    assert rig.b not in cluster.gossip_queue
-    assert (rig.t.primary, rig.r.primary, rig.is_due(rig.b)) == (None, rig.a, False)
-    assert (rig.sent_to(PONG), len(rig.actions_of(RoutesChanged))) == ("cerst", 1)
+    assert not any((cluster.fail_nodes, rig.c.failure_reports, rig.b.link))
+    assert (rig.t.primary, rig.r.primary) == (None, rig.a)
+    assert len(rig.actions_of(RoutesChanged)) == 1
     for duration_ms in (ban_ms - 1, 1):
         assert rig.b.id not in cluster.nodes
         rig.wait(duration_ms)
@@ -237,9 +205,8 @@ def test_a_new_address_closes_the_link_and_redirects_replication() -> None:
     members.update_address(rig.cluster, rig.b, rig.b.host, 1, 0, rig.b.bus_port)
     assert (rig.cluster.actions, rig.is_saved) == ([], True)
     members.update_address(rig.cluster, rig.a, "10.0.0.8", 1, 0, 2)
-    assert (rig.a.link, rig.is_due(rig.a), rig.actions_of(ReplicateFrom)) == (
+    assert (rig.a.link, rig.actions_of(ReplicateFrom)) == (
         None,
-        True,
         [ReplicateFrom("10.0.0.8", 1)],
     )
 
@@ -251,7 +218,7 @@ def test_a_handshake_adds_a_new_node_or_finds_a_disconnected_member(letter: str)
     for _ in range(2):
         members.start_handshake(rig.cluster, "10.0.0.8", 1, 2)
     [handshake] = rig.cluster.handshakes.values()
-    heartbeats.run_rules(rig.cluster, handshake)
+    members.advance_handshakes(rig.cluster)
     sender = KnownNode(letter * 40, "10.0.0.8", 1, 2)
     sender.link = handshake.link
     rig.receive(sender, PONG, epoch=9 if letter == "f" else 3)
@@ -281,22 +248,19 @@ def test_a_reset_leaves_a_lone_empty_primary(me: str, word: bytes) -> None:
 # Handshakes, addresses and extensions
 
 
-def test_a_handshake_repeats_its_meet_until_it_expires() -> None:
+def test_a_handshake_sends_a_meet_on_each_link_until_it_expires() -> None:
     rig = Rig("a")
     members.start_handshake(rig.cluster, "10.0.0.8", 1, 2, sends_meet=True)
     [handshake] = rig.cluster.handshakes.values()
-    heartbeats.run_rules(rig.cluster, handshake)
-    heartbeats.ping(rig.cluster, handshake)
-    heartbeats.announce(rig.cluster, [handshake])  # type: ignore[list-item]
-    assert not rig.actions_of(Send), "its link is not open yet"
-    assert handshake.link is not None
-    rig.machine.step(rig.now, Connected(handshake.link.number, Address("", "")))
-    for duration_ms, count in ((249, 0), (1, 1), (1750, 0)):
-        rig.clear()
-        rig.wait(duration_ms)
-        heartbeats.run_rules(rig.cluster, handshake)
-        assert len(rig.actions_of(Send)) == count
-    assert (rig.cluster.handshakes, len(rig.actions_of(Close))) == ({}, 1)
+    for count in (1, 2):
+        members.advance_handshakes(rig.cluster)
+        assert handshake.link is not None
+        rig.machine.step(rig.now, Connected(handshake.link.number, Address("", "")))
+        assert rig.cluster.bus.sent[MEET] == count
+        rig.cluster.drop_link(handshake.link)
+    rig.wait(2001)
+    members.advance_handshakes(rig.cluster)
+    assert not rig.cluster.handshakes
 
 
 @pytest.mark.parametrize(
@@ -354,14 +318,12 @@ def test_a_corrupt_stream_closes_its_link() -> None:
     rig = Rig("a")
     assert rig.b.link is not None
     number = rig.b.link.number
-    rig.b.link_lost_ms = rig.b.last_attempt_ms = rig.now
     assert Close(number) in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
-    assert rig.b.ping_pending_since_ms == rig.now
     assert Close(number) not in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
 
 
 def test_extensions_are_sent_only_to_nodes_that_can_use_them() -> None:
-    rig = Rig("a")
+    rig = Rig("a", "open-slots")
     rig.cluster.migrating[0] = rig.c
     for node, message_flags in ((rig.r, messages.EXT_DATA), (rig.b, messages.EXT_DATA), (rig.s, 0)):
         rig.receive(node, messages.AUTH_ACK, message_flags=message_flags | messages.PYREDIS)
@@ -386,29 +348,6 @@ def test_nothing_is_sent_by_a_link_that_is_not_open() -> None:
         rig.machine.step(rig.now, event)
 
 
-@pytest.mark.parametrize("waits_for", ["start", "stall", "suspect"])
-def test_a_pong_wakes_the_rules_that_wait_for_it(waits_for: str) -> None:
-    rig = Rig("a")
-    rig.receive(rig.b, PONG)
-    rig.cluster.start_delay_end_ms = NEVER if waits_for == "start" else 0
-    rig.cluster.stall = Stall(rig.now, 3) if waits_for == "stall" else None
-    rig.b.health = Health.PFAIL if waits_for == "suspect" else Health.OK
-    rig.clear()
-    rig.receive(rig.b, PONG)
-    assert rig.is_due(rig.b) if waits_for == "suspect" else rig.cluster.rules_are_due
-
-
-def test_reconnects_alternate_between_address_and_host_name() -> None:
-    rig = Rig("a")
-    rig.b.hostname = "name"
-    for _ in range(6):
-        assert rig.b.link is not None
-        rig.cluster.bus.close(rig.b.link)
-        heartbeats.run_rules(rig.cluster, rig.b)
-        rig.wait(1000)
-    assert [each.host == "name" for each in rig.actions_of(Connect)] == [0, 0, 0, 1, 0, 1]
-
-
 def test_a_ping_from_a_new_address_moves_its_sender() -> None:
     rig = Rig("a")
     sender = KnownNode(rig.b.id, "", 1, 2)
@@ -421,20 +360,11 @@ def test_a_ping_from_a_new_address_moves_its_sender() -> None:
 
 def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> None:
     rig = Rig("a")
-    rig.b.ping_pending_since_ms, rig.c.link = rig.now, None
-    rig.b.pong_ms = rig.c.pong_ms = 0
+    rig.b.ping_pending_since_ms, rig.b.pong_ms = rig.now, 0
     for _ in range(20):
-        for _ in range(2):
-            heartbeats.ping_at_random(rig.cluster)
-        rig.wait(1000)
-        for node in (rig.e, rig.r, rig.s, rig.t):
+        for _ in range(10):
+            cron.run(rig.cluster)
+        for node in (rig.c, rig.e, rig.r, rig.s, rig.t):
             node.ping_pending_since_ms = None
     assert 15 <= len(rig.sent_to(PING)) <= 20
     assert "b" not in rig.sent_to(PING)
-
-
-def test_a_pong_schedules_the_next_ping() -> None:
-    rig = Rig("a")
-    rig.cluster.timers.schedule(rig.now + 5000, rig.b)
-    rig.receive(rig.b, PONG)
-    assert rig.now + 900 < rig.b.due_ms <= rig.now + 1000

@@ -35,7 +35,7 @@ def test_a_primary_fails_over_before_it_shuts_down(tmp_path: Path) -> None:
             assert old.stop() == 0
             assert new("ROLE")[0] == b"master"
             assert client.incr(shard.key) == 1
-            notices = {notice[0]: notice[-1] for notice in (notified.read() for _ in range(4))}
+            notices = {notice[0]: notice[-1] for notice in (notified.read() for _ in range(2))}
             assert notices[b"MOVING"] == b"127.0.0.1:%d" % new.port
         found: list[Any] = []
         until(lambda: found.append(listener.get_message(timeout=0.1)) or found[-1], 20)
@@ -60,9 +60,8 @@ def test_clients_are_notified_of_migrated_slots(tmp_path: Path) -> None:
         assert (name, moves) == (b"SMIGRATED", [[source, target, b"7"]])
         settle([node for each in group for node in (each.primary, each.replica)])
         assert shard.replica("CLUSTER", "FAILOVER") == b"OK"
-        notified = {notice[0]: notice for notice in (client.read() for _ in range(3))}
-        assert notified.keys() == {b"FAILING_OVER", b"SMIGRATED", b"FAILED_OVER"}
-        assert notified[b"SMIGRATED"][2] == [[source, successor, b"0-6,8-5460"]]
+        name, _, moves = client.read()
+        assert (name, moves) == (b"SMIGRATED", [[source, successor, b"0-6,8-5460"]])
         client.close()
 
 

@@ -34,16 +34,17 @@ def test_nodes_join_and_leave() -> None:
     run(
         """\
 nodes x y
+config x: cluster-node-timeout 1000
 at 3s add-node x
 at 3s add-replica y to b2
 at 3s a1: SET {06S} v
-at 4s reshard 0 to x
-at 4s del-node c2
+at 6s reshard 0 to x
+at 6s del-node c2
 expect x: CLUSTER COUNTKEYSINSLOT 0 == 1
 expect y INFO replication master_host == 10.0.0.3
 expect a1: CLUSTER INFO contains cluster_known_nodes:7
 expect c2: CLUSTER INFO contains cluster_known_nodes:1
-end 5s
+end 7s
 """
     )
 

@@ -306,6 +306,7 @@ def test_a_mounted_nodes_conf_is_written_in_place(
     file.close()
 
 
+@pytest.mark.unix("file modes")
 def test_nodes_conf_keeps_its_symbolic_link_and_its_mode(tmp_path: Path) -> None:
     real, link = tmp_path / "volume.conf", tmp_path / "nodes.conf"
     real.touch(0o600)

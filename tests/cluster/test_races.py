@@ -64,19 +64,6 @@ def test_a_migrating_slot_is_not_sent_to_a_third_node() -> None:
     run(WRITERS + text)
 
 
-def test_an_old_primary_rejoins_its_own_shard_when_another_takes_its_last_slot() -> None:
-    text = """
-        at 3s kill a1
-        at 5s reshard 0 to b1
-        at 6s partition {a1} from {b1,b2,c1,c2}
-        at 6100ms start a1
-        at 6500ms heal
-        expect a2: INFO replication contains "connected_slaves:1"
-        end 10s
-    """
-    run(text)
-
-
 def test_a_stalled_process_is_not_expected_to_fsync() -> None:
     text = """
         config *: appendonly yes
@@ -179,17 +166,21 @@ def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) ->
     run(text, seed)
 
 
-def test_no_slot_is_claimed_during_a_manual_failover() -> None:
-    """The claim could reach the replica after its election, and leave the slot without an owner."""
-    text = """
-        at 3s b1: CLUSTER SETSLOT 0 IMPORTING {a1.id}
-        at 3s a1: CLUSTER SETSLOT 0 MIGRATING {b1.id}
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("at_ms", [4001, 4050, 4101, 4150])
+def test_a_slot_that_is_claimed_during_a_manual_failover_keeps_its_keys(at_ms: int) -> None:
+    """The claim can reach the replica after its election."""
+    text = f"""
+        load x to slot 0 rate 20 from 2s until 3s mix none
+        at 3200ms reshard 0 to b1 steps 4
         at 3500ms delay b1 -> b2 100ms
         at 4s b2: CLUSTER FAILOVER
-        expect at 4050ms b1: CLUSTER SETSLOT 0 NODE {b1.id} contains "TRYAGAIN"
-        expect b2: CLUSTER NODES contains "[0-<-"
-        expect owner 0 == a1
-        end 5s
+        at {at_ms}ms b1: CLUSTER SETSLOT 0 NODE {{b1.id}}
+        at {at_ms + 1}ms a1: CLUSTER SETSLOT 0 NODE {{b1.id}}
+        at 6s repair
+        expect served
+        expect lost-writes == 0
+        end 8s
     """
     run(text)
 
@@ -266,7 +257,7 @@ def test_a_replica_that_exits_on_a_full_disk_may_lose_its_last_batch() -> None:
     run(text)
 
 
-def test_a_stalled_replica_requests_no_votes_on_an_old_fail_flag() -> None:
+def test_a_stalled_replica_wins_no_election_on_an_old_fail_flag() -> None:
     text = """
         config a2: cluster-replica-no-failover yes
         config *: cluster-replica-validity-factor 0
@@ -277,5 +268,25 @@ def test_a_stalled_replica_requests_no_votes_on_an_old_fail_flag() -> None:
         at 14s resume a2
         expect a2 INFO replication role == slave
         end 17s
+    """
+    run(text)
+
+
+@pytest.mark.slow
+def test_with_the_plain_rules_a_late_claim_of_the_source_deletes_moved_keys() -> None:
+    """The checks must explain this loss, which is that of Redis."""
+    text = """
+        config *: ha-extensions none
+        load x to slot 0 rate 20 from 2s until 3s mix none
+        at 3100ms reshard 0 to b1 steps 4
+        at 3200ms partition b1 -> {a1,a2,b2,c1,c2}
+        at 3210ms b1: CLUSTER SETSLOT 0 NODE {b1.id}
+        at 3220ms a1: CLUSTER BUMPEPOCH
+        at 3230ms c1: CLUSTER BUMPEPOCH
+        at 3240ms a1: CLUSTER BUMPEPOCH
+        at 3300ms heal
+        expect b1: DBSIZE == 0
+        expect lost-writes == 20
+        end 4s
     """
     run(text)

@@ -1,16 +1,27 @@
-"""The README matches the code: state diagrams, files, functions and the names of tests."""
+"""The README matches the code: diagrams, files, functions and the figures of the extensions."""
 
 from __future__ import annotations
 
+import os
 import re
 from enum import Enum
 from pathlib import Path
+from statistics import median_low
+
+import pytest
 
 from pyredis import cluster
 from pyredis.cluster.model import failover
 from pyredis.cluster.rules import health
+from pyredis.config.ha_extensions import ALL, CLUSTER, show
+from pyredis.lab.cli import SHIPPED
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.compare import measure
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 
-README = Path(cluster.__file__).with_name("README.md").read_text()
+PATH = Path(cluster.__file__).with_name("README.md")
+README = PATH.read_text()
 
 
 def diagram(name: str, table: dict[Enum, tuple[Enum, ...]]) -> list[str]:
@@ -32,7 +43,7 @@ def test_the_reading_order_lists_exactly_the_existing_files() -> None:
     paths = [*folder.glob("*.py"), *folder.glob("*/*.py")]
     names = {str(path.relative_to(folder)) for path in paths if path.name != "__init__.py"}
     assert not {name for name in names if f"`{name}`" not in README}
-    assert set(re.findall(r"`((?:model|rules|server)/\w+\.py)`", README)) <= names
+    assert set(re.findall(r"`((?:model|rules|extensions|server)/\w+\.py)`", README)) <= names
 
 
 def test_the_functions_and_links_in_the_readme_exist() -> None:
@@ -41,21 +52,34 @@ def test_the_functions_and_links_in_the_readme_exist() -> None:
     assert functions
     for path, name in functions:
         assert f"\ndef {name}(" in (folder / path).read_text(), name
-    for path in re.findall(r"\]\((\w[^)#]*)", README):
+    for path in re.findall(r"\]\((?!https:)(\w[^)#]*)", README):
         assert (folder / path).exists(), path
 
 
-def test_every_difference_from_redis_names_attacks_that_exist() -> None:
-    section = README.partition("## Differences from Redis")[2].partition("\n## ")[0]
-    _, *rows = [line.split(" | ") for line in section.splitlines() if line.startswith("| ")]
-    assert rows
-    here = Path(__file__).parent
-    for *_, attacks in rows:
-        names = re.findall(r"`([^`]+)`", attacks)
-        assert names, attacks
-        for name in names:
-            module, _, function = name.partition("::")
-            if function:
-                assert f"\ndef {function}(" in (here / f"{module}.py").read_text(), name
-            else:
-                assert (here / "scenarios" / name).is_file(), name
+def test_the_first_reading_is_short() -> None:
+    table = README.partition("read these in order:")[2].partition("\nThe state")[0]
+    paths = [Path(cluster.__file__).parent / name for name in re.findall(r"`(\S+\.py)`", table)]
+    assert 1000 < sum(path.read_text().count("\n") for path in paths) <= 1300
+
+
+def figures(name: str, selected: frozenset[str]) -> tuple[int, float]:
+    """Return the median lost writes and seconds of outage in the scenario of an extension."""
+    text = (SHIPPED / "cluster-extensions" / f"{name}.txt").read_text()
+    scenario = parse_scenario(f"{text}config *: ha-extensions {show(selected)}\n")
+    runs = list(measure(Runner(CLUSTERS), scenario, (1, 2, 3)))
+    assert not [run.violation for run in runs if run.violation]
+    return median_low(run.lost for run in runs), median_low(run.outage_us for run in runs) / 1e6
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", CLUSTER)
+def test_each_extension_gains_what_the_table_says(name: str) -> None:
+    without, with_all = figures(name, ALL - {name}), figures(name, ALL)
+    assert with_all < without
+    cells = " | ".join(f"{lost} | {outage_s:.1f} s" for lost, outage_s in (without, with_all))
+    row = re.search(rf"(?m)^(\| `{name}` [^|]+\|[^|]+\|) (.*) \|$", PATH.read_text())
+    assert row is not None
+    if os.environ.get("REWRITE"):
+        PATH.write_text(PATH.read_text().replace(row[0], f"{row[1]} {cells} |"))
+    else:
+        assert row[2] == cells, "REWRITE=1 updates the table"

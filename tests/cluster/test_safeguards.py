@@ -22,10 +22,11 @@ CHECKS = {
     "collisions": "expectation",
     "claim-order": "one-owner",
     "updates": "replaced",
-    "first-hand-claims": "expectation",
     "no-shutdown-failover": "expectation",
     "pause": "lost-write",
     "open-slots": "moved-write",
+    "diverged-copy": "never-worse",
+    "bounded-wait": "never-worse",
 }
 """The check that each safeguard's built-in scenario fails without it."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
+from tests.support import ROOT
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -20,3 +22,27 @@ FILES = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 def test_scenario(path: Path) -> None:
     outcome = Runner(CLUSTERS).run(parse_scenario(path.read_text(), path.name), seed=1)
     assert outcome.succeeded, "\n".join(outcome.lines(path.name))
+
+
+FULL_STOP = """\
+cluster 3 x 2
+config *: cluster-node-timeout 1000
+config *: appendonly yes
+config *: aof-load-corrupt-tail-max-size 65536
+config *: {}
+load w to slot 0 rate 20 from 3s until 4700ms mix none
+at 4700ms power-off a1
+at 4701ms kill a2
+at 5s start a2
+at 5200ms start a1
+expect lost-writes == 0
+end 9s
+"""
+
+
+@pytest.mark.slow
+def test_deployed_primary_that_resumes_after_a_power_failure_erases_no_write() -> None:
+    files = (ROOT / "deploy/conf" / name for name in ("node.conf", "cluster.conf"))
+    *_, policy = re.findall(r"(?m)^appendfsync .*", "".join(each.read_text() for each in files))
+    outcome = Runner(CLUSTERS).run(parse_scenario(FULL_STOP.format(policy), "stop"), seed=1)
+    assert outcome.succeeded, "\n".join(outcome.lines("stop"))

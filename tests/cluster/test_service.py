@@ -19,6 +19,7 @@ from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
+from pyredis.engine.memory.eviction import Outcome
 from pyredis.protocol.resp import encode
 from tests.support import EngineClient, parse_reply
 
@@ -143,6 +144,25 @@ def test_asking_applies_to_the_commands_of_a_script() -> None:
     client(*script)
     assert client("EXEC") == [2]
     assert client(*script) == moved
+
+
+def test_asking_applies_to_a_write_that_waited_for_eviction() -> None:
+    node, clock = make_node()
+    cluster, slot, other = node.service.cluster, slot_of(b"a"), add_known_node(node, "a")
+    cluster.assign(ALL, cluster.myself)
+    cluster.assign(1 << slot, other)
+    cluster.importing[slot] = other
+    node.service.start()
+    clock.advance(2001)
+    client = EngineClient(node, clock)
+    client("CONFIG", "SET", "maxmemory", "1gb")
+    client("ASKING")
+    node.evictor._done(Outcome.UNFINISHED, 0, is_behind=True)
+    client.send("INCR", "a")
+    assert client.session.postponed
+    client.tick()
+    assert client.replies() == [1]
+    assert client("INCR", "a").startswith(b"MOVED")
 
 
 def test_a_pending_write_of_nodes_conf_is_done_at_shutdown() -> None:

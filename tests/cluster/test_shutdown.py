@@ -65,7 +65,7 @@ def test_the_replica_with_an_aof_is_chosen() -> None:
 
 def test_a_replica_that_ignores_the_request_is_passed_over(monkeypatch: pytest.MonkeyPatch) -> None:
     """A primary that shuts down skips a replica, such as a Redis one, that will not take over."""
-    monkeypatch.setattr(manual_failover, "on_primary_request", lambda cluster, primary: None)
+    monkeypatch.setattr(manual_failover, "request", lambda cluster, primary, mode: None)
     text = """
         at 4s stop a1
         expect at 5300ms down a1

@@ -15,9 +15,8 @@ WRITERS = {
     "rules/epochs.py": "current_epoch config_epoch last_vote_epoch voted_for",
     "model/table.py": "slots owners owned holders",
     "rules/health.py": "health",
-    "rules/votes.py": "voted_ms voted_replica_id",
-    "rules/election.py": "election",
-    "rules/availability.py": "is_ok start_delay_end_ms rejoined_ms",
+    "rules/votes.py": "voted_ms",
+    "rules/availability.py": "is_ok",
 }
 TREES = {str(path.relative_to(ROOT)): ast.parse(path.read_text()) for path in ROOT.rglob("*.py")}
 

@@ -46,6 +46,7 @@ from pyredis.cluster.rules import members, roles
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server.admin import set_config_epoch
 from pyredis.config.config import Config
+from pyredis.replication.copies import Holding
 from tests.support.stubs import Endpoint, Host, Network
 
 TICK = Tick()
@@ -59,9 +60,10 @@ class StubServer:
         self.written = 0  # the replication offset
         self.primary: tuple[str, int] | None = None
         self.last_contact_ms = 0
+        self.has_synced = True
         self.keys = 0  # the bitmap of the slots that have keys
         self.is_paused = self.is_deferring = False
-        self.loading = self.diverged = False
+        self.loading = False
 
     def wall_ms(self) -> int:
         return self.member.world.now_ms + self.member.wall_ms
@@ -69,14 +71,17 @@ class StubServer:
     def offset(self) -> int:
         return self.written
 
-    def silence_ms(self) -> int:
-        return self.member.world.now_ms - self.last_contact_ms
+    def silence_ms(self) -> int | None:
+        return self.member.world.now_ms - self.last_contact_ms if self.has_synced else None
 
     def is_loading(self) -> bool:
         return self.loading
 
-    def has_diverged(self) -> bool:
-        return self.diverged
+    def is_linked(self) -> bool:
+        return self.has_synced and self.last_contact_ms > 0
+
+    def holding(self) -> Holding:
+        return Holding.OLD_DATA if self.keys else Holding.EMPTY
 
     def slots_with_keys(self) -> int:
         return self.keys

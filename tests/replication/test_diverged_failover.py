@@ -1,9 +1,6 @@
-"""Neither Sentinel nor the cluster promotes a replica that has stopped at a failed command."""
+"""Failovers with a replica that has stopped at a failed command."""
 
 from __future__ import annotations
-
-import pytest
-import redis
 
 from pyredis.testing import Cluster, SentinelGroup
 from pyredis.testing.groups.group import GroupNode
@@ -21,7 +18,7 @@ def diverge(primary: GroupNode, replica: GroupNode) -> None:
 
 
 def test_sentinels_pass_over_a_diverged_replica_with_the_best_priority() -> None:
-    with SentinelGroup(sentinels=1, sentinel_config={"down-after-milliseconds": 1000}) as group:
+    with SentinelGroup(sentinels=1, down_after_milliseconds=1000, ha_extensions="all") as group:
         primary, (diverged, intact) = group.primary, group.replicas
         diverged.client().config_set("replica-priority", 1)
         primary.client().set("{key}old", "value")
@@ -31,18 +28,15 @@ def test_sentinels_pass_over_a_diverged_replica_with_the_best_priority() -> None
         assert (diverged.role, intact.role) == ("replica", "primary")
 
 
-def test_only_takeover_promotes_a_diverged_cluster_node() -> None:
-    with Cluster(cluster_node_timeout=1000) as cluster:
+def test_a_diverged_cluster_node_is_ranked_by_its_offset() -> None:
+    with Cluster(replicas=2, cluster_node_timeout=1000, ha_extensions="all") as cluster:
         primary = cluster.primary_of("key")
-        (replica,) = cluster.replicas_of(primary)
+        stale, replica = cluster.replicas_of(primary)
+        stale.client().config_set("masterauth", "wrong", "masteruser", "nobody")
+        stale.client().client_kill_filter(_type="master")
         primary.client().set("{key}old", "value")
         diverge(primary, replica)
         cluster.time.advance(seconds=1)
-        assert "slave,nofailover" in str(primary.client().cluster("nodes"))
         primary.kill()
-        cluster.time.advance(seconds=3)
-        assert replica.role == "replica"
-        with pytest.raises(redis.ResponseError, match="has diverged"):
-            replica.client().execute_command("CLUSTER", "FAILOVER", "FORCE")
-        replica.client().execute_command("CLUSTER", "FAILOVER", "TAKEOVER")
-        assert replica.role == "primary"
+        cluster.time.advance(seconds=2)
+        assert (replica.role, stale.role) == ("primary", "replica")

@@ -32,12 +32,23 @@ def test_subscribed_client_is_redirected_to_the_new_primary() -> None:
     primary, _ = Group().pair()
     notified, reader, plain = listener(primary), listener(primary), primary.connect()
     primary("FAILOVER", "TIMEOUT", 2500)
-    assert notices(notified) == notices(reader) == [[b"FAILING_OVER", 3], MOVING]
+    assert notices(notified) == notices(reader) == [MOVING]
     notified.send("SET", "a", 1)
     assert notified.closed
     assert notified.raw() == b""
     assert reader("GET", "a") is None
     assert plain("SET", "a", 1) == ReplyError(READONLY)
+
+
+def test_without_the_extension_the_command_is_unknown() -> None:
+    primary, _ = Group().pair(ha_extensions="none")
+    client = primary.connect()
+    client("HELLO", 3)
+    assert client("CLIENT", "MAINT_NOTIFICATIONS", "ON") == ReplyError(
+        b"ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP."
+    )
+    primary("FAILOVER")
+    assert client("SET", "a", 1) == ReplyError(READONLY)
 
 
 def test_late_client_is_redirected_when_it_writes() -> None:
@@ -58,7 +69,7 @@ def test_paused_write_is_redirected() -> None:
     primary("SET", "b", 1)
     primary("FAILOVER")
     client.send("SET", "a", 1)
-    assert notices(client) == [[b"FAILING_OVER", 60]]
+    assert notices(client) == []
     group.wire(replica, primary).held = False
     group.wait(2000)
     assert notices(client) == [MOVING]
@@ -72,14 +83,14 @@ def test_blocked_client_is_redirected() -> None:
     for each in (client, plain):
         each.send("BLPOP", "jobs", 0)
     primary("FAILOVER")
-    assert notices(client) == [[b"FAILING_OVER", 60], MOVING]
+    assert notices(client) == [MOVING]
     assert client.closed
     assert plain.replies()[0].startswith(b"UNBLOCKED")
     primary("REPLICAOF", "NO", "ONE")
     assert replica("ROLE")[0] == b"master"
 
 
-def test_aborted_failover_notifies_clients_without_redirecting_them() -> None:
+def test_aborted_failover_redirects_no_client() -> None:
     group = Group()
     primary, replica = group.pair()
     client = listener(primary)
@@ -87,7 +98,7 @@ def test_aborted_failover_notifies_clients_without_redirecting_them() -> None:
     primary("SET", "b", 1)
     primary("FAILOVER")
     primary("FAILOVER", "ABORT")
-    assert notices(client) == [[b"FAILING_OVER", 60], [b"FAILED_OVER"]]
+    assert notices(client) == []
     assert client("SET", "a", 1) == Status(b"OK")
 
 
@@ -96,7 +107,7 @@ def test_no_redirect_to_a_port_that_the_client_library_would_ignore() -> None:
     client = listener(primary)
     client.session.address = type(client.session.address)("1.2.3.4:5", "10.0.0.1:7000")
     primary("FAILOVER")
-    assert notices(client) == [[b"FAILING_OVER", 60], [b"FAILED_OVER"]]
+    assert notices(client) == []
     assert client("SET", "a", 1) == ReplyError(READONLY)
     assert replica("ROLE")[0] == b"master"
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import deque
+
 import pytest
 
 from pyredis.engine.sessions.session import Session
@@ -321,6 +323,19 @@ def test_output_limit_below_the_backlog_size_is_not_enforced() -> None:
     group.wait(200)
     assert downstream_phases(primary) == [Phase.ONLINE]
     for _ in range(300):
+        primary("SET", "big", "x" * 1000)
+    group.wait(200)
+    assert primary.logged("overcoming of output buffer limits")
+
+
+def test_stream_buffered_until_the_first_ack_counts_toward_the_limit() -> None:
+    group = Group()
+    primary, replica = stalled_pair(group, repl_backlog_size="16kb", **LIMIT)
+    group.wire(replica, primary).up = deque(maxlen=0)  # as if the replica were still loading
+    finish_sync(group, primary)
+    group.wait(200)
+    assert primary.logged("Waiting for REPLCONF ACK")
+    for _ in range(100):
         primary("SET", "big", "x" * 1000)
     group.wait(200)
     assert primary.logged("overcoming of output buffer limits")

@@ -57,6 +57,7 @@ def pair(shared: World, kinds: tuple[str, str]) -> tuple[Server, Server]:
         each("FLUSHALL")
         each("FUNCTION", "FLUSH")
         each("CONFIG", "SET", "repl-diskless-sync", "yes", "repl-diskless-load", "disabled")
+        each("CONFIG", "SET", "repl-ping-replica-period", 10)
         each("CONFIG", "RESETSTAT")
     return by_kind[kinds[0]], by_kind[kinds[1]]
 
@@ -135,15 +136,18 @@ def test_promotion_and_failback_use_partial_resyncs(
     pair: tuple[Server, Server], shared: World
 ) -> None:
     primary, replica = pair
+    # A PING or an expiry that the promoted replica misses would make the two histories diverge.
+    for each in pair:
+        each("CONFIG", "SET", "repl-ping-replica-period", 3600)
     replica.follow(primary)
-    Load(primary).some(100)
+    Load(primary, expires=False).some(100)
     shared.wait_in_sync(primary, replica)
     replica("REPLICAOF", "NO", "ONE")
-    Load(replica, 2).some(100)
+    Load(replica, 2, expires=False).some(100)
     primary.follow(replica)
     shared.wait_in_sync(replica, primary)
     primary("REPLICAOF", "NO", "ONE")
-    Load(primary, 3).some(100)
+    Load(primary, 3, expires=False).some(100)
     replica.follow(primary)
     shared.wait_in_sync(primary, replica)
     full, partly = full_and_partial(primary, replica)
@@ -220,11 +224,16 @@ INFO_VARIES = {
     *("second_repl_offset", "repl_backlog_first_byte_offset", "repl_backlog_histlen"),
     *("slave_repl_offset", "slave_read_repl_offset", "master_last_io_seconds_ago"),
 }
+INFO_SINCE_8 = {  # the installed Redis may lack these; tests/compat/test_behavior.py compares them
+    *("replica_full_sync_buffer_size", "replica_full_sync_buffer_peak", "master_client_io_thread"),
+    *("master_current_sync_attempts", "master_total_sync_attempts"),
+    *("master_link_up_since_seconds", "total_disconnect_time_sec"),
+}
 
 
 def comparable(server: Server) -> dict[str, str]:
     """Return INFO replication without the fields that necessarily differ."""
-    info = server.info()
+    info = {name: value for name, value in server.info().items() if name not in INFO_SINCE_8}
     if "slave0" in info:
         info["slave0 fields"] = " ".join(
             each.partition("=")[0] for each in info["slave0"].split(",")

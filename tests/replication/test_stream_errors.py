@@ -190,17 +190,16 @@ def test_the_pause_grows_with_the_duration_of_the_full_sync() -> None:
         assert divergence.next_repair_ms == client.engine.monotonic_ms + pause_ms
 
 
-def test_a_diverged_replica_shows_priority_zero_and_refuses_a_failover() -> None:
+def test_a_diverged_replica_says_so_and_refuses_a_handover() -> None:
     group = Group()
     primary, replica = group.pair()
     inject(primary, "NEWCOMMAND")  # the next full sync has to wait
     group.wait_for_links()
     inject(primary, "NEWCOMMAND")
     info = replica.info()
-    assert (info["slave_priority"], info["replica_diverged"]) == ("0", "1")
+    assert (info["slave_priority"], info["replica_diverged"]) == ("100", "1")
     assert "has diverged" in str(replica("PSYNC", info["master_replid"], 1, "FAILOVER"))
     group.wait(6000)
-    assert replica.info()["slave_priority"] == "100"
     assert "replica_diverged" not in replica.info()
 
 
@@ -212,13 +211,39 @@ def test_divergence_survives_a_restart_until_the_full_sync(settings: dict[str, s
     primary("CONFIG", "SET", "requirepass", "secret")
     inject(primary, "NEWCOMMAND")
     replica.restart(replicaof=replica.engine.config.replicaof)
-    assert replica.info()["slave_priority"] == "0"
+    assert replica.info()["replica_diverged"] == "1"
     primary("CONFIG", "SET", "requirepass", "")
     group.wait_for_links()
     assert full_syncs(primary) == 2
     primary("CONFIG", "SET", "requirepass", "secret")
     replica.restart(replicaof=replica.engine.config.replicaof)
-    assert replica.info()["slave_priority"] == "100"
+    assert "replica_diverged" not in replica.info()
+
+
+@pytest.mark.parametrize("count", [0, 1, 40, 3000])
+@pytest.mark.parametrize(
+    "failing",
+    ["NEWCOMMAND", "RENAME none x", "MULTI|INCR m|RENAME none x|EXEC", "MULTI|NEWCOMMAND|EXEC"],
+)
+def test_a_diverged_replica_reports_the_offset_of_the_failed_command(
+    count: int, failing: str
+) -> None:
+    primary, replica = Group().pair()
+    primary("CONFIG", "SET", "requirepass", "secret")  # so that the full sync does not begin
+    offset = int(replica.info()["slave_repl_offset"])
+    increments = ["INCR n"] * count
+    inject(primary, "|".join([*increments, failing, *increments]))
+    offset += count * len(encode_command([b"INCR", b"n"]))
+    assert int(replica.info()["slave_repl_offset"]) == offset
+    assert int(replica("GET", "n") or 0) == count
+
+
+def test_without_the_extension_a_replica_skips_the_command_as_redis_does() -> None:
+    primary, replica = Group().pair(ha_extensions="none")
+    inject(primary, "RENAME none x|SET after 1")
+    assert replica.logged("== CRITICAL == This replica is sending an error to its master")
+    assert replica("GET", "after") == b"1"
+    assert replica.replication.link_up
 
 
 def test_a_restart_as_a_primary_ends_the_divergence() -> None:

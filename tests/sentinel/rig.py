@@ -6,15 +6,20 @@ A test changes one fact, calls one rule, and looks at what the rule has sent, pu
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from pyredis.base.interfaces.machine import Decision
 from pyredis.protocol.resp import RequestReader
 from pyredis.sentinel.model.actions import Publish
+from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Instance, Node
 from pyredis.sentinel.model.links import OnReply
+from pyredis.sentinel.rules import election, failover
+from pyredis.sentinel.server import admin
 from tests.sentinel.world import World
+
+E = TypeVar("E")
 
 
 class Rig:
@@ -24,7 +29,7 @@ class Rig:
     and ``q``, and the quorum is 2.
     """
 
-    def __init__(self, **settings: Any) -> None:
+    def __init__(self, extensions: str = "all", **settings: Any) -> None:
         world = World(**settings)
         assert world.run(5000, world.is_ready)
         world.run(120)
@@ -40,7 +45,25 @@ class Rig:
             member.link.ping_pending_since_ms = None
             member.link.commands.request = partial(self._record, member)  # type: ignore[method-assign]
         self.report(self.b, priority=50)
+        admin.set_settings(self.machine, self.now, ["ha-extensions", extensions])
+        for member in self.group.members():
+            member.hello_due_ms = self.now + 2000
         self.clear()
+
+    def extension(self, kind: type[E]) -> E:
+        """Return the group's extension of that class."""
+        return next(each for each in self.group.extensions.active if isinstance(each, kind))
+
+    def step(self, later_ms: int = 0) -> None:
+        """Run the extensions and one state of the failover, as a tick does."""
+        self.group.extensions.act(self.now + later_ms)
+        if not self.group.extensions.hold(self.now + later_ms):
+            failover.step(self.group, self.now + later_ms)
+
+    def stand(self, mode: Mode = Mode.AUTOMATIC) -> None:
+        """Become a candidate, with our own vote."""
+        election.start(self.group, self.now, mode)
+        election.cast_own_vote(self.group, self.now)
 
     def _record(self, member: Instance, command: bytes, on_reply: OnReply | None = None) -> None:
         reader = RequestReader()
@@ -56,6 +79,8 @@ class Rig:
 
     def report(self, node: Node, **facts: Any) -> None:
         """Deliver an INFO reply of a server that differs from its last one in the given fields."""
+        if "offset" in facts and not facts.get("is_primary"):
+            facts["replica_offset"] = facts["offset"]
         node.report, node.info_ms = node.report._replace(**facts), self.now
 
     def fail_primary(self) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from pyredis.local import free_port
@@ -61,12 +63,9 @@ def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
             bad("REPLICAOF", *external.address)
             until(lambda: bad("GET", "k") == b"foreign", 20, "the foreign data is copied")
         bad("CONFIG", "SET", "replica-priority", 1)
-        until(
-            lambda: (
-                f"{bad.port}: it " + {"empty": "is empty"}.get(kind, "has foreign") in why(sentinel)
-            ),
-            20,
-        )
+        remark = "it is empty" if kind == "empty" else "it has the data of another group"
+        pattern = re.compile(rf"2\. \S+:{bad.port}: priority 1, [^']*; {remark}")
+        until(lambda: pattern.search(why(sentinel)), 20, "the replica ranks last")
         sentinel("SENTINEL", "SET", NAME, "quorum", 1)
         assert group.wait_for_failover(old) is good
 

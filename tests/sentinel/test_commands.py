@@ -140,6 +140,61 @@ def test_replies_are_those_of_redis_sentinel(both: Twin) -> None:
             both(*request.split())
 
 
+GRAMMAR = """
+    SENTINEL SET group option value | SENTINEL SET group option value option value
+    SENTINEL SET group rename-command value value | SENTINEL SET group option
+    SENTINEL CONFIG SET setting value | SENTINEL CONFIG SET setting value setting value
+    SENTINEL CONFIG SET setting value setting | SENTINEL CONFIG GET setting
+    SENTINEL CONFIG GET setting pattern | SENTINEL CONFIG value setting
+    SENTINEL MONITOR group host port value | SENTINEL MONITOR group 127.0.0.1 port 2
+    SENTINEL REMOVE group | SENTINEL RESET pattern | SENTINEL CKQUORUM group
+    SENTINEL GET-MASTER-ADDR-BY-NAME group | SENTINEL REPLICAS group | SENTINEL SENTINELS group
+    SENTINEL FAILOVER group | SENTINEL IS-MASTER-DOWN-BY-ADDR host port value candidate
+    SENTINEL IS-MASTER-DOWN-BY-ADDR 127.0.0.1 1 value candidate
+    SENTINEL DEBUG period value | SENTINEL DEBUG period value period | SENTINEL DEBUG
+    SENTINEL SIMULATE-FAILURE crash | SENTINEL SIMULATE-FAILURE crash crash
+    SENTINEL MYID value | SENTINEL value | PUBLISH value value | PING value
+    CLIENT NO-TOUCH value | CLIENT NO-EVICT value | CLIENT SETNAME value | CLIENT GETNAME
+"""
+WORDS = {
+    "group": "mymaster other",
+    "option": "quorum QUORUM down-after-milliseconds failover-timeout parallel-syncs auth-user "
+    "auth-pass notification-script master-reboot-down-after-period unknown",
+    "setting": "announce-ip announce-port ANNOUNCE-PORT announce-hostnames sentinel-user "
+    "sentinel-pass loglevel unknown",
+    "value": "0 1 2 7 -1 01 +1 1.5 65536 100000 9223372036854775808 yes NO on x warning",
+    "pattern": "* my* announce-* ?ther nothing",
+    "host": "127.0.0.1 ::1 1.2.3 nowhere",
+    "port": "3 2 -1 65536 x",
+    "candidate": "* one two",
+    "period": "SCRIPT-RETRY-DELAY election-timeout tilt-period unknown",
+    "crash": "crash-after-election CRASH-AFTER-PROMOTION x",
+}
+
+
+@pytest.mark.needs("redis-sentinel")
+@pytest.mark.parametrize("seed", range(3))
+def test_random_requests_get_the_replies_of_redis_sentinel(both: Twin, seed: int) -> None:
+    rng = random.Random(seed)
+    forms = [form.split() for form in GRAMMAR.replace("\n", "|").split("|") if form.strip()]
+    different = []
+    for _ in range(1000):
+        request = [rng.choice(WORDS.get(word, word).split()) for word in rng.choice(forms)]
+        # The passing of time must not show: no server becomes SDOWN.
+        if "down-after-milliseconds" in request and {"1", "2", "7"} & set(request):
+            continue
+        # Two faults of Redis (README): it reads -1 as the last epoch, and a new group votes again.
+        is_vote = "IS-MASTER-DOWN-BY-ADDR" in request
+        if (is_vote and ("-1" in request or request[3] in "23")) or request[1:] == ["REMOVE", NAME]:
+            continue
+        replies = [side(*request) for side in (both.real, both.ours)]
+        if "GET" in request and isinstance(replies[0], list):  # the order is not defined
+            replies = [dict(zip(each[::2], each[1::2], strict=True)) for each in replies]
+        if replies[0] != replies[1]:
+            different.append((" ".join(request), *replies))
+    assert not different, "\n".join(map(str, different[:20]))
+
+
 VOLATILE = frozenset(
     b"link-pending-commands "
     b"last-ping-sent last-ok-ping-reply last-ping-reply info-refresh role-reported-time "
@@ -190,10 +245,7 @@ def test_info_has_the_sections_of_a_sentinel(both: Twin) -> None:
 
 @pytest.mark.needs("redis-sentinel")
 def test_the_commands_are_those_of_a_sentinel(both: Twin) -> None:
-    real, ours = [
-        {name for name in side("COMMAND", "LIST") if b"|" not in name or b"sentinel" in name}
-        for side in (both.real, both.ours)
-    ]
+    real, ours = [set(side("COMMAND", "LIST")) for side in (both.real, both.ours)]
     added = {name.removeprefix(b"sentinel|") for name in ours - real}
     assert real <= ours
     assert added == {

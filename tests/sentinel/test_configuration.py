@@ -17,10 +17,10 @@ from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.configuration import write
 from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.actions import Resolve, Resolved
 from pyredis.sentinel.model.info import read
 from pyredis.sentinel.model.settings import Settings
-from pyredis.sentinel.rules import identity
 from pyredis.sentinel.server import admin
 from tests.sentinel.groups import redis_sentinel
 

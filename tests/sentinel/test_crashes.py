@@ -73,15 +73,11 @@ def test_a_sent_vote_survives_a_crash_at_each_disk_operation(loses_power: bool, 
             assert grants_vote(node, b"other") is (found == old)
 
 
-def test_a_vote_that_cannot_be_saved_is_not_granted() -> None:
+def test_a_vote_that_cannot_be_saved_is_kept_in_memory() -> None:
     node = voter(1)
     node.fill_disk(True)
-    assert not grants_vote(node, b"one")
-    assert not grants_vote(node, b"one"), "a repeated request reveals it"
-    node.kill()
-    node.fill_disk(False)
-    node.boot()
-    assert grants_vote(node, b"other")
+    assert grants_vote(node, b"one")
+    assert not grants_vote(node, b"other")
 
 
 KILLED_WHILE_WRITING = """
@@ -109,6 +105,7 @@ for step in itertools.count():
 """
 
 
+@pytest.mark.unix("forks")
 def test_a_sent_vote_survives_a_real_process_killed_at_each_line(tmp_path: Path) -> None:
     command = [sys.executable, "-c", KILLED_WHILE_WRITING, str(tmp_path)]
     *killed, last = map(int, subprocess.check_output(command, cwd=ROOT).split())

@@ -6,16 +6,19 @@ from typing import Any
 
 import pytest
 
-from pyredis.base.timers import NEVER
 from pyredis.protocol.client.replies import Failure
+from pyredis.sentinel import scheduler, toolkit
+from pyredis.sentinel.extensions import best_copy
+from pyredis.sentinel.extensions.failed_handover import FailedHandover
+from pyredis.sentinel.extensions.fast_failover import FastFailover
+from pyredis.sentinel.extensions.quick_retry import QuickRetry
+from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.events import SwitchReason, VoteReceived
-from pyredis.sentinel.model.failover import State
 from pyredis.sentinel.model.links import PENDING_MAX
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import detection, election, hello
-from pyredis.sentinel.rules.hello import Hello
-from pyredis.sentinel.rules.switch import switch_primary
+from pyredis.sentinel.rules.hello import Hello, switch_primary
 from tests.sentinel.rig import Rig, address
 
 ASK = "SENTINEL is-master-down-by-addr"
@@ -51,50 +54,37 @@ def test_a_reply_includes_an_sdown_that_is_due_now(rig: Rig) -> None:
 def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:
     for peer in (rig.p, rig.q):
         peer.reports_sdown, peer.answered_ms = True, rig.now
-    assert detection.check_odown(rig.group, rig.now) == NEVER
+    detection.check_odown(rig.group, rig.now)
     assert not rig.events
     rig.a.down_since_ms = rig.now
-    assert detection.check_odown(rig.group, rig.now) == rig.now + 5000
-    assert (rig.events, rig.group.rules_are_due) == (["+odown"], True)
+    detection.check_odown(rig.group, rig.now + 4999)
+    assert rig.events == ["+odown"]
     rig.clear()
     detection.check_odown(rig.group, rig.now + 5000)
-    assert (rig.events, rig.group.rules_are_due, rig.group.odown_since_ms) == (
-        ["-odown"],
-        True,
-        None,
-    )
+    assert (rig.events, rig.group.odown_since_ms) == (["-odown"], None)
 
 
-def test_a_change_of_sdown_requests_info_at_once(rig: Rig) -> None:
-    rig.b.link.ping_pending_since_ms = rig.now - 1000
-    detection.detect_failures(rig.group, rig.now)
-    assert (rig.events, rig.group.rules_are_due) == (["+sdown"], True)
-    assert rig.c.info_requested_ms, "only the loss of the primary calls for fresh offsets"
-    rig.clear()
-    rig.b.link.ping_pending_since_ms = None
-    detection.detect_failures(rig.group, rig.now)
-    assert (rig.events, rig.group.rules_are_due, rig.b.info_requested_ms) == (["-sdown"], True, 0)
-    rig.a.link.ping_pending_since_ms = rig.now - 1000
-    detection.detect_failures(rig.group, rig.now)
-    assert rig.c.info_requested_ms == 0
+def test_sdown_is_set_and_cleared(rig: Rig) -> None:
+    for since_ms in (rig.now - 999, rig.now - 1000, rig.now - 1000, None):
+        rig.b.link.ping_pending_since_ms = since_ms
+        detection.check_sdown(rig.group, rig.now)
+        assert rig.b.is_down == (since_ms == rig.now - 1000)
+    assert rig.events == ["+sdown", "-sdown"]
 
 
-@pytest.mark.parametrize(
-    ("error", "kill"), [("BUSY", "SCRIPT"), ("BUSY FUNCTION KILL", "FUNCTION")]
-)
-def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig, error: str, kill: str) -> None:
-    rig.b.link.ping_error = error
-    detection.detect_failures(rig.group, rig.now)
+def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig) -> None:
+    rig.b.link.ping_error, rig.b.link.ping_reply_ms = "BUSY", rig.now
+    detection.check_sdown(rig.group, rig.now)
     assert not rig.sent(rig.b)
     rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.now - 1000
     for _ in range(2):
-        detection.detect_failures(rig.group, rig.now)
-    assert (rig.sent(rig.b), rig.sent(rig.c)) == ([f"{kill} KILL"], [])
+        detection.check_sdown(rig.group, rig.now)
+    assert (rig.sent(rig.b), rig.sent(rig.c)) == (["SCRIPT KILL"], [])
 
 
 def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
     def delay_ms() -> int:
-        return detection.down_at_ms(rig.group, rig.a) - rig.now
+        return detection.down_at(rig.group, rig.a)[0] - rig.now
 
     rig.a.role_since_ms = rig.now
     rig.report(rig.a, is_primary=False, primary=("10.9.9.9", 1))
@@ -109,18 +99,20 @@ def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
     assert delay_ms() == 21_000
     rig.report(rig.b, is_primary=True)
     assert delay_ms() == 4 * 2000, "a hello would have announced this switch"
-    rig.group.schedule.wait_end_ms = rig.now + 7
-    assert delay_ms() == 7, "its leader has stopped"
+    election.vote(rig.group, rig.now, 1, "x")
+    rig.group.attempt_ms = None
+    rig.extension(FailedHandover).act(rig.now)
+    assert delay_ms() == 0, "its leader has stopped"
 
 
 def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) -> None:
     rig.report(rig.a, is_guarded=True)
     rig.c.down_since_ms = rig.now
-    assert detection.has_lost_data(rig.group)
+    assert best_copy.has_lost_data(rig.group)
     rig.b.info_ms = None
-    assert not detection.has_lost_data(rig.group)
+    assert not best_copy.has_lost_data(rig.group)
     rig.report(rig.b, is_empty=True, has_never_synced=True)
-    assert not detection.has_lost_data(rig.group)
+    assert not best_copy.has_lost_data(rig.group)
 
 
 # Asking and voting
@@ -130,7 +122,7 @@ def test_peers_are_asked_only_by_usable_links(rig: Rig) -> None:
     rig.fail_primary()
     rig.p.link.commands.is_open = False
     rig.q.link.commands.pending.extend([None] * PENDING_MAX)
-    assert election.ask_peers(rig.group, rig.now) > rig.now
+    election.ask_peers(rig.group, rig.now)
     assert (rig.p.asked_ms, rig.sent(rig.q)) == (0, [])
 
 
@@ -145,7 +137,7 @@ def test_a_malformed_answer_is_ignored(rig: Rig, reply: Any) -> None:
 def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
-    switch_primary(rig.group, rig.now, *address(rig.b), 1, SwitchReason.NEWER_CONFIG)
+    switch_primary(rig.group, rig.now, rig.b, 1, SwitchReason.NEWER_CONFIG)
     rig.reply(rig.p, ASK, [1, b"*", 0])
     assert not rig.p.reports_sdown
 
@@ -155,64 +147,67 @@ def test_a_reply_carries_a_vote_and_its_epoch(rig: Rig) -> None:
     election.ask_peers(rig.group, rig.now)
     for _ in range(2):
         rig.reply(rig.p, ASK, [1, b"x", 7])
-    assert (rig.p.reported_vote, rig.shared.current_epoch, rig.group.rules_are_due) == (
-        Vote("x", 7),
-        7,
-        True,
-    )
+    assert (rig.p.reported_vote, rig.group.rules_are_due) == (Vote("x", 7), True)
     assert rig.decisions == [VoteReceived("mymaster", rig.p.run_id, Vote("x", 7))], "only once"
     rig.reply(rig.p, ASK, [0, b"*", 2**63 - 1])
     assert (rig.p.reported_vote, rig.p.reports_sdown) == (Vote("x", 7), False)
     assert rig.shared.current_epoch < 2**63 - 1, "epochs are left for later elections"
 
 
-def test_one_vote_in_an_epoch_is_saved_and_published(rig: Rig) -> None:
-    assert election.on_vote_request(rig.group, rig.now, 3, "x") == Vote("x", 3)
-    assert rig.events == ["+new-epoch", "+vote-for-leader"]
-    assert (rig.is_saved, rig.group.rules_are_due, rig.group.schedule.leader) == (True, True, "x")
+def test_one_vote_in_an_epoch_is_saved_and_delays_our_own_attempt(rig: Rig) -> None:
+    assert election.vote(rig.group, rig.now, 3, "x") == Vote("x", 3)
+    assert (rig.events, rig.is_saved) == (["+new-epoch", "+vote-for-leader"], True)
+    assert 40_000 <= election.next_attempt_ms(rig.group) - rig.now < 41_000
     rig.clear()
-    assert election.on_vote_request(rig.group, rig.now, 3, "y") == Vote("x", 3)
-    assert (rig.events, rig.is_saved, rig.group.schedule.leader) == ([], False, "x")
+    assert election.vote(rig.group, rig.now, 3, "y") == Vote("x", 3)
+    assert (rig.events, rig.is_saved) == ([], False)
     rig.shared.current_epoch = 9  # by the election of another group
-    assert election.on_vote_request(rig.group, rig.now, 4, "y") == Vote("y", 4)
-    assert rig.is_saved
-    rig.group.config_epoch = 8
-    assert election.on_vote_request(rig.group, rig.now, 7, "z") == Vote("y", 4)
+    assert election.vote(rig.group, rig.now, 4, "y") == Vote("x", 3)
+    assert election.vote(rig.group, rig.now, 9, "y") == Vote("y", 9)
 
 
-def test_a_candidate_yields_to_a_later_epoch_and_a_leader_does_not(rig: Rig) -> None:
-    election.become_candidate(rig.group, rig.now)
-    assert election.on_vote_request(rig.group, rig.now, 2, "x") == Vote("x", 2)
-    assert not rig.group.failover.is_active
-    election.become_candidate(rig.group, rig.now)
-    rig.group.failover.state = State.SELECT_SLAVE
-    rig.clear()
-    assert election.on_vote_request(rig.group, rig.now, 4, "x") == Vote(rig.my_id, 3)
-    assert (rig.shared.current_epoch, rig.is_saved, rig.group.failover.is_active) == (4, True, True)
+def test_a_candidate_votes_for_the_one_that_is_ahead_and_follows_the_epoch(rig: Rig) -> None:
+    rig.p.reported_vote = Vote("x", 1)
+    rig.stand()
+    assert rig.group.vote == ("x", 1)
+    rig.shared.current_epoch = 4
+    election.cast_own_vote(rig.group, rig.now)
+    assert (rig.group.vote, rig.group.failover.epoch) == ((rig.my_id, 4), 4)
+
+
+@pytest.mark.parametrize("extensions", ["none", "quick-retry"])
+def test_a_candidate_that_has_voted_for_a_later_one_yields_with_quick_retry(
+    extensions: str,
+) -> None:
+    rig = Rig(extensions)
+    rig.stand()
+    assert election.vote(rig.group, rig.now, 2, "x") == Vote("x", 2)
+    rig.step()
+    assert rig.group.failover.is_active == (extensions == "none")
 
 
 def test_only_votes_of_our_epoch_count(rig: Rig) -> None:
     rig.shared.current_epoch = 4
-    election.become_candidate(rig.group, rig.now)
+    rig.stand()
     rig.p.reported_vote = Vote(rig.my_id, 4)
-    assert election.tally(rig.group, rig.now).is_open
-    rig.group.vote = rig.q.reported_vote = Vote("", 5)  # withdrawn
-    assert election.tally(rig.group, rig.now).is_open
+    assert toolkit.is_election_open(rig.group, rig.now)
+    rig.group.vote = rig.q.reported_vote = Vote("", 5)  # as after a restart
+    assert toolkit.is_election_open(rig.group, rig.now)
     rig.p.answered_epoch = 5
-    assert election.tally(rig.group, rig.now).is_split, "one outstanding vote is too few"
+    assert not toolkit.is_election_open(rig.group, rig.now), "one outstanding vote is too few"
     rig.p.reported_vote = rig.q.reported_vote = Vote("x", 5)
-    assert election.tally(rig.group, rig.now).winner == "x"
+    assert election.tally(rig.group).winner == "x"
 
 
 def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
     rig.p.asked_ms, rig.q.asked_ms = rig.now - 100, rig.now
-    election.ask_again(rig.group, rig.now)
+    rig.extension(FastFailover).on_question(rig.now)
     rig.a.down_since_ms = rig.group.odown_since_ms = rig.now - 200
-    election.ask_again(rig.group, rig.now)
-    assert rig.p.asked_ms
+    rig.extension(FastFailover).on_question(rig.now)
+    assert not rig.sent(rig.p)
     rig.group.odown_since_ms = None
-    election.ask_again(rig.group, rig.now)
-    assert (rig.p.asked_ms, rig.q.asked_ms, rig.group.rules_are_due) == (0, rig.now, True)
+    rig.extension(FastFailover).on_question(rig.now)
+    assert (len(rig.sent(rig.p, ASK)), rig.sent(rig.q)) == (1, [])
 
 
 # Waiting for a leader
@@ -231,59 +226,66 @@ def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
         (Failure("NOPERM"), False),
     ],
 )
-def test_a_voter_waits_until_its_leader_is_idle(rig: Rig, reply: Any, is_idle: bool) -> None:
-    election.wait_for(rig.group, rig.now, rig.p.run_id)
-    election.watch_leader(rig.group, rig.now)
+def test_a_voter_waits_until_its_leader_is_idle(reply: Any, is_idle: bool) -> None:
+    rig = voter_of("p")
     assert not rig.sent(rig.p), "most failovers end sooner"
-    election.watch_leader(rig.group, rig.now + 500)
+    rig.step(500)
     rig.reply(rig.p, "SENTINEL MASTER", reply)
-    assert (
-        (not rig.group.schedule.leader)
-        == rig.group.rules_are_due
-        == (rig.b.info_requested_ms == 0)
-        == is_idle
-    )
+    assert (rig.group.attempt_ms is None) == (rig.b.info_requested_ms == 0) == is_idle
 
 
-def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader(rig: Rig) -> None:
-    election.wait_for(rig.group, rig.now, rig.p.run_id)
-    election.watch_leader(rig.group, rig.now + 500)
-    election.wait_for(rig.group, rig.now + 501, rig.q.run_id)
+def voter_of(leader: str) -> Rig:
+    rig = Rig("quick-retry")
+    election.vote(rig.group, rig.now, 1, rig.p.run_id if leader == "p" else leader)
+    rig.step()
+    return rig
+
+
+def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader() -> None:
+    rig = voter_of("p")
+    rig.step(500)
+    election.vote(rig.group, rig.now + 501, 2, rig.q.run_id)
+    rig.step(501)
     rig.reply(rig.p, "SENTINEL MASTER", Failure("ERR No such master"))
-    assert rig.group.schedule.leader == rig.q.run_id
+    assert rig.extension(QuickRetry).leader == rig.q.run_id
 
 
-@pytest.mark.parametrize(("leader", "unpauses"), [("dead", True), ("slow", False), ("?", False)])
-def test_only_the_pause_of_a_dead_leader_is_ended(rig: Rig, leader: str, unpauses: bool) -> None:
-    election.wait_for(rig.group, rig.now, leader if leader == "?" else rig.p.run_id)
-    rig.p.down_since_ms = rig.now if leader == "dead" else None
-    election.watch_leader(rig.group, rig.now + {"dead": 0, "slow": 41_000, "?": 4000}[leader])
-    assert not rig.group.schedule.leader
-    assert rig.sent(rig.a) == ["CLIENT UNPAUSE"] * unpauses
+@pytest.mark.parametrize(("leader", "later_ms"), [("p", 1), ("unknown", 4000)])
+def test_a_leader_that_is_down_or_unknown_is_not_waited_for(leader: str, later_ms: int) -> None:
+    rig = voter_of(leader)
+    rig.step(later_ms - 1)
+    assert rig.group.attempt_ms is not None
+    rig.p.down_since_ms = rig.now
+    rig.step(later_ms)
+    assert rig.group.attempt_ms is None
 
 
-def test_no_election_starts_without_enough_voters_or_during_backoff(rig: Rig) -> None:
+def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_waits() -> None:
+    rig = Rig("quick-retry")
     rig.fail_primary()
     rig.p.link.commands.is_open = False
     rig.q.link.ping_pending_since_ms = rig.now - 501
-    assert election.start_failover(rig.group, rig.now + 900) == NEVER
+    assert rig.group.extensions.hold(rig.now + 39_999)
+    assert not rig.group.extensions.hold(rig.now + 40_000)
     rig.q.link.ping_pending_since_ms = None
-    for _ in range(2):
-        election.back_off(rig.group, rig.now)
-    for _ in range(2):
-        assert election.start_failover(rig.group, rig.now) == rig.now + 2000
-    assert len(rig.shared.outbox.actions) == 1, "the delay is logged once"
-    assert not rig.group.failover.is_active
-    rig.a.down_since_ms = rig.group.odown_since_ms = None
-    election.start_failover(rig.group, rig.now)
-    assert (rig.group.schedule.failures, rig.group.schedule.retry_ms) == (0, 0)
+    assert not rig.group.extensions.hold(rig.now)
+
+
+def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:
+    rig.fail_primary()
+    rig.group.attempt_ms = rig.now
+    for later_ms in (0, 39_999):
+        election.start_if_needed(rig.group, rig.now + later_ms)
+    assert (len(rig.shared.outbox.actions), rig.group.failover.is_active) == (1, False)
+    election.start_if_needed(rig.group, rig.now + 40_000)
+    assert rig.sent(rig.p, ASK)[0].endswith(f"1 {rig.my_id}")
 
 
 def test_redis_sentinels_are_not_ranked(rig: Rig) -> None:
     rig.shared.settings.my_id = "z"
-    assert election.rank(rig.group, rig.now) == 2
+    assert toolkit.rank(rig.group, rig.now) == 2
     rig.p.link.is_pyredis = False
-    assert election.rank(rig.group, rig.now) == 1
+    assert toolkit.rank(rig.group, rig.now) == 1
 
 
 # Hello
@@ -295,16 +297,16 @@ def hello_of(rig: Rig, **changes: Any) -> Hello:
 
 
 def test_a_repeated_hello_changes_nothing(rig: Rig) -> None:
-    hello.receive(rig.group, rig.now, hello_of(rig))
-    hello.receive(rig.group, rig.now, hello_of(rig, primary_port=rig.b.port))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, primary_port=rig.b.port))
     rig.group.config_epoch = 1
-    hello.receive(rig.group, rig.now, hello_of(rig, primary_port=1))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, primary_port=1))
     assert (rig.events, rig.is_saved, rig.group.probes) == ([], False, {})
     assert (rig.group.primary, rig.group.peers[rig.p.run_id]) == (rig.a, rig.p)
 
 
 def test_a_later_epoch_in_a_hello_is_saved(rig: Rig) -> None:
-    hello.receive(rig.group, rig.now, hello_of(rig, epoch=5))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, epoch=5))
     assert (rig.shared.current_epoch, rig.events, rig.is_saved) == (5, ["+new-epoch"], True)
 
 
@@ -313,31 +315,32 @@ def test_a_hello_that_confirms_the_primary_ends_only_older_failovers(
     rig: Rig, config_epoch: int, goes_on: bool
 ) -> None:
     rig.shared.current_epoch = 4
-    election.become_candidate(rig.group, rig.now)
+    rig.stand()
     rig.clear()
-    hello.receive(rig.group, rig.now, hello_of(rig, config_epoch=config_epoch))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, config_epoch=config_epoch))
     assert (rig.group.config_epoch, rig.group.failover.is_active) == (config_epoch, goes_on)
-    assert (rig.is_saved, rig.group.rules_are_due, rig.a.info_requested_ms) == (True, True, 0)
+    assert rig.is_saved
 
 
 def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
     rig.group.settings.client_reconfig_script = "/bin/reconfigure"
-    election.become_candidate(rig.group, rig.now)
+    rig.stand()
     rig.clear()
-    hello.receive(rig.group, rig.now, hello_of(rig, primary_port=rig.c.port, config_epoch=1))
+    scheduler.receive_hello(
+        rig.group, rig.now, hello_of(rig, primary_port=rig.c.port, config_epoch=1)
+    )
     assert (rig.group.primary, rig.group.failover.is_active, rig.is_saved) == (rig.c, False, True)
     assert rig.events == ["+config-update-from", "+switch-master", "+slave", "+slave"]
-    assert not any(member.hello_sent_ms for member in rig.group.members())
     rig.shared.scripts.run_due(rig.now)
     assert "observer" in str(rig.shared.outbox.actions[-1])
 
 
 def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) -> None:
     rig.p.reported_vote, rig.p.announced_ms = Vote("x", 3), rig.now
-    hello.receive(rig.group, rig.now + 3999, hello_of(rig, port=1))
+    scheduler.receive_hello(rig.group, rig.now + 3999, hello_of(rig, port=1))
     assert not rig.events
     rig.p.link.commands.is_open = False
-    hello.receive(rig.group, rig.now, hello_of(rig, port=1))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, port=1))
     moved = rig.group.peers[rig.p.run_id]
     assert (rig.events, moved.port, moved.reported_vote) == (
         ["+sentinel-address-switch"],
@@ -347,24 +350,26 @@ def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) ->
     assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.rules_are_due) == ([], True, True)
     assert rig.p.link not in rig.shared.peer_links.values()
     rig.q.announced_ms = rig.now
-    hello.receive(rig.group, rig.now + 4000, hello_of(rig, run_id=rig.q.run_id, port=2))
+    scheduler.receive_hello(rig.group, rig.now + 4000, hello_of(rig, run_id=rig.q.run_id, port=2))
     assert rig.group.peers[rig.q.run_id].port == 2
 
 
 def test_a_new_id_at_a_known_address_replaces_only_that_peer(rig: Rig) -> None:
-    hello.receive(rig.group, rig.now, hello_of(rig, run_id="new"))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, run_id="new"))
     assert set(rig.group.peers) == {"new", rig.q.run_id}
     assert rig.events == ["+sentinel-invalid-addr", "+sentinel"]
 
 
 def test_hellos_that_wait_for_a_lookup_are_bounded(rig: Rig) -> None:
-    for number in range(hello.DEFERRED_MAX + 1):
-        hello.receive(rig.group, rig.now, hello_of(rig, run_id=str(number), host="name"))
-    assert len(rig.group.deferred) == hello.DEFERRED_MAX
-    hello.receive(rig.group, rig.now, hello_of(rig, run_id="0", port=1, primary_host="name"))
+    for number in range(identity.DEFERRED_MAX + 1):
+        scheduler.receive_hello(rig.group, rig.now, hello_of(rig, run_id=str(number), host="name"))
+    assert len(rig.group.deferred) == identity.DEFERRED_MAX
+    scheduler.receive_hello(
+        rig.group, rig.now, hello_of(rig, run_id="0", port=1, primary_host="name")
+    )
     assert ("0" in rig.group.peers, "0" in rig.group.deferred) == (True, False)
     assert not rig.group.probes
-    hello.receive(rig.group, rig.now, hello_of(rig, primary_host="name", config_epoch=1))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, primary_host="name", config_epoch=1))
     assert rig.group.primary is rig.a
 
 
@@ -376,7 +381,8 @@ def test_a_hello_with_a_bad_port_is_rejected(port: str) -> None:
 
 
 def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> None:
-    own = hello.build_payload(rig.group, rig.a.link)
+    hello.send(rig.group, rig.now, rig.a)
+    own = rig.sent(rig.a)[0].split()[-1].encode()
     rig.machine.on_hello(rig.now, own)
     assert not rig.shared.duplicate_id_address
     for port in (b"1", b"2"):
@@ -391,7 +397,7 @@ def test_a_query_without_an_id_requests_no_vote(rig: Rig) -> None:
     assert (len(rig.sent(rig.p, ASK)), rig.sent(rig.q, ASK)) == (1, [])
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "x") == (True, "x", 5)
     for _ in range(2):
-        election.on_vote_request(rig.group, rig.now, 5, "y")
+        election.vote(rig.group, rig.now, 5, "y")
     assert [each.candidate for each in rig.group.vote_history] == ["x", "y"]
 
 

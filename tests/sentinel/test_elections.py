@@ -6,11 +6,10 @@ from typing import Any
 
 import pytest
 
-from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
+from pyredis.sentinel.model.failover import State
 from pyredis.sentinel.model.instances import Reconf
 from pyredis.sentinel.model.votes import EPOCH_CEILING
-from pyredis.sentinel.rules import election
 from tests.sentinel.scenes import play
 from tests.sentinel.test_failover import leader, names, ready
 from tests.sentinel.test_rules import why_reply
@@ -52,30 +51,11 @@ class ManyGroups(World):
         return len(live)
 
 
-def refuse_like_redis(sentinel: SentinelHost) -> None:
-    """Make a Sentinel vote by Redis' rule: never in an epoch below its current one."""
-    answer = sentinel.answer
-
-    def strict(wire: Any, argv: list[str]) -> Any:
-        if argv[0] == "INFO":
-            return b"redis_mode:sentinel\r\n"
-        is_request = argv[:2] == ["SENTINEL", "is-master-down-by-addr"]
-        if is_request and int(argv[4]) < sentinel.machine.shared.current_epoch:
-            argv = [*argv[:5], "*"]
-        return answer(wire, argv)
-
-    sentinel.answer = strict  # type: ignore[method-assign]
-
-
 @pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    ("seed", "delay_ms", "strict_voters"), [(0, 2, 0), (1, 40, 0), (2, 10, 1), (3, 10, 2)]
-)
+@pytest.mark.parametrize(("seed", "delay_ms"), [(0, 2), (1, 40), (2, 10), (3, 10)])
 @pytest.mark.slow
-def test_thirty_groups_fail_over_at_once(seed: int, delay_ms: int, strict_voters: int) -> None:
+def test_thirty_groups_fail_over_at_once(seed: int, delay_ms: int) -> None:
     world = ManyGroups(seed, 30, delay_ms)
-    for sentinel in world.sentinels[:strict_voters]:
-        refuse_like_redis(sentinel)
     world.run(2500)
     for primary in world.data[::2]:
         world.kill(primary)
@@ -87,32 +67,22 @@ def test_thirty_groups_fail_over_at_once(seed: int, delay_ms: int, strict_voters
 def test_a_voter_waits_while_the_failover_is_in_progress() -> None:
     world = ready(replicas=1)
     world.kill(world.primary())
-    assert world.run(2000, lambda: any(each.group.failover.is_leading for each in world.sentinels))
+    assert world.run(
+        2000,
+        lambda: any(
+            each.group.failover.state not in (State.NONE, State.WAIT_START)
+            for each in world.sentinels
+        ),
+    )
     busy = leader(world)
     busy.group.settings.down_after_ms = 60_000  # only the leader keeps waiting for the replica
     world.partition([busy], [world.data[1]])
     world.run(5000)
-    assert busy.group.failover.is_leading
+    assert busy.group.failover.state not in (State.NONE, State.WAIT_START)
     for voter in world.sentinels:
         if voter is not busy:
             assert "+try-failover" not in names(voter)
-            assert b"waiting for the failover of" in why_reply(voter)[b"failover"]
-
-
-@pytest.mark.parametrize(
-    ("reply", "is_idle"),
-    [
-        ([b"flags", b"s_down,o_down,master", b"config-epoch", b"0"], True),
-        ([b"flags", b"master,failover_in_progress", b"config-epoch", b"0"], False),
-        ([b"flags", b"master", b"config-epoch", b"1"], False),  # its hello is on the way
-        (Failure("ERR No such master with that name"), True),
-        (Failure("NOPERM this user has no permissions"), False),
-        ([b"flags", [], b"config-epoch"], False),
-        (None, False),
-    ],
-)
-def test_which_replies_show_an_idle_leader(reply: Any, is_idle: bool) -> None:
-    assert election.is_idle(World().sentinels[0].group, reply) is is_idle
+            assert b"it has voted for" in why_reply(voter)[b"failover"]
 
 
 def test_a_vote_for_an_unknown_candidate_delays_a_failover_only_briefly() -> None:
@@ -179,19 +149,18 @@ def test_the_events_after_a_promotion_name_the_old_primary_as_in_redis() -> None
         assert texts[f"+slave-reconf-{step}"].endswith("@ mymaster 10.0.0.1 7000")
 
 
-@pytest.mark.parametrize("kind", ["SCRIPT", "FUNCTION"])
-def test_an_endless_script_or_function_is_killed(kind: str) -> None:
+def test_an_endless_script_is_killed() -> None:
     world = ready(quorum=4)
     primary = world.primary()
     run, seen = primary.run, []
 
     def busy(wire: Any, argv: list[str]) -> Any:
         seen.append(argv)
-        error = Error(f"BUSY Redis is busy running a script. You can only call {kind} KILL or ...")
+        error = Error("BUSY Redis is busy running a script. You can only call SCRIPT KILL or ...")
         return error if argv[0] == "PING" else run(wire, argv)
 
     primary.run = busy  # type: ignore[method-assign]
-    assert world.run(2000, lambda: [kind, "KILL"] in seen)
+    assert world.run(2500, lambda: ["SCRIPT", "KILL"] in seen)
 
 
 @pytest.mark.parametrize("trouble", ["order lost", "restart"])
@@ -212,22 +181,13 @@ def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None
     assert world.primary() is (other if trouble == "restart" else best)
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize("full", ["s", "t"])
-def test_a_sentinel_with_a_full_disk_does_not_count_toward_a_majority(full: str) -> None:
-    play(f"""
+def test_full_disks_delay_no_failover() -> None:
+    play("""
 at 3s kill u
-at 3s fill-disk {full}
+at 3s fill-disk s
+at 3s fill-disk t
 at 3s kill a
-expect at 6s events +elected-leader == 0
-expect at 6s {full}: SENTINEL WHY m contains "cannot vote"
-at 6100ms free-disk {full}
-expect at 8s primary m in "b|c"
-end 8s
+expect at 3650ms primary m in "b|c"
+expect at 4s s: SENTINEL WHY m contains "cannot save its file"
+end 4s
 """)
-
-
-@pytest.mark.slow
-def test_one_full_disk_among_three_delays_no_failover() -> None:
-    for full in "stu":
-        play(f'at 3s fill-disk {full}\nat 3s kill a\nexpect at 3650ms primary m in "b|c"\nend 4s')

@@ -12,8 +12,7 @@ from pyredis.sentinel.model import events
 from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReason, SwitchReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.votes import Refusal, Vote
-from pyredis.sentinel.rules import detection, election, transitions
-from pyredis.sentinel.rules.timer import run_failover
+from pyredis.sentinel.rules import detection, election
 from tests.sentinel.rig import Rig
 from tests.sentinel.test_failover import ready
 from tests.sentinel.test_failover_rules import reach
@@ -78,11 +77,9 @@ def test_the_events_explain_a_whole_failover() -> None:
 
 
 REFUSALS: dict[Refusal, tuple[Callable[[Rig], Any], int]] = {
-    Refusal.ALREADY_VOTED: (lambda rig: election.on_vote_request(rig.group, rig.now, 5, "y"), 5),
-    Refusal.STALE_EPOCH: (lambda rig: setattr(rig.group, "config_epoch", 6), 5),
-    Refusal.LEADING: (lambda rig: reach(rig, State.SELECT_SLAVE), 5),
+    Refusal.ALREADY_VOTED: (lambda rig: election.vote(rig.group, rig.now, 5, "y"), 5),
+    Refusal.STALE_EPOCH: (lambda rig: setattr(rig.shared, "current_epoch", 6), 5),
     Refusal.EPOCH_TOO_LARGE: (lambda rig: None, 2**63 - 1),
-    Refusal.NOT_SAVED: (lambda rig: None, 5),
 }
 
 
@@ -90,9 +87,7 @@ REFUSALS: dict[Refusal, tuple[Callable[[Rig], Any], int]] = {
 def test_a_refused_vote_has_its_reason(reason: Refusal) -> None:
     rig, (prepare, epoch) = Rig(), REFUSALS[reason]
     prepare(rig)
-    election.on_vote_request(rig.group, rig.now, epoch, "x")
-    if reason is Refusal.NOT_SAVED:
-        rig.machine.saved("No space left on device")
+    rig.machine.is_master_down(rig.now, rig.a.host, rig.a.port, epoch, "x")
     event = only(events.VoteRefused, rig.decisions)
     assert (event.candidate, event.epoch, event.reason) == ("x", epoch, reason)
     assert event.last_vote == rig.group.vote != Vote("x", epoch)
@@ -101,7 +96,7 @@ def test_a_refused_vote_has_its_reason(reason: Refusal) -> None:
 def test_a_repeated_request_is_neither_a_second_vote_nor_a_refusal() -> None:
     rig = Rig()
     for _ in range(2):
-        election.on_vote_request(rig.group, rig.now, 5, "x")
+        election.vote(rig.group, rig.now, 5, "x")
     assert rig.decisions == [events.EpochAdvanced(NAME, 5), events.VoteGranted(NAME, "x", 5)]
 
 
@@ -127,21 +122,20 @@ def test_sdown_has_its_reason(reason: SdownReason) -> None:
 
 def test_a_split_vote_is_reported_with_its_tally() -> None:
     rig = Rig()
-    election.become_candidate(rig.group, rig.now)
+    rig.stand()
     for peer in (rig.p, rig.q):
         peer.reported_vote, peer.answered_epoch = Vote(peer.run_id, 1), 1
-    run_failover(rig.group, rig.now)
+    rig.step()
     tally = only(events.ElectionLost, rig.decisions).tally
-    assert (len(set(tally.votes)), tally.needed, tally.is_split) == (3, 2, True)
+    assert (len(set(tally.votes)), tally.needed, tally.winner) == (3, 2, None)
     assert only(events.FailoverAborted, rig.decisions).reason is AbortReason.NOT_ELECTED
-    assert only(events.ElectionScheduled, rig.decisions).splits == 1
 
 
 def test_a_superseded_attempt_has_an_event_but_no_notification() -> None:
     rig = Rig()
     reach(rig, State.SELECT_SLAVE, Mode.FORCED)
     rig.clear()
-    transitions.abandon(rig.group, rig.now + 30)
+    rig.group.abandon(rig.now + 30)
     expected = events.FailoverAborted(NAME, 1, Mode.FORCED, AbortReason.SUPERSEDED, 30)
     assert (only(events.FailoverAborted, rig.decisions), rig.events) == (expected, [])
 

@@ -7,8 +7,8 @@ from itertools import pairwise
 import pytest
 
 from pyredis.protocol.resp import Error
-from pyredis.sentinel.model.failover import TRANSITIONS, State, diagram
-from pyredis.sentinel.rules import election
+from pyredis.sentinel import toolkit
+from pyredis.sentinel.model.failover import TRANSITIONS, State
 from pyredis.sentinel.server.admin import failover, remove, reset
 from tests.sentinel.world import NAME, SentinelHost, StubNode, World
 from tests.support import ROOT
@@ -236,7 +236,7 @@ def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.M
     """If the two remaining Sentinels both stand for election at once, a new election
     follows soon.
     """
-    monkeypatch.setattr(election, "rank", lambda group, now_ms: 0)
+    monkeypatch.setattr(toolkit, "rank", lambda group, now_ms: 0)
     splits = 0
     for seed in range(10):
         world = ready(seed=seed)
@@ -366,7 +366,8 @@ def test_a_forced_failover_loses_almost_no_writes() -> None:
             old.write()
         world.run(1)
     assert world.primary().offset == old.offset > 0
-    assert world.run(100, world.has_converged)
+    world.run(100)
+    assert world.has_converged()
     assert not old.is_paused
 
 
@@ -412,6 +413,14 @@ def test_every_vote_is_on_disk_before_it_is_sent() -> None:
     assert answer[1:] == ("", 1)
 
 
+def diagram() -> str:
+    """Return ``TRANSITIONS`` as the Mermaid diagram that the README shows."""
+    lines = ["stateDiagram-v2"]
+    for state, arrows in TRANSITIONS.items():
+        lines += [f"    {state.value} --> {to.value}: {by.value}" for by, to in arrows.items()]
+    return "\n".join(lines)
+
+
 def test_the_transition_table_is_complete() -> None:
     """Every failover state can be reached and left, and the diagram shows all transitions."""
     reached = {after for moves in TRANSITIONS.values() for after in moves.values()}
@@ -428,25 +437,6 @@ def test_a_seed_reproduces_its_run() -> None:
         world.run(3000)
         commands.append([sentinel.log for sentinel in world.sentinels])
     assert commands[0] == commands[1]
-
-
-def test_frequent_polls_request_one_section_and_still_detect_a_restart() -> None:
-    world = World(sentinels=1, quorum=2)  # no failover: the replicas are polled indefinitely
-    assert world.run(5000, world.is_ready)
-    (sentinel,), replica = world.sentinels, world.data[1]
-    node = sentinel.group.find(*replica.address)
-    world.kill(world.data[0])
-    world.run(5000)
-    assert node.info_ms > node.full_info_ms + 3000
-    assert replica.run_id.encode() in node.info
-    assert "+reboot" not in names(sentinel)
-    world.run(30_000)
-    assert world.now_ms - node.full_info_ms < 11_100
-    world.kill(replica)
-    world.start(replica)
-    world.run(100)
-    assert node.run_id == replica.run_id
-    assert names(sentinel).count("+reboot") == 1
 
 
 def test_a_stall_is_discounted_once_however_many_events_are_queued() -> None:

@@ -6,23 +6,18 @@ from typing import Any
 
 import pytest
 
-from pyredis.base.timers import NEVER
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
+from pyredis.replication.copies import Holding
+from pyredis.sentinel.extensions import best_copy, early_demotion
+from pyredis.sentinel.extensions.quick_retry import QuickRetry
+from pyredis.sentinel.model import histories
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode, State
-from pyredis.sentinel.model.instances import Reconf
+from pyredis.sentinel.model.instances import Node, Reconf
 from pyredis.sentinel.model.votes import Vote
-from pyredis.sentinel.rules import (
-    election,
-    reconfigure,
-    replication_history,
-    selection,
-    transitions,
-)
-from pyredis.sentinel.rules.replication_history import DataEvidence
-from pyredis.sentinel.rules.timer import run_failover
+from pyredis.sentinel.rules import election, reconfigure, selection
 from pyredis.sentinel.server import admin
 from tests.sentinel.rig import Rig, address
 
@@ -32,7 +27,16 @@ EMPTY = {"is_empty": True, "has_never_synced": True}
 
 @pytest.fixture
 def rig() -> Rig:
-    return Rig()
+    return Rig("best-copy,quick-retry,lossless-switch,failed-handover")
+
+
+def candidates(rig: Rig, mode: Mode = Mode.AUTOMATIC) -> list[Node]:
+    return selection.select(rig.group, rig.now, mode).eligible
+
+
+def orders(rig: Rig, node: Node) -> list[str]:
+    """Return the commands sent to a server, without the polls."""
+    return [text for text in rig.sent(node) if text != "INFO"]
 
 
 def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
@@ -44,14 +48,14 @@ def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
     if not failover.is_active:
         if mode is Mode.AUTOMATIC:
             rig.fail_primary()
-        election.become_candidate(rig.group, rig.now, mode)
+        rig.stand(mode)
         rig.p.reported_vote = Vote(rig.my_id, failover.epoch)
     for _ in State:
         if failover.state is state:
             break
         for node in rig.group.replicas.values():
             rig.report(node, is_primary=node is rig.b and failover.state is State.WAIT_PROMOTION)
-        run_failover(rig.group, rig.now)
+        rig.step()
     assert failover.state is state
 
 
@@ -61,41 +65,40 @@ def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
 @pytest.mark.parametrize(
     ("facts", "expected"),
     [
-        ({}, DataEvidence.LIKELY),
-        ({"is_empty": True}, DataEvidence.LIKELY),
-        ({"replids": ("ours",)}, DataEvidence.PROVEN),
-        ({"replids": ("ours",), **EMPTY}, DataEvidence.EMPTY),
-        ({"replids": ("ours",), "has_never_synced": True}, DataEvidence.PROVEN),
-        ({"has_never_synced": True}, DataEvidence.UNKNOWN),
-        ({"is_primary": True}, DataEvidence.UNKNOWN),
-        ({"primary": EXTERNAL}, DataEvidence.FOREIGN),
-        ({"primary": ("", 0)}, DataEvidence.LIKELY),
+        ({}, Holding.HISTORY),
+        ({"is_empty": True}, Holding.HISTORY),
+        ({"replids": ("ours",)}, Holding.HISTORY),
+        ({"replids": ("ours",), **EMPTY}, Holding.EMPTY),
+        ({"replids": ("ours",), "has_never_synced": True}, Holding.HISTORY),
+        ({"has_never_synced": True}, Holding.OLD_DATA),
+        ({"is_primary": True}, Holding.OLD_DATA),
+        ({"primary": EXTERNAL}, Holding.FOREIGN),
+        ({"primary": ("", 0)}, Holding.HISTORY),
     ],
     ids=str,
 )
-def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: DataEvidence) -> None:
+def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Holding) -> None:
     rig.group.replids = ["ours"]
     rig.report(rig.b, **facts)
-    assert replication_history.data_evidence(rig.group, rig.b) is expected
+    assert best_copy.holding(rig.group, rig.b) is expected
 
 
-def test_the_server_that_the_primary_has_synchronized_with_has_the_data(rig: Rig) -> None:
-    rig.report(rig.b, is_primary=True)
-    rig.report(rig.a, is_primary=False, primary=address(rig.b))
-    assert replication_history.data_evidence(rig.group, rig.b) is DataEvidence.UNKNOWN
-    rig.report(rig.a, is_synced=True)
-    assert replication_history.data_evidence(rig.group, rig.b) is DataEvidence.PROVEN
-    assert replication_history.data_evidence(rig.group, rig.c) is DataEvidence.LIKELY
-    assert selection.has_taken_over(rig.group, rig.b)
+def test_the_server_that_the_primary_follows_has_taken_over(rig: Rig) -> None:
+    rig.report(rig.c, is_primary=True)
+    rig.report(rig.a, is_primary=False, primary=address(rig.c))
+    assert candidates(rig) == [rig.c, rig.b]
 
 
 def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:
-    for facts in ({"is_primary": False}, {"is_guarded": True}):
-        replication_history.record_replids(
-            rig.group, rig.a.report._replace(replids=("other",), **facts)
-        )
-    for replids in (("1",), ("2", "1")):
-        replication_history.record_replids(rig.group, rig.a.report._replace(replids=replids))
+    good = {"is_primary": True, "is_guarded": False}
+    for replids, facts in (
+        (("other",), {"is_primary": False}),
+        (("other",), {"is_guarded": True}),
+        (("1",), {}),
+        (("2", "1"), {}),
+    ):
+        rig.report(rig.a, replids=replids, **good | facts)
+        histories.record(rig.group, rig.a)
     assert rig.group.replids == ["2", "1"]
 
 
@@ -103,12 +106,12 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
     rig.report(rig.a, replica_position=("old", 10))
     rig.report(rig.b, replids=("old",), offset=20)
     rig.report(rig.c, replids=("new", "old"), offset=15)
-    assert [replication_history.useful_offset(rig.group, node) for node in (rig.b, rig.c)] == [
+    assert [best_copy.useful_offset(rig.group, node) for node in (rig.b, rig.c)] == [
         10,
         15,
     ]
     rig.report(rig.a, is_primary=False)
-    assert replication_history.useful_offset(rig.group, rig.b) == 20
+    assert best_copy.useful_offset(rig.group, rig.b) == 20
 
 
 @pytest.mark.parametrize(
@@ -116,10 +119,12 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
     [
         ({"offset": 5, "is_synced": False}, False),
         ({"offset": 1, "is_synced": True}, False),
-        ({"offset": 1, "is_synced": False}, True),
+        ({"offset": 5, "is_synced": False, "link_down_ms": 3000}, True),
+        ({"offset": 5, "has_diverged": True}, True),
+        ({"offset": 9, "has_diverged": True}, False),
         ({"offset": 5, "has_never_synced": True}, True),
         ({"offset": 9, "has_never_synced": True}, False),
-        ({"offset": 9, "primary": EXTERNAL}, True),
+        ({"offset": 5, "primary": EXTERNAL}, True),
     ],
     ids=str,
 )
@@ -127,111 +132,105 @@ def test_priority_does_not_outweigh_stale_data(rig: Rig, facts: Any, is_stale: b
     rig.group.replids = ["ours"]
     rig.report(rig.b, replids=("ours",), **facts)
     rig.report(rig.c, replids=("ours",), offset=9)
-    assert selection.candidates(rig.group, rig.now)[0] is (rig.c if is_stale else rig.b)
+    assert candidates(rig)[0] is (rig.c if is_stale else rig.b)
 
 
 def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> None:
     rig.report(rig.b, is_primary=True, replica_position=("ours", 10))
     for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
         rig.report(rig.c, replica_position=copied)
-        assert selection.has_taken_over(rig.group, rig.b) is expected
-    rig.report(rig.b, is_empty=True)
-    assert not selection.has_taken_over(rig.group, rig.b)
-    rig.report(rig.b, is_empty=False)
+        assert best_copy.has_taken_over(rig.group, rig.b) is expected
     rig.c.down_since_ms = rig.now
-    assert not selection.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
-    rig.b.promoted_while_down = True
-    assert selection.has_taken_over(rig.group, rig.b)
+    assert not best_copy.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
 
 
-def test_force_waives_the_age_of_data_only_if_the_primary_is_down(rig: Rig) -> None:
-    rig.report(rig.b, link_down_ms=11_000, is_synced=False)
-    assert selection.why_ineligible(rig.group, rig.now, rig.b, is_forced=True)
+def test_an_outdated_replica_is_promoted_only_after_the_wait_for_the_primary(rig: Rig) -> None:
+    rig.report(rig.b, link_down_ms=15_000, is_synced=False)
+    rig.c.down_since_ms = rig.now - 60_000
+    assert candidates(rig, Mode.FORCED) == []
     rig.fail_primary()
-    assert selection.why_ineligible(rig.group, rig.now, rig.b)
-    assert selection.candidates(rig.group, rig.now, Mode.FORCED) == [rig.c]
-    rig.c.down_since_ms = rig.now
-    assert selection.candidates(rig.group, rig.now) == []
-    assert selection.candidates(rig.group, rig.now, Mode.FORCED) == [rig.b]
+    rig.a.link.close()
+    assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.LINK_DOWN_TOO_LONG
+    assert candidates(rig) == [rig.b]
+    hold = rig.group.extensions.hold(rig.now)
+    assert hold is not None
+    assert (hold.end_ms, "may come back" in hold.reason) == (rig.now + 10_000, True)
 
 
-def test_time_since_a_demotion_or_restart_does_not_age_a_replica(rig: Rig) -> None:
-    rig.report(rig.b, link_down_ms=15_000)
-    rig.a.link.pong_ms = rig.a.role_since_ms = rig.now - 6000
-    assert selection.why_ineligible(rig.group, rig.now, rig.b)
-    rig.a.rebooted_ms = rig.now
-    assert not selection.why_ineligible(rig.group, rig.now, rig.b)
-    rig.a.rebooted_ms = None
-    rig.report(rig.a, is_primary=False)
-    assert not selection.why_ineligible(rig.group, rig.now, rig.b)
-
-
-def test_an_info_from_an_earlier_connection_does_not_count(rig: Rig) -> None:
-    rig.b.link.commands.since_ms = rig.now + 1
-    assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.NO_RECENT_INFO
-    assert not selection.has_fresh_info(rig.group, rig.now, 0)
+def test_offsets_are_awaited_from_each_replica_that_can_answer(rig: Rig) -> None:
+    rig.fail_primary()
+    assert not rig.group.extensions.hold(rig.now)
+    rig.b.link.commands.since_ms = rig.now + 1  # its INFO may be that of another process
+    assert rig.group.extensions.hold(rig.now + 199)
+    assert not rig.group.extensions.hold(rig.now + 200)
     rig.b.link.commands.is_open = False
-    assert selection.has_fresh_info(rig.group, rig.now, 0), "it cannot answer"
+    assert not rig.group.extensions.hold(rig.now)
 
 
 def test_a_handover_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
     rig.report(rig.b, is_synced=False)
-    assert selection.candidates(rig.group, rig.now, Mode.COORDINATED) == [rig.c]
-    assert selection.candidates(rig.group, rig.now) == [rig.b, rig.c]
+    assert candidates(rig, Mode.COORDINATED) == [rig.c]
+    assert candidates(rig) == [rig.b, rig.c]
 
 
 # The states of a failover
 
 
-def test_an_election_without_result_times_out(rig: Rig) -> None:
-    election.become_candidate(rig.group, rig.now)
-    assert run_failover(rig.group, rig.now) == rig.now + 10_000
-    run_failover(rig.group, rig.now + 10_000)
-    assert (rig.events[-1], rig.group.schedule.splits) == ("-failover-abort-not-elected", 1)
-    assert rig.group.schedule.start_ms >= rig.now + 10_000
+def test_an_election_without_result_times_out() -> None:
+    rig = Rig("none")
+    rig.stand()
+    rig.step(10_000)
+    assert rig.group.failover.is_active
+    rig.step(11_000)
+    assert rig.events[-1] == "-failover-abort-not-elected"
+    assert 40_000 <= election.next_attempt_ms(rig.group) - rig.now < 41_000
 
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
 def test_a_candidate_that_has_lost_waits_for_the_winner(rig: Rig, mode: Mode) -> None:
-    election.become_candidate(rig.group, rig.now, mode)
+    rig.stand(mode)
     rig.p.reported_vote = rig.q.reported_vote = Vote("z", 1)
-    run_failover(rig.group, rig.now)
-    assert (rig.group.failover.is_active, rig.group.schedule.leader) == (False, "z")
+    rig.step()
+    assert not rig.group.failover.is_active
+    assert rig.extension(QuickRetry).leader == ("z" if mode is Mode.AUTOMATIC else "")
 
 
 @pytest.mark.parametrize(("rival", "goes_on"), [("0", False), ("z", True)])
 def test_of_two_forced_failovers_the_smaller_id_leads(rig: Rig, rival: str, goes_on: bool) -> None:
-    election.become_candidate(rig.group, rig.now, Mode.FORCED)
+    rig.stand(Mode.FORCED)
     rig.p.reported_vote = Vote(rival, 1)
-    run_failover(rig.group, rig.now + 200)
-    assert rig.group.failover.is_leading == (rig.shared.current_epoch > 1000) == goes_on
+    rig.step(200)
+    is_leading = rig.group.failover.state is State.SELECT_SLAVE
+    assert is_leading == (rig.shared.current_epoch > 1000) == goes_on
     assert rig.events.count("+vote-for-leader") == 1 + goes_on
 
 
 def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE, Mode.FORCED)
     assert rig.sent(rig.a, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
-    assert rig.b.info_requested_ms == 0
-    assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
+    rig.step()
     rig.reply(rig.a, "INFO", Failure("NOPERM"))
     rig.group.rules_are_due = False
     rig.reply(rig.a, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
     assert rig.group.rules_are_due
-    assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
+    rig.step()
+    assert rig.group.failover.target is None
     rig.report(rig.b, offset=7)
-    run_failover(rig.group, rig.now)
+    rig.step()
     assert rig.group.failover.target is rig.b
-    transitions.abandon(rig.group, rig.now)
-    assert rig.sent(rig.a)[-1] == "CLIENT UNPAUSE"
-    assert (rig.sent(rig.b), rig.b.is_failover_target) == ([], False)
+    rig.group.abandon(rig.now)
+    assert orders(rig, rig.a)[-1] == "CLIENT UNPAUSE"
+    assert orders(rig, rig.b) == []
 
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
-def test_the_selection_waits_only_briefly_for_info(rig: Rig, mode: Mode) -> None:
+def test_the_selection_waits_only_briefly_for_info(mode: Mode) -> None:
+    rig = Rig()
     reach(rig, State.SELECT_SLAVE, mode)
     rig.c.info_ms = rig.now - 1
-    assert run_failover(rig.group, rig.now) == rig.now + selection.INFO_WAIT_MS
-    run_failover(rig.group, rig.now + selection.INFO_WAIT_MS)
+    rig.step(199)
+    assert rig.group.failover.target is None
+    rig.step(200)
     assert rig.group.failover.target is rig.b
 
 
@@ -240,53 +239,52 @@ def test_the_selection_waits_only_briefly_for_info(rig: Rig, mode: Mode) -> None
 def test_a_lost_target_is_replaced(rig: Rig, state: State, change: Any) -> None:
     reach(rig, state)
     vars(rig.b).update(change)
+    rig.b.link.commands.is_open = "run_id" in change
     rig.report(rig.b, is_primary="run_id" in change)
-    run_failover(rig.group, rig.now)
-    assert rig.group.failover.state is State.SELECT_SLAVE
-    assert (rig.group.primary, rig.b.is_failover_target) == (rig.a, False)
+    rig.extension(QuickRetry).act(rig.now)
+    assert (rig.group.failover.state, rig.group.primary) == (State.SELECT_SLAVE, rig.a)
 
 
 @pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
 def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
     reach(rig, state)
     rig.b.link.commands.is_open = False
-    assert run_failover(rig.group, rig.now) == rig.now + 20_000
-    run_failover(rig.group, rig.now + 20_000)
-    assert (rig.events[-1], rig.group.schedule.failures) == ("-failover-abort-slave-timeout", 1)
+    rig.step()
+    assert rig.group.failover.state is state
+    rig.step(20_001)
+    assert rig.events[-1] == "-failover-abort-slave-timeout"
+    assert rig.extension(QuickRetry).retry_ms == rig.now + 21_001
 
 
 def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
     rig.report(rig.b, is_primary=True)
     rig.b.info_ms = rig.now - 1
-    run_failover(rig.group, rig.now)
+    rig.step()
     assert rig.group.failover.state is State.WAIT_PROMOTION
 
 
 def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
-    rig.group.rules_are_due = False
     rig.reply(rig.b, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
-    assert (rig.b.command_error, rig.group.rules_are_due) == ("ERR no", True)
-    assert run_failover(rig.group, rig.now) == rig.now + 20_000, (
-        "only a later INFO shows the result"
-    )
+    assert rig.b.command_error == "ERR no"
+    rig.step()
+    assert rig.group.failover.target is rig.b, "only a later INFO shows the result"
     rig.report(rig.b)
-    for _ in range(2):
-        run_failover(rig.group, rig.now)
+    rig.step()
     assert rig.group.failover.target is rig.c
 
 
-@pytest.mark.parametrize(("later_ms", "repeats"), [(2, True), (20_000, False)])
+@pytest.mark.parametrize(("later_ms", "repeats"), [(2, True), (20_001, False)])
 def test_an_order_lost_with_its_connection_is_repeated(
     rig: Rig, later_ms: int, repeats: bool
 ) -> None:
     reach(rig, State.WAIT_PROMOTION)
     rig.b.link.commands.since_ms = rig.now + 1
-    assert run_failover(rig.group, rig.now + 1) == rig.now + 20_000
+    rig.step(1)
     rig.b.info_ms = rig.now + 2
-    run_failover(rig.group, rig.now + later_ms)
-    assert rig.group.failover.state is (State.SELECT_SLAVE if repeats else State.NONE)
+    rig.step(later_ms)
+    assert rig.group.failover.state is (State.SEND_SLAVEOF_NOONE if repeats else State.NONE)
 
 
 @pytest.mark.parametrize("state", list(State))
@@ -294,54 +292,73 @@ def test_tilt_ends_a_failover_that_has_no_result(rig: Rig, state: State) -> None
     if state is not State.NONE:
         reach(rig, state)
     rig.clear()
-    transitions.interrupt(rig.group, rig.now)
+    rig.extension(QuickRetry).on_tilt(rig.now)
     assert rig.group.failover.is_active == (state is State.RECONF_SLAVES)
     assert bool(rig.events) == (state not in (State.NONE, State.RECONF_SLAVES))
 
 
 @pytest.mark.parametrize("parallel_syncs", [1, 2])
 def test_no_more_replicas_synchronize_at_once_than_parallel_syncs(parallel_syncs: int) -> None:
-    rig = Rig(replicas=5)
+    rig = Rig("none", replicas=5)
     rig.group.settings.parallel_syncs = parallel_syncs
     others = rig.group.nodes()[2:]
+    rig.report(rig.c, is_synced=False)
     reach(rig, State.RECONF_SLAVES)
     for progress, more in ((Reconf.SENT, 0), (Reconf.IN_PROGRESS, 0), (Reconf.DONE, 1)):
-        run_failover(rig.group, rig.now)
+        rig.step()
         rig.c.reconf = progress
-        run_failover(rig.group, rig.now)
+        rig.step()
         assert sum(len(rig.sent(node, "SLAVEOF")) for node in others) == parallel_syncs + more
 
 
 def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() -> None:
-    rig = Rig(replicas=4)
+    rig = Rig("none", replicas=4)
     c, d, e = rig.group.nodes()[2:]
     reach(rig, State.RECONF_SLAVES)
     c.link.commands.is_open = False
-    assert run_failover(rig.group, rig.now) == rig.now + 20_000
+    rig.step()
     assert [node.reconf for node in (c, d, e)] == [Reconf.NONE, Reconf.SENT, Reconf.NONE]
-    assert run_failover(rig.group, rig.now) == rig.now + 10_000
+    rig.step()
     rig.clear()
-    run_failover(rig.group, rig.now + 20_000)
-    assert rig.events == ["+slave-reconf-sent-be", "+failover-end-for-timeout", "+failover-end"]
+    d.commanded_ms = rig.now + 20_000
+    rig.step(20_001)
+    assert rig.events[:3] == ["+failover-end-for-timeout", "+slave-reconf-sent-be", "+failover-end"]
     assert [len(rig.sent(node, "SLAVEOF")) for node in (c, d, e)] == [0, 0, 1]
     assert not rig.group.failover.is_active
 
 
 def test_a_replica_that_ignores_its_order_does_not_hold_up_the_end(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
-    run_failover(rig.group, rig.now)
+    rig.step()
     rig.clear()
-    run_failover(rig.group, rig.now + 10_000)
-    assert rig.group.rules_are_due
-    run_failover(rig.group, rig.now + 10_000)
-    assert rig.events == ["-slave-reconf-sent-timeout", "+failover-end"]
+    rig.step(10_001)
+    assert rig.events[:3] == ["-slave-reconf-sent-timeout", "+failover-end", "+switch-master"]
+
+
+def test_a_replica_is_reconfigured_when_its_link_to_the_target_is_up(rig: Rig) -> None:
+    reach(rig, State.RECONF_SLAVES)
+    for follows, is_synced, expected in (
+        (rig.a, True, Reconf.SENT),
+        (rig.a, True, Reconf.SENT),
+        (rig.b, False, Reconf.IN_PROGRESS),
+    ):
+        rig.report(rig.c, primary=address(follows), is_synced=is_synced)
+        rig.step()
+        assert rig.c.reconf is expected
+    assert (rig.group.primary, rig.group.announced_primary) == (rig.a, rig.b)
+    assert f"monitor mymaster 10.0.0.1 {rig.b.port} " in str(rig.machine.configuration())
+    rig.report(rig.c, is_synced=True)
+    rig.step()
+    assert (rig.group.primary, rig.group.failover.is_active) == (rig.b, False)
 
 
 def test_reconfiguration_ends_when_the_new_primary_is_down(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
+    rig.b.down_since_ms = rig.now
+    rig.extension(QuickRetry).act(rig.now)
     rig.group.odown_since_ms = rig.now
-    run_failover(rig.group, rig.now)
-    assert (rig.group.failover.is_active, rig.sent(rig.c)) == (False, [])
+    rig.step()
+    assert (rig.group.failover.is_active, rig.group.primary) == (False, rig.b)
 
 
 def test_a_primary_without_a_successor_is_restored_in_a_new_epoch(rig: Rig) -> None:
@@ -350,9 +367,13 @@ def test_a_primary_without_a_successor_is_restored_in_a_new_epoch(rig: Rig) -> N
     reach(rig, State.WAIT_PROMOTION)
     rig.clear()
     rig.report(rig.a, is_primary=True)
-    run_failover(rig.group, rig.now)
-    assert (rig.events, rig.group.config_epoch) == (["+promoted-slave", "+failover-end"], 1)
-    assert (rig.is_saved, rig.p.hello_sent_ms, rig.group.failover.is_active) == (True, 0, False)
+    rig.step()
+    assert (rig.events[0], rig.group.config_epoch, rig.group.primary) == (
+        "+promoted-slave",
+        1,
+        rig.a,
+    )
+    assert (rig.is_saved, rig.p.hello_due_ms) == (True, 0)
 
 
 # Coordinated failover
@@ -365,9 +386,9 @@ def test_a_handover_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State
     reach(rig, state, Mode.COORDINATED)
     rig.clear()
     rig.fail_primary()
-    run_failover(rig.group, rig.now)
+    rig.step()
     undone = ["FAILOVER ABORT", "CLIENT UNPAUSE"] if state is State.WAIT_PROMOTION else []
-    assert rig.sent(rig.a) == undone
+    assert orders(rig, rig.a) == undone
     reach(rig, State.WAIT_PROMOTION)
     assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF NO ONE"]
 
@@ -375,41 +396,40 @@ def test_a_handover_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State
 def test_a_late_handover_is_aborted_once_and_then_fails_without_backoff(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     rig.clear()
-    assert run_failover(rig.group, rig.now) == rig.now + 6000
+    rig.step()
     for _ in range(2):
-        assert run_failover(rig.group, rig.now + 6000) == rig.now + 7000
-    run_failover(rig.group, rig.now + 7000)
-    assert rig.sent(rig.a) == ["FAILOVER ABORT", "CLIENT UNPAUSE"]
-    assert (rig.events, rig.group.schedule.failures) == (["-failover-abort-master-timeout"], 0)
+        rig.step(6000)
+    rig.step(7000)
+    assert orders(rig, rig.a) == ["MULTI", "FAILOVER ABORT", "EXEC", "CLIENT UNPAUSE"]
+    assert (rig.events, rig.group.attempt_ms) == (["-failover-abort-master-timeout"], None)
 
 
 def test_a_handover_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     for target, state in ((rig.c, "no-failover"), (rig.b, "failover-in-progress")):
         rig.report(rig.a, is_primary=False, primary=address(target), failover=state)
-        run_failover(rig.group, rig.now)
+        rig.step()
         assert rig.group.primary is rig.a
     rig.report(rig.a, failover="no-failover")
-    run_failover(rig.group, rig.now)
+    rig.step()
     assert rig.group.primary is rig.b
 
 
 @pytest.mark.parametrize("end", ["acknowledged", "late", "given up"])
 def test_clients_are_disconnected_once_the_peers_know_the_new_primary(rig: Rig, end: str) -> None:
     reach(rig, State.RECONF_SLAVES, Mode.COORDINATED)
-    rig.p.acknowledged_epoch = 1
-    assert run_failover(rig.group, rig.now) == rig.now + 200
+    rig.reply(rig.p, "PUBLISH", 1)
+    rig.step()
     assert not rig.sent(rig.a, "CLIENT KILL")
+    if end == "acknowledged":
+        rig.reply(rig.q, "PUBLISH", 1)
     rig.clear()
-    rig.q.acknowledged_epoch = end == "acknowledged"
     if end == "given up":
-        transitions.abandon(rig.group, rig.now)
-    run_failover(rig.group, rig.now + 200 * (end == "late"))
-    transitions.abandon(rig.group, rig.now)
-    rig.reply(rig.a, "EXEC", [0, 0])
+        rig.group.abandon(rig.now)
+    rig.step(200 * (end == "late"))
     kills = ["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]
-    assert rig.sent(rig.a) == ["MULTI", *kills, "EXEC", "CLIENT UNPAUSE", "CONFIG REWRITE"]
-    assert rig.sent(rig.b) == ["CONFIG REWRITE"]
+    assert orders(rig, rig.a) == ["MULTI", *kills, "EXEC", "CLIENT UNPAUSE", "CONFIG REWRITE"]
+    assert orders(rig, rig.b) == ["CONFIG REWRITE"]
 
 
 # Reconfiguration
@@ -417,34 +437,26 @@ def test_clients_are_disconnected_once_the_peers_know_the_new_primary(rig: Rig, 
 
 def misconfigure(rig: Rig) -> None:
     """Make replica ``b`` report the primary role for so long that Sentinel reconfigures it."""
-    rig.b.role_since_ms = rig.b.up_since_ms = rig.now - 8000
+    rig.b.role_since_ms = rig.now - 8001
     rig.report(rig.b, is_primary=True)
 
 
-def test_a_misconfigured_replica_is_corrected_once_per_info_and_ping_period(rig: Rig) -> None:
+def test_a_misconfigured_replica_is_corrected_after_four_hello_periods(rig: Rig) -> None:
     misconfigure(rig)
-    assert reconfigure.fix_servers(rig.group, rig.now - 1) == rig.now
-    reconfigure.fix_servers(rig.group, rig.now)
-    assert (rig.events, rig.group.rules_are_due, rig.b.info_requested_ms) == (
-        ["+convert-to-slave"],
-        True,
-        0,
-    )
-    assert reconfigure.fix_servers(rig.group, rig.now + 1) == NEVER
-    rig.b.info_ms = rig.now + 1
-    assert reconfigure.fix_servers(rig.group, rig.now + 1) == rig.now + 1000
+    reconfigure.fix_server(rig.group, rig.now - 1, rig.b)
+    assert not rig.events
+    reconfigure.fix_server(rig.group, rig.now, rig.b)
+    assert rig.events == ["+convert-to-slave"]
     assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF 10.0.0.1 7000"]
 
 
 DOUBTS = {
-    "a failover is in progress": lambda rig: election.become_candidate(rig.group, rig.now),
+    "a failover is in progress": lambda rig: rig.stand(),
     "the primary is down": lambda rig: setattr(rig.a, "down_since_ms", 1),
     "the primary is a replica": lambda rig: rig.report(rig.a, is_primary=False),
     "the primary has sent no INFO": lambda rig: setattr(rig.a, "info_ms", None),
     "the primary's INFO is old": lambda rig: setattr(rig.a, "info_ms", rig.now - 20_000),
-    "no INFO since the switch": lambda rig: setattr(rig.group, "switched_ms", rig.a.info_ms),
-    "the replica is down": lambda rig: setattr(rig.b, "down_since_ms", 1),
-    "the replica has sent no INFO": lambda rig: setattr(rig.b, "info_ms", None),
+    "the replica was down": lambda rig: setattr(rig.b, "last_down_ms", rig.now - 8000),
     "the replica is disconnected": lambda rig: rig.b.link.close(),
     "the replica is the primary": lambda rig: setattr(rig.b, "run_id", rig.a.run_id),
 }
@@ -455,48 +467,49 @@ def test_no_replica_is_corrected_on_uncertain_information(rig: Rig, doubt: str) 
     rig.a.info_ms = rig.now - 1
     misconfigure(rig)
     DOUBTS[doubt](rig)
-    reconfigure.fix_servers(rig.group, rig.now)
+    reconfigure.fix_server(rig.group, rig.now, rig.b)
     assert "+convert-to-slave" not in rig.events
 
 
-@pytest.mark.parametrize("has_latest_history", [False, True])
-def test_an_old_primary_is_demoted_early_only_from_the_majority(
-    rig: Rig, has_latest_history: bool
-) -> None:
+@pytest.mark.parametrize("is_in_contact", [False, True])
+def test_an_old_primary_is_demoted_early_only_from_the_majority(is_in_contact: bool) -> None:
+    rig = Rig("early-demotion")
+    rig.group.switched_ms = 1
     rig.b.awaits_demotion, rig.b.role_since_ms = True, rig.now
     rig.report(rig.b, is_primary=True)
-    rig.p.last_hello_ms, rig.q.last_hello_ms = rig.now * has_latest_history, 0
-    reconfigure.fix_servers(rig.group, rig.now + 100)
-    assert bool(rig.events) == has_latest_history
+    rig.p.last_hello_ms, rig.q.last_hello_ms = rig.now * is_in_contact, 0
+    rig.step(100)
+    assert bool(rig.events) == is_in_contact
 
 
 def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> None:
     rig.report(rig.b, primary=EXTERNAL)
-    assert not reconfigure.is_outdated(rig.group, rig.b)
+    assert not early_demotion.is_outdated(rig.group, rig.b)
     rig.report(rig.b, primary=address(rig.c))
-    assert not reconfigure.is_outdated(rig.group, rig.b)
+    assert not early_demotion.is_outdated(rig.group, rig.b)
     rig.c.was_primary = True
-    assert reconfigure.is_outdated(rig.group, rig.b)
+    assert early_demotion.is_outdated(rig.group, rig.b)
     rig.group.switched_ms = rig.now
-    assert not reconfigure.is_outdated(rig.group, rig.b), "the leader is responsible for it"
+    assert not early_demotion.is_outdated(rig.group, rig.b), "the leader is responsible for it"
 
 
-def test_a_connection_blocked_by_a_hello_is_reopened_once(rig: Rig) -> None:
+def test_a_connection_blocked_by_a_hello_is_reopened_once() -> None:
+    rig = Rig("early-demotion")
     rig.group.switched_ms = rig.now - 1
     rig.report(rig.a)
     for node in (rig.b, rig.c):
         rig.report(node, failover="waiting-for-sync")
         node.link.ping_pending_since_ms = rig.now
     rig.c.link.commands.since_ms = rig.now
-    reconfigure.fix_servers(rig.group, rig.now)
-    assert (rig.b.link.is_open, rig.c.link.is_open, rig.group.rules_are_due) == (False, True, True)
+    rig.step()
+    assert (rig.b.link.is_open, rig.c.link.is_open) == (False, True)
 
 
 @pytest.mark.parametrize("host", ["", "name"])
 def test_a_replica_is_not_corrected_while_its_primary_is_unknown(rig: Rig, host: str) -> None:
     rig.report(rig.b, primary=(host, rig.a.port))
     rig.shared.names.request(rig.now, host)
-    assert reconfigure.fix_servers(rig.group, rig.now) == NEVER
+    assert not rig.group.follows_another(rig.b)
 
 
 # Notifications, and rare cases
@@ -507,21 +520,20 @@ def test_the_events_of_a_failover(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
     expected = """+new-epoch +try-failover +vote-for-leader +elected-leader
         +failover-state-select-slave +selected-slave +failover-state-send-slaveof-noone
-        +failover-state-wait-promotion +promoted-slave +failover-state-reconf-slaves
-        +switch-master +slave +slave +convert-to-slave"""
+        +failover-state-wait-promotion +promoted-slave +failover-state-reconf-slaves"""
     assert rig.events == expected.split()
     rig.shared.scripts.run_due(rig.now)
     assert "leader" in str(rig.shared.outbox.actions[-1])
     rig.c.down_since_ms = rig.now
-    run_failover(rig.group, rig.now)
-    assert (rig.events[-1], rig.group.failover.is_active) == ("+failover-end", False)
+    rig.step()
+    assert rig.events[-4:] == ["+failover-end", "+switch-master", "+slave", "+slave"]
     assert rig.group.failover.outcome.endswith(f"promoted {rig.b.name}, 0 ms after it began")
 
 
 @pytest.mark.parametrize("has_result", [False, True])
 def test_abandoning_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool) -> None:
     reach(rig, State.RECONF_SLAVES if has_result else State.WAIT_PROMOTION)
-    transitions.abandon(rig.group, rig.now)
+    rig.group.abandon(rig.now)
     assert ("superseded" in rig.group.failover.outcome) != has_result
 
 
@@ -529,15 +541,14 @@ def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) ->
     reach(rig, State.SELECT_SLAVE)
     rig.report(rig.b, priority=0)
     rig.c.link.valid_reply_ms = rig.now - 5001
-    run_failover(rig.group, rig.now)
+    rig.step()
     assert rig.events[-1] == "-failover-abort-no-good-slave"
     reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]
     assert reasons == ["its priority is 0", "it has not answered PING recently"]
-    assert election.start_failover(rig.group, rig.now) == NEVER
+    assert rig.group.extensions.hold(rig.now)
     rig.report(rig.b, priority=1)
-    for later_ms in (0, 100):
-        election.start_failover(rig.group, rig.now + later_ms)
-    assert rig.group.failover.epoch == 2
+    assert not rig.group.extensions.hold(rig.now)
+    assert election.next_attempt_ms(rig.group) == 0
 
 
 @pytest.mark.parametrize(("error", "unpauses"), [("ERR no", True), ("already in progress", False)])
@@ -546,8 +557,11 @@ def test_a_refused_handover_ends_only_its_own_pause(rig: Rig, error: str, unpaus
     assert rig.sent(rig.a, "FAILOVER") == ["FAILOVER TO 10.0.0.1 7001 TIMEOUT 5000"]
     rig.reply(rig.a, "EXEC", [b"OK", Failure(error)])
     rig.clear()
-    run_failover(rig.group, rig.now)
-    assert (rig.group.failover.is_active, rig.sent(rig.a)) == (False, ["CLIENT UNPAUSE"] * unpauses)
+    rig.step()
+    assert (rig.group.failover.is_active, orders(rig, rig.a)) == (
+        False,
+        ["CLIENT UNPAUSE"] * unpauses,
+    )
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -557,11 +571,11 @@ def test_an_ended_handover_is_tried_again_only_if_its_target_was_lost(
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     rig.reply(rig.a, "EXEC", [b"OK", b"OK"])
     rig.report(rig.a, failover="waiting-for-sync")
-    assert run_failover(rig.group, rig.now) == rig.now + 6000
+    rig.step()
     rig.report(rig.a, failover="no-failover")
     rig.b.down_since_ms = rig.now if is_lost else None
-    run_failover(rig.group, rig.now)
-    assert rig.group.failover.state is (State.SELECT_SLAVE if is_lost else State.NONE)
+    rig.step()
+    assert rig.group.failover.state is (State.SEND_SLAVEOF_NOONE if is_lost else State.NONE)
     assert not rig.sent(rig.a, "FAILOVER ABORT")
 
 

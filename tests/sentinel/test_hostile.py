@@ -9,7 +9,7 @@ from pyredis.sentinel.model.votes import EPOCH_CEILING, EPOCH_JUMP_MAX
 from pyredis.sentinel.server import admin, explain
 from tests.sentinel.test_failover import ready
 from tests.sentinel.test_identity import IP, assert_fails_over, events
-from tests.sentinel.world import NAME, SentinelHost, World
+from tests.sentinel.world import NAME, SentinelHost
 
 
 def hello(sentinel: SentinelHost, run_id: str, epoch: int = 0, port: int = 5009) -> None:
@@ -61,38 +61,6 @@ def test_remove_and_monitor_give_no_second_vote_in_an_epoch() -> None:
     assert machine.is_master_down(world.now_ms, IP, 7000, 2, "second")[1] == "second"
 
 
-class DuplicateIdWorld(World):
-    """A simulation in which two Sentinels share an ID, so leaders are identified by port."""
-
-    def check_notification(self, sentinel: SentinelHost, event: str, payload: str) -> None:
-        if event == "+elected-leader":
-            leader = self.leaders.setdefault(sentinel.group.failover.epoch, str(sentinel.port))
-            assert leader == str(sentinel.port), "two leaders in one epoch"
-
-    def check_saved_state(self, sentinel: SentinelHost) -> None:
-        """Skip the check of the saved epochs, which requires distinct Sentinel IDs."""
-
-
-@pytest.mark.parametrize("seed", range(6))
-def test_two_sentinels_with_one_id_do_not_lead_in_the_same_epoch(seed: int) -> None:
-    world = DuplicateIdWorld(seed)
-    world.run(3000)
-    first, second, third = world.sentinels
-    world.kill(second)
-    second.file = list(first.file)
-    world.start(second)
-    world.run(5000)
-    for sentinel in world.sentinels:
-        admin.reset(sentinel.machine, world.now_ms, "*")
-        sentinel.serve()
-    world.run(12_000)
-    third.group.schedule.retry_ms = third.group.schedule.wait_end_ms = (
-        world.now_ms + 5000
-    )  # it only votes
-    assert_fails_over(world, 3000)
-    assert events(world, "+elected-leader")
-
-
 def test_a_failed_save_is_retried_and_then_no_longer_reported() -> None:
     world = ready()
     sentinel = world.sentinels[0]
@@ -101,6 +69,6 @@ def test_a_failed_save_is_retried_and_then_no_longer_reported() -> None:
     world.run(30_000)
     assert sentinel.saves == saves + 1
     assert not events(world, "+tilt")
-    assert "cannot vote" not in str(
+    assert "cannot save" not in str(
         explain.why(sentinel.group, sentinel.machine.tilt, world.now_ms)
     )

@@ -39,11 +39,11 @@ def failure(outcome: Outcome) -> tuple[str, float]:
 def backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     """Patch Sentinel so that every vote delays the next failover by twice failover-timeout."""
 
-    def start_late(group: Group, now_ms: int) -> None:
-        ready_ms = (group.odown_since_ms or 0) + 2 * group.settings.failover_timeout_ms
-        group.schedule.start_ms = ready_ms if group.vote.epoch else now_ms
+    def start_late(group: Group) -> int:
+        is_late = group.vote.epoch and group.odown_since_ms and not group.failover.is_active
+        return group.odown_since_ms + 2 * group.settings.failover_timeout_ms if is_late else 0
 
-    monkeypatch.setattr(election, "set_election_delay", start_late)
+    monkeypatch.setattr(election, "next_attempt_ms", start_late)
 
 
 def test_all_three_checks_apply_to_a_primary_that_stays_down() -> None:
@@ -63,28 +63,26 @@ def test_a_short_backoff_exceeds_the_failover_time() -> None:
 def test_the_default_backoff_exceeds_the_liveness_bound() -> None:
     # The second fault keeps failover-time from applying.
     outcome = run(f"{FAILED_SWITCH}at 5500ms kill a\nat 6s cut s t\nend 7s")
-    assert failure(outcome) == ("liveness", 50.0)
+    assert failure(outcome) == ("liveness", 70.0)
 
 
 def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
-    assert failure(outcome) == ("liveness", 39.0)
+    assert failure(outcome) == ("liveness", 59.0)
     assert outcome.violations[0].text.endswith("all Sentinels name a, but c is a primary too")
 
 
 def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
-    assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 41.0)
+    assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 61.0)
 
 
-@pytest.mark.parametrize(("fault", "is_judged"), [("kill", True), ("power-off", False)])
-def test_an_empty_replica_must_be_promoted_if_all_others_are_proven_dead(
-    fault: str, is_judged: bool
-) -> None:
+@pytest.mark.parametrize("fault", ["kill", "power-off"])
+def test_an_empty_replica_must_be_promoted_if_no_other_server_returns(fault: str) -> None:
     outcome = run(f"at 3s kill c\nat 4s {fault} b\nat 4s kill a\nat 5s start c\nend 6s")
     assert outcome.succeeded, outcome.violations[0]
-    assert outcome.checks_made["liveness"] == is_judged
+    assert outcome.checks_made["liveness"] == 1
 
 
 @pytest.mark.parametrize(

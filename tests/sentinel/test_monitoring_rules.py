@@ -10,13 +10,16 @@ from pyredis.base.interfaces.machine import Close, Connect, Tick
 from pyredis.base.timers import NEVER
 from pyredis.protocol.client.replies import Failure, Status
 from pyredis.protocol.resp import Error
-from pyredis.sentinel.model import names
+from pyredis.sentinel import scheduler
+from pyredis.sentinel.extensions.best_copy import has_taken_over
+from pyredis.sentinel.extensions.fast_failover import FastFailover
+from pyredis.sentinel.model import identity, names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
-from pyredis.sentinel.model.instances import Node, Reconf
+from pyredis.sentinel.model.instances import Node
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
-from pyredis.sentinel.rules import election, hello, identity, monitoring, node_commands
-from pyredis.sentinel.rules.switch import switch_primary
+from pyredis.sentinel.rules import election, monitoring, node_commands
+from pyredis.sentinel.rules.hello import switch_primary
 from pyredis.sentinel.server import admin
 from tests.sentinel.rig import Rig, address
 from tests.sentinel.test_links import LinkHarness
@@ -32,8 +35,7 @@ def reply_to_info(
     rig: Rig, node: Node, follows: Node | None, run_id: str = "", more: str = ""
 ) -> None:
     """Answer a request for the full INFO of a node."""
-    node.info_requested_ms, node.info = 0, b""
-    monitoring.send_info_and_hello(rig.group, rig.now)
+    monitoring.request_info(rig.group, rig.now, node)
     lines = [f"run_id:{run_id or node.run_id}", f"role:{'slave' if follows else 'master'}"]
     if follows:
         lines += [f"master_host:{follows.host}", f"master_port:{follows.port}"]
@@ -50,24 +52,23 @@ def count(rig: Rig, kind: type) -> int:
 def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
     for member in (rig.b, rig.p):
         member.link.commands.pending.extend([None] * PENDING_MAX)
-    election.wait_for(rig.group, rig.now, rig.p.run_id)
-    for rule in (monitoring.maintain_links, monitoring.send_info_and_hello, election.watch_leader):
-        rule(rig.group, rig.now + 10_000)
+    monitoring.send_periodic_commands(rig.group, rig.now + 10_000)
     assert (rig.sent(rig.b), rig.sent(rig.p)) == ([], [])
-    assert [text.split()[0] for text in rig.sent(rig.c)] == ["PING", "INFO", "PUBLISH"]
+    assert [text.split()[0] for text in rig.sent(rig.c)] == ["INFO", "PING", "PUBLISH"]
 
 
 def test_a_link_that_another_group_has_just_pinged_is_skipped(rig: Rig) -> None:
     rig.p.link.ping_sent_ms = rig.now + 900
-    monitoring.maintain_links(rig.group, rig.now + 1000)
+    rig.extension(FastFailover).act(rig.now + 1000)
     assert (rig.sent(rig.p), rig.sent(rig.q)) == ([], ["PING"])
 
 
 def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
-    rig.group.schedule.leader, rig.b.writes_paused = "x", True
+    election.vote(rig.group, rig.now, 1, "x")
+    rig.b.writes_paused = True
     rig.report(rig.c, failover="waiting-for-sync")
     rig.group.send_hello_now()
-    monitoring.send_info_and_hello(rig.group, rig.now)
+    monitoring.send_periodic_commands(rig.group, rig.now)
     assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [rig.p, rig.q]
 
 
@@ -75,32 +76,16 @@ def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
 def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
     rig: Rig, is_down: bool
 ) -> None:
-    rig.p.link.is_pyredis, rig.a.down_since_ms = False, 1 if is_down else None
+    rig.p.link.is_pyredis, rig.a.link.commands.is_open = False, not is_down
     rig.b.link.ping_pending_since_ms = 1
-    switch_primary(rig.group, rig.now, *address(rig.b), 1, SwitchReason.NEWER_CONFIG)
+    switch_primary(rig.group, rig.now, rig.b, 1, SwitchReason.NEWER_CONFIG)
     assert (rig.b.link.ping_pending_since_ms, rig.c.info_requested_ms) == (rig.now, 0)
-    monitoring.send_info_and_hello(rig.group, rig.now)
-    assert bool(rig.sent(rig.p)) != is_down
-    rig.group.rules_are_due = False
-    rig.reply(rig.q, "PUBLISH", 1)
-    assert (rig.q.acknowledged_epoch, rig.group.rules_are_due) == (1, True)
-    monitoring.send_info_and_hello(rig.group, rig.now + 200)
-    assert rig.sent(rig.p)
-
-
-@pytest.mark.parametrize("reason", ["", "settled", "reconnected", "empty", "first"])
-def test_a_repeated_info_asks_only_for_the_replication_section(rig: Rig, reason: str) -> None:
-    node = rig.b
-    node.expect_change(rig.now)
-    node.full_info_ms = rig.now - 1
-    node.change_since_ms = None if reason == "settled" else rig.now
-    node.link.commands.since_ms = rig.now if reason == "reconnected" else 1
-    node.info = b"" if reason == "first" else node.info
-    rig.report(node, is_empty=reason == "empty", has_never_synced=True)
-    monitoring.send_info_and_hello(rig.group, rig.now)
-    assert rig.sent(node, "INFO") == ["INFO" if reason else "INFO replication"]
-    rig.reply(node, "INFO", Failure("NOPERM"))
-    assert not rig.group.rules_are_due
+    rig.step()
+    monitoring.send_periodic_commands(rig.group, rig.now)
+    assert bool(rig.sent(rig.p, "PUBLISH")) != is_down
+    assert rig.sent(rig.q, "PUBLISH")
+    monitoring.send_periodic_commands(rig.group, rig.now + 200)
+    assert rig.sent(rig.p, "PUBLISH")
 
 
 @pytest.mark.parametrize("period_ms", [0, 5000])
@@ -117,45 +102,32 @@ def test_a_new_run_id_is_a_reboot(rig: Rig, period_ms: int) -> None:
 @pytest.mark.parametrize("doubt", ["", "primary is up", "restart", "empty"])
 def test_a_change_of_role_is_a_promotion_only_during_an_outage(rig: Rig, doubt: str) -> None:
     rig.a.down_since_ms = None if doubt == "primary is up" else rig.now
-    rig.report(rig.b, is_empty=doubt == "empty", has_never_synced=True)
+    rig.report(rig.b, offset=1 if doubt == "empty" else 9)
     for _ in range(2):
         reply_to_info(rig, rig.b, None, "new" if doubt == "restart" else "")
-        assert rig.b.promoted_while_down == (not doubt)
+        assert has_taken_over(rig.group, rig.b) == (not doubt)
     assert (rig.events.count("-role-change"), rig.b.role_since_ms) == (1, rig.now)
     rig.b.awaits_demotion = True
     reply_to_info(rig, rig.b, None)
     assert rig.b.awaits_demotion
     reply_to_info(rig, rig.b, rig.a)
-    assert (rig.b.promoted_while_down, rig.b.awaits_demotion, rig.events[-1]) == (
+    assert (has_taken_over(rig.group, rig.b), rig.b.awaits_demotion, rig.events[-1]) == (
         False,
         False,
         "+role-change",
     )
 
 
-def test_a_replica_is_reconfigured_when_its_link_to_the_primary_is_up(rig: Rig) -> None:
-    rig.b.reconf = Reconf.SENT
-    for follows, link, expected in (
-        (rig.c, "up", Reconf.SENT),
-        (rig.a, "down", Reconf.IN_PROGRESS),
-        (rig.c, "up", Reconf.IN_PROGRESS),
-        (rig.a, "up", Reconf.DONE),
-    ):
-        rig.now += 1
-        reply_to_info(rig, rig.b, follows, more=f"master_link_status:{link}")
-        assert (rig.b.reconf, rig.b.follows_since_ms) == (expected, rig.now)
-        assert (rig.b.change_since_ms is None) == (expected is Reconf.DONE)
-    assert rig.events == ["+slave-reconf-inprog", "+slave-reconf-done"]
-
-
-@pytest.mark.parametrize("trouble", ["outage", "failover"])
-def test_info_stays_frequent_during_trouble(rig: Rig, trouble: str) -> None:
+@pytest.mark.parametrize("trouble", ["", "outage", "failover", "link", "never synced"])
+def test_replicas_are_sent_info_every_second_in_trouble(rig: Rig, trouble: str) -> None:
     if trouble == "outage":
         rig.fail_primary()
-    else:
-        election.become_candidate(rig.group, rig.now)
-    reply_to_info(rig, rig.b, rig.a, more="master_link_status:up")
-    assert rig.b.change_since_ms is not None
+    elif trouble == "failover":
+        rig.stand()
+    rig.report(rig.b, link_down_ms=1000 * (trouble == "link"), has_never_synced=" " in trouble)
+    rig.a.info_requested_ms = rig.b.info_requested_ms = rig.now
+    periods = [monitoring.info_due_ms(rig.group, node) - rig.now for node in (rig.a, rig.b)]
+    assert periods == [10_000, 1000 if trouble else 10_000]
 
 
 # Identity
@@ -167,7 +139,6 @@ def test_a_listed_replica_is_added_once(rig: Rig) -> None:
     rig.fail_primary()
     identity.discover(rig.group, rig.now)
     assert (rig.events, rig.shared.has_unsaved, rig.group.rules_are_due) == (["+slave"], True, True)
-    assert rig.group.replicas["10.0.0.2:1"].change_since_ms == rig.now
     rig.shared.names.resolved(rig.now, "name", ())
     identity.discover(rig.group, rig.now)
     assert len(rig.group.replicas) == 3
@@ -178,9 +149,9 @@ def test_a_listed_replica_is_added_once(rig: Rig) -> None:
 
 def test_duplicates_are_merged_except_the_target_of_a_failover(rig: Rig) -> None:
     rig.b.run_id = rig.c.run_id = rig.a.run_id
-    rig.group.failover.target, rig.group.old_primary = rig.b, rig.c
+    rig.group.failover.target = rig.b
     identity.merge(rig.group)
-    assert (rig.group.nodes(), rig.group.old_primary) == ([rig.a, rig.b], None)
+    assert rig.group.nodes() == [rig.a, rig.b]
     assert (rig.events, rig.shared.has_unsaved, rig.group.rules_are_due) == (
         ["-dup-slave"],
         True,
@@ -231,7 +202,7 @@ def test_a_probe_asks_once_and_finds_an_alias(rig: Rig, is_known: bool) -> None:
 
 def test_a_peer_that_is_this_sentinel_is_dropped(rig: Rig) -> None:
     rig.p.link.reported_id = rig.my_id
-    monitoring.update_identities(rig.group, rig.now)
+    scheduler.update_identities(rig.group, rig.now)
     assert (rig.events, rig.is_saved, len(rig.group.peers)) == (["-dup-sentinel"], True, 1)
 
 
@@ -301,7 +272,7 @@ def test_only_the_last_attempt_shows_a_closed_port(rig: Rig) -> None:
     link.lost(rig.now, link.messages)
     assert (link.is_refused, rig.group.rules_are_due) == (True, True)
     for later_ms in (100, 100 + CONNECT_TIMEOUT_MS):
-        link.maintain(rig.now + later_ms, 1000)
+        link.maintain(rig.now + later_ms, 1000, is_eager=True)
     assert (link.is_refused, count(rig, Connect), count(rig, Close)) == (False, 2, 3)
     for is_refused in (True, False):
         link.lost(rig.now, link.commands, is_refused)
@@ -316,7 +287,7 @@ def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
 
 def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) -> None:
     rig.report(rig.b, failover="waiting-for-sync")
-    node_commands.point_at_primary(rig.group, rig.now, rig.b, ReconfigurationReason.WRONG_ROLE)
+    node_commands.point_at(rig.group, rig.now, rig.b, rig.a, ReconfigurationReason.WRONG_ROLE)
     assert rig.sent(rig.b)[:3] == ["MULTI", "FAILOVER ABORT", "SLAVEOF 10.0.0.1 7000"]
     assert rig.sent(rig.b)[-1] == "EXEC"
     rig.reply(rig.b, "SLAVEOF", Failure("NOPERM"))
@@ -339,21 +310,12 @@ def test_a_stall_is_discounted_except_for_servers_that_are_down(rig: Rig) -> Non
 
 
 def test_tilt_begins_once_and_interrupts_a_failover(rig: Rig) -> None:
-    election.become_candidate(rig.group, rig.now)
+    rig.stand()
     rig.clear()
     for later_ms in (5000, 10_000):
         rig.machine.is_master_down(rig.now + later_ms, "10.0.0.2", 1, 0, "*")
     assert rig.events == ["+tilt", "-failover-abort-tilt"]
     assert rig.machine.tilt.ends_ms == rig.now + 40_000
-
-
-def test_only_unsaved_votes_are_withdrawn(rig: Rig) -> None:
-    assert not rig.machine.saved("disk full")
-    for epoch, error in ((1, ""), (2, "disk full")):
-        election.on_vote_request(rig.group, rig.now, epoch, "x")
-        rig.clear()
-        assert rig.machine.saved(error) == rig.group.rules_are_due == bool(error)
-        assert rig.group.vote == ("" if error else "x", epoch)
 
 
 # Commands
@@ -369,7 +331,7 @@ def test_only_unsaved_votes_are_withdrawn(rig: Rig) -> None:
     ],
 )
 def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, event: str) -> None:
-    election.become_candidate(rig.group, rig.now)
+    rig.stand()
     failover = rig.group.failover
     rig.shared.due_groups.clear()
     rig.clear()
@@ -381,7 +343,7 @@ def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, ev
 
 def test_new_credentials_reconnect_the_links_that_use_them(rig: Rig) -> None:
     admin.set_settings(rig.machine, rig.now, ["announce-port", "1"])
-    assert (rig.p.link.is_open, rig.p.hello_sent_ms, rig.is_saved) == (True, 0, True)
+    assert (rig.p.link.is_open, rig.p.hello_due_ms, rig.is_saved) == (True, 0, True)
     admin.set_settings(rig.machine, rig.now, ["sentinel-pass", "x"])
     assert (rig.p.link.is_open, rig.b.link.is_open) == (False, True)
     admin.set_options(rig.machine, rig.now, NAME, ["auth-pass", "secret"])
@@ -495,7 +457,7 @@ def test_peers_are_asked_with_sentinel_pass_or_else_requirepass(
     settings.sentinel_pass, settings.announce_port = password, 77
     rig.p.link.connected(rig.now, rig.p.link.commands, None)
     assert rig.sent(rig.p)[0] == login
-    assert hello.build_payload(rig.group, rig.p.link).split(b",")[1] == b"77"
+    assert rig.shared.own_address(rig.p.link)[1] == 77
     rig.reply(rig.p, "INFO", Failure("NOPERM"))
     assert not rig.p.link.is_pyredis
 
@@ -536,7 +498,7 @@ def test_entries_are_not_merged_by_an_address_that_may_be_out_of_date(rig: Rig) 
     for answer, merges in ((["10.0.0.1"], None), ([], 0), (["10.0.0.1"], 1)):
         rig.shared.names.resolved(rig.now, "name", answer)
         if merges is not None:
-            monitoring.update_identities(rig.group, rig.now)
+            scheduler.update_identities(rig.group, rig.now)
             assert rig.events == ["-dup-slave"] * merges
 
 

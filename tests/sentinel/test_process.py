@@ -151,6 +151,7 @@ test "$1" != +odown || exit 3
 """
 
 
+@pytest.mark.unix("runs shell scripts")
 def test_scripts_are_run_for_events(sentinel: Process) -> None:
     script = sentinel.folder / "notify"
     script.write_text(SCRIPT.format(folder=sentinel.folder))
@@ -272,6 +273,7 @@ def test_a_primary_that_is_known_by_name_is_replaced() -> None:
         group.wait_for_failover(old)
 
 
+@pytest.mark.unix("runs shell scripts")
 def test_scripts_must_be_executable() -> None:
     around = Environment(Config("/bin"))
     assert around.can_run("sh")
@@ -280,6 +282,7 @@ def test_scripts_must_be_executable() -> None:
     assert not around.can_run("/none")
 
 
+@pytest.mark.unix("runs shell scripts")
 def test_a_script_with_a_bare_name_runs_from_dir(tmp_path: Path) -> None:
     lines = [f"sentinel monitor {NAME} {HOST} 7 2", f"sentinel notification-script {NAME} n.sh"]
     sentinel = new_process(SENTINELS[OURS], tmp_path / "s", HOST, free_port(), lines)

@@ -15,7 +15,6 @@ from pyredis.lab.simulator import Runner
 from tests.support.safeguards import assert_complete, assert_needed
 
 CHECKS = {
-    "own-epoch": "candidacy",
     "restart-is-no-promotion": "expectation",
     "persist-vote": "vote",
     "one-vote": "vote",
@@ -33,6 +32,9 @@ CHECKS = {
     "config-updates": "expectation",
     "one-identity": "expectation",
     "corrections": "expectation",
+    "diverged-copy": "never-worse",
+    "unsaved-vote": "never-worse",
+    "bounded-wait": "never-worse",
 }
 """The check that each safeguard's built-in scenario fails without it."""
 

@@ -79,15 +79,21 @@ at 6s heal
 {B_WINS}""")
 
 
-def test_an_empty_replica_is_promoted_when_no_other_server_is_left() -> None:
-    play("""
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(("wait", "at_ms"), [("1000", 5500), ("0", 4500), ("-1", 9500)])
+def test_an_empty_replica_is_promoted_when_the_wait_for_the_data_ends(
+    wait: str, at_ms: int
+) -> None:
+    play(f"""
+config sentinels: ha-data-wait {wait}
 at 2s a: SET k v
 at 3s kill c
 at 4s kill b
 at 4s kill a
 at 4100ms start c
-expect at 5s primary m == c
-end 5s
+expect at {at_ms - 200}ms primary m == a
+expect at {at_ms + 200}ms primary m == c
+end {at_ms + 200}ms
 """)
 
 
@@ -98,7 +104,7 @@ at 4s power-off b
 at 4s power-off a
 at 4100ms start c
 expect at 6s primary m == a
-expect at 6s s: SENTINEL WHY m contains "SENTINEL FAILOVER overrides"
+expect at 6s s: SENTINEL WHY m contains "SENTINEL FAILOVER m promotes now"
 at 6100ms s: SENTINEL FAILOVER m
 expect at 7s primary m == c
 end 7s
@@ -179,7 +185,7 @@ def test_an_operator_can_promote_a_replica_that_lost_its_primary_long_ago() -> N
 at 2s kill s
 at 2s kill a
 at 9s start s
-expect at 11s s: SENTINEL WHY m contains "SENTINEL FAILOVER overrides"
+expect at 11s s: SENTINEL WHY m contains "SENTINEL FAILOVER m promotes now"
 at 11100ms s: SENTINEL FAILOVER m
 expect at 12s primary m in "b|c"
 end 12s
@@ -316,15 +322,15 @@ at 5s a: SET k new
 at 6s kill s
 at 6s kill a
 at 11s start s
-expect at 13s primary m == b
-expect at 13s b: GET k == new
-end 13s
+expect at 15s primary m == b
+expect at 15s b: GET k == new
+end 15s
 """
     play(steps, replicas="b", sentinels="s", down_after="300ms")
 
 
 @pytest.mark.parametrize(("fault", "value"), [("", "new"), ("at 4300ms power-off a", "old")])
-def test_a_full_sync_of_the_best_replica_is_awaited_while_data_arrives(
+def test_a_restarted_replica_may_finish_its_full_sync_within_the_wait(
     fault: str, value: str
 ) -> None:
     steps = f"""
@@ -336,8 +342,52 @@ at 3500ms a: SET k new
 at 4s start b
 at 4s partition a from s
 {fault}
-expect at 9s primary m == b
-expect at 9s b: GET k == {value}
-end 9s
+expect at 10s primary m == b
+expect at 10s b: GET k == {value}
+end 10s
 """
     play(steps, nodes="a b", replicas="b", sentinels="s")
+
+
+def test_a_replica_in_a_full_sync_loses_despite_its_priority() -> None:
+    play(
+        """
+config c: replica-priority 1
+config a: repl-backlog-size 16kb
+at 1s a: SET k old
+at 1500ms a: CONFIG SET rdb-key-save-delay 9000000
+at 2s partition a from c
+at 2s c: CLIENT KILL TYPE master
+at 2100ms a: SETRANGE pad 0 {}
+at 2200ms a: SET k new
+at 3s heal
+at 6s kill a
+expect at 7s primary m == b
+expect at 7s b: GET k == new
+end 7s
+""".format("x" * 60_000)
+    )
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(("old", "new"), ["bc", "cb"])
+@pytest.mark.parametrize("down", ["{a,NEW}", "{a,NEW,s,t,u}"])
+def test_after_a_long_full_stop_the_first_node_waits_and_the_newest_files_win(
+    old: str, new: str, down: str
+) -> None:
+    restart = "at 11s start {s,t,u}" if "s" in down else ""
+    play(f"""
+config {{a,b,c}}: appendonly yes
+config {{a,b,c}}: aof-position-enabled yes
+at 2s a: SET k old
+at 3s kill {old}
+at 3500ms a: SET k new
+at 4s kill {down.replace("NEW", new)}
+{restart}
+at 12s start {old}
+at 14s start {new}
+expect at 15500ms primary m == a
+expect at 19s primary m == {new}
+expect at 19s {old}: GET k == new
+end 19s
+""")

@@ -137,7 +137,7 @@ def test_replies_of_any_type_are_tolerated(body: bytes) -> None:
     sentinel = world.sentinels[0]
     message = b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n%s\r\n" % body
     for member in sentinel.group.nodes():
-        member.expect_change(world.now_ms)
+        member.info_requested_ms = 0
     sentinel.group.send_hello_now()
     sentinel.serve()
     for number in list(sentinel.machine.shared.outbox.connections):

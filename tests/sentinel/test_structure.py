@@ -11,6 +11,8 @@ import re
 
 import pytest
 
+from pyredis.config import ha_extensions
+from pyredis.sentinel.extensions import EXTENSIONS
 from tests.support import ROOT
 
 PACKAGE = ROOT / "sentinel"
@@ -35,21 +37,30 @@ def writers(attribute: str) -> set[str]:
 @pytest.mark.parametrize(
     ("attribute", "module"),
     [
-        ("current_epoch", "rules/epochs.py"),
-        ("config_epoch", "rules/epochs.py"),
-        ("vote", "rules/epochs.py"),
+        ("current_epoch", "model/epochs.py"),
+        ("config_epoch", "model/epochs.py"),
+        ("vote", "model/epochs.py"),
         ("epoch", "rules/election.py"),  # of a failover attempt
-        ("state", "rules/transitions.py"),
-        ("primary", "rules/switch.py"),
+        ("state", "model/group.py"),
+        ("primary", "model/group.py"),
     ],
 )
 def test_safety_state_has_one_writer(attribute: str, module: str) -> None:
     assert writers(attribute) == {module}
 
 
-def test_the_automatic_failover_does_not_refer_to_the_manual_ones() -> None:
-    source = (PACKAGE / "rules" / "failover.py").read_text()
-    assert not re.search(r"Mode\.(FORCED|COORDINATED)|import.*manual_failover", source)
+def test_the_rules_are_short_and_know_only_the_attachment_points() -> None:
+    text = "".join(path.read_text() for path in (PACKAGE / "rules").glob("*.py"))
+    assert text.count("\n") <= 900
+    points = re.findall(r"group\.extensions\.(\w+)", text)
+    assert sorted(points) == ["act", "hold", "primary_down_at", "revise"]
+    assert not re.search("|".join([*ha_extensions.SENTINEL, "COORDINATED", "toolkit"]), text)
+
+
+def test_each_extension_is_one_module_with_the_name_that_selects_it() -> None:
+    modules = {path.stem.replace("_", "-") for path in (PACKAGE / "extensions").glob("[a-z]*.py")}
+    assert modules == {each.name for each in EXTENSIONS} == set(ha_extensions.SENTINEL)
+    assert len(modules) <= 8
 
 
 def test_the_reading_order_lists_every_module() -> None:

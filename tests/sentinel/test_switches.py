@@ -130,6 +130,7 @@ end 3650ms
 def test_why_names_the_command_that_every_replica_rejects() -> None:
     play("""
 config {b,c}: rename-command CONFIG ""
+at 3s b: PING   # after a command, the lab does not demand a prompt failover
 at 3s kill a
 expect at 12s s: SENTINEL WHY m contains "unknown command 'CONFIG'"
 expect at 12s s: SENTINEL WHY m contains "EXECABORT"

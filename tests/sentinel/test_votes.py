@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.base.quorum import is_split, majority, winner
-from pyredis.sentinel.model.votes import Refusal, Vote, why_refused
+from pyredis.sentinel.model.votes import Refusal, Vote
+from pyredis.sentinel.rules.election import why_refused
 
 
 def test_two_majorities_share_a_voter() -> None:
@@ -29,18 +30,17 @@ def test_a_vote_is_split_if_no_outstanding_votes_can_produce_a_winner(
 
 
 @pytest.mark.parametrize(
-    ("last_epoch", "known_epoch", "epoch", "is_leading", "refusal"),
+    ("last_epoch", "known_epoch", "epoch", "refusal"),
     [
-        (0, 0, 1, False, None),
-        (1, 1, 2, False, None),
-        (1, 2, 2, False, None),  # the epoch is known, but the vote in it is unused
-        (1, 1, 1, False, Refusal.ALREADY_VOTED),
-        (2, 2, 1, False, Refusal.ALREADY_VOTED),
-        (1, 5, 2, False, Refusal.STALE_EPOCH),
-        (1, 1, 2, True, Refusal.LEADING),
+        (0, 0, 1, None),
+        (1, 1, 2, None),
+        (1, 2, 2, None),  # the epoch is known, but the vote in it is unused
+        (1, 1, 1, Refusal.ALREADY_VOTED),
+        (2, 2, 1, Refusal.ALREADY_VOTED),
+        (1, 5, 2, Refusal.STALE_EPOCH),
     ],
 )
 def test_when_a_vote_is_refused(
-    last_epoch: int, known_epoch: int, epoch: int, is_leading: bool, refusal: Refusal | None
+    last_epoch: int, known_epoch: int, epoch: int, refusal: Refusal | None
 ) -> None:
-    assert why_refused(Vote("x", last_epoch), known_epoch, epoch, is_leading) is refusal
+    assert why_refused(Vote("x", last_epoch), known_epoch, epoch) is refusal

@@ -30,6 +30,7 @@ from pyredis.base.interfaces.machine import (
     Send,
     Tick,
 )
+from pyredis.config import ha_extensions
 from pyredis.config.config import SentinelLine
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error, RequestReader, Simple, encode
@@ -90,6 +91,7 @@ class StubNode(Server):
     ) -> None:
         super().__init__(world, host, port)
         self.run_id = f"{world.rng.getrandbits(160):040x}"
+        self.started_ms = world.now_ms
         self.primary = primary
         self.offset = 0
         self.announced = host  # replica-announce-ip
@@ -110,7 +112,9 @@ class StubNode(Server):
                 replica.offset = max(replica.offset, self.offset)
 
     def info(self, sections: list[str]) -> bytes:
-        lines = [] if sections == ["replication"] else [f"run_id:{self.run_id}"]
+        uptime_s = (self.world.now_ms - self.started_ms) // 1000
+        server = [f"run_id:{self.run_id}", f"uptime_in_seconds:{uptime_s}"]
+        lines = [] if sections == ["replication"] else server
         if self.primary is None:
             lines += ["role:master", f"master_repl_offset:{self.offset}"]
             for number, each in enumerate(self.replicas()):
@@ -208,7 +212,10 @@ class SentinelHost(Server):
         self.endpoints, self.readers = {}, {}
         self.timer_ms = 0
         self.machine = Sentinel(
-            Settings(port=self.port), self, Random(self.world.rng.random()), Environment()
+            Settings(port=self.port, ha_extensions=self.world.extensions),
+            self,
+            Random(self.world.rng.random()),
+            Environment(),
         )
         words = [tuple(word.decode() for word in split_args(line.encode())) for line in self.file]
         lines = [
@@ -225,7 +232,7 @@ class SentinelHost(Server):
     @property
     def primary_address(self) -> tuple[str, int]:
         """The primary's address that this Sentinel gives to clients."""
-        return self.group.primary.host, self.group.primary.port
+        return self.group.announced_primary.host, self.group.announced_primary.port
 
     def event(self, event: Any) -> None:
         if self.is_up:
@@ -374,8 +381,10 @@ class World(Network):
         quorum: int = 2,
         down_after_ms: int = 1000,
         options: tuple[str, ...] = (),
+        extensions: str = "all",
     ) -> None:
         super().__init__(seed)
+        self.extensions = ha_extensions.parse(extensions)
         self.delays_ms = (0, 0, 1, 1, 2)
         self.names: dict[str, tuple[str, ...]] = {}  # the DNS
         self.lookup_ms = 0
@@ -438,6 +447,7 @@ class World(Network):
             server.start()
         elif isinstance(server, StubNode):
             server.run_id = f"{self.rng.getrandbits(160):040x}"
+            server.started_ms = self.now_ms
 
     # Inspection
 
@@ -488,7 +498,10 @@ class World(Network):
         """Check that a config epoch has one primary, and never decreases on a Sentinel."""
         my_id = sentinel.machine.settings.my_id
         for group in sentinel.machine.groups.values():
-            epoch, address = group.config_epoch, (group.primary.host, group.primary.port)
+            epoch, address = (
+                group.config_epoch,
+                (group.announced_primary.host, group.announced_primary.port),
+            )
             server = self.find(address)
             if server is None:
                 continue  # a name without an address

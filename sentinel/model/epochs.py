@@ -9,17 +9,10 @@ did go back, a Sentinel could vote twice in an epoch, or restore a primary that 
 ``tests/sentinel/test_structure.py`` checks that no other module assigns them.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from pyredis.sentinel.model.events import EpochAdvanced
-from pyredis.sentinel.model.votes import Vote, epoch_limit
-
-if TYPE_CHECKING:
-    from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.model.shared import Shared
-
+from pyredis.sentinel.model.events import EpochAdvanced, VoteGranted
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.shared import Shared
+from pyredis.sentinel.model.votes import Vote, VoteRecord, epoch_limit
 
 # The current epoch
 
@@ -37,6 +30,9 @@ def advance(group: Group, epoch: int) -> None:
     if adopt(group.shared, epoch):
         group.shared.save()
         group.emit(EpochAdvanced(group.name, epoch))
+        for each in group.shared.groups:
+            if each.failover.is_undecided:  # a candidate must ask for votes in the new epoch
+                each.schedule_rules()
 
 
 def admit(shared: Shared, epoch: int) -> bool:
@@ -55,11 +51,14 @@ def admit(shared: Shared, epoch: int) -> bool:
 # The vote
 
 
-def cast_vote(group: Group, candidate: str, epoch: int) -> None:
+def cast_vote(group: Group, now_ms: int, candidate: str, epoch: int) -> None:
     """Record our vote, and have it saved before it is sent."""
-    group.vote = Vote(candidate, epoch)
-    group.shared.unsaved_votes.append(group)
+    group.vote, group.voted_ms = Vote(candidate, epoch), now_ms
     group.shared.save()
+    group.emit(VoteGranted(group.name, candidate, epoch))
+    if candidate != group.my_id:
+        group.record_vote(VoteRecord(group.my_id, candidate, epoch, group.vote))
+    group.schedule_rules()
 
 
 def use_up_vote(group: Group, epoch: int) -> None:

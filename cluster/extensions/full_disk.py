@@ -1,0 +1,48 @@
+"""``full-disk``: keep serving when ``nodes.conf`` cannot be written.
+
+**In Redis** the node exits. If the disks of a shard fill together, as with one log or one volume,
+the first change of the cluster takes the whole shard down. Scenario:
+``cluster-extensions/full-disk``.
+
+**Here** the node goes on, and tries the write again every second (``Machine.not_saved``). It sends
+no vote that is not on disk. After a restart its file may lack its latest claim, which it then takes
+from one of its replicas. ``cluster-config-save-behavior sync`` makes it exit all the same.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.cluster.model import slots
+from pyredis.cluster.model.events import RoleReason
+from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.rules import roles
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.bus import Link
+    from pyredis.cluster.model.messages import Message
+    from pyredis.cluster.model.nodes import KnownNode
+
+
+class FullDisk(Hooks):
+    """Repairs the view of a node that has started from an outdated file."""
+
+    def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:
+        """Resume a claim of ours that a replica knows and we do not."""
+        cluster, myself, replica = self.cluster, self.cluster.myself, message.header
+        epoch, claimed = replica.config_epoch, replica.slots
+        if sender is None or replica.primary_id != myself.id or epoch <= myself.config_epoch:
+            return False
+        is_superseded = any(
+            n.claimed & claimed and n.config_epoch > epoch for n in cluster.voters()
+        )
+        if claimed and not is_superseded:
+            cluster.log("warning", f"Restoring config epoch {epoch} from a replica")
+            # Slots that only the old file lists have moved since. With this epoch we would win them
+            # back, and their owner would delete its keys.
+            cluster.assign(myself.slots & ~claimed, None)
+            for slot in slots.members(claimed & slots.of(cluster.importing)):
+                del cluster.importing[slot]
+            roles.become_primary(cluster, claimed, epoch, RoleReason.RESUMED_CLAIM)
+            cluster.drop_transit_keys()
+        return False

@@ -1,0 +1,149 @@
+"""``keep-keys``: delete the keys of a lost slot only if they cannot be the only copy.
+
+**In Redis** a primary deletes the keys of a slot as soon as any claim to it wins. During a
+resharding that claim can be early, late or second-hand, and the keys exist nowhere else. Scenario:
+``cluster-extensions/keep-keys``.
+
+**Here** the keys stay in these cases:
+
+1. The target claims a slot before it has all keys. The source marks the slot IMPORTING, so that
+   ``--cluster check`` reports it and ``fix`` moves the rest. While it has such keys, a primary does
+   not become a replica.
+2. The source still claims a slot that has just moved, with an epoch that it took for another
+   reason.
+   The target outbids it, for one node timeout at most.
+3. The claim is an UPDATE, in which a third node can pair a new epoch with old slots. It changes the
+   routing, but the slots are *unconfirmed* until their owner sends its own claim.
+4. A replica would inherit a slot that its primary has released, and win it back with its new epoch.
+   It leaves such slots out.
+5. ``redis-cli --cluster fix`` lets the new owner claim a slot before it makes the old one release
+   it. So a node that takes a slot with keys, other than by an import, broadcasts nothing for 1 s.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.base.timers import NEVER
+from pyredis.cluster.model import events, slots
+from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.rules import epochs, heartbeats
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import KnownNode
+    from pyredis.cluster.model.view import Cluster
+
+QUIET_MS: Final = 1000
+
+
+class KeepKeys(Hooks):
+    """Stands between the loss of a slot and the deletion of its keys."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        self.unconfirmed = 0
+        self._unconfirmed_epoch = 0  # our config epoch when the first of these was lost
+        self._slots = 0  # ours
+        self._quiet_ms = 0  # until when broadcasts are held back, if they are
+        self._released = 0  # by our primary
+        self._claim_epoch = 0  # of the claim that is being applied
+        self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
+
+    def on_decision(self, decision: events.ClusterDecision) -> None:
+        """Note the slots that we import, and start afresh as a replica."""
+        if isinstance(decision, events.SlotImported):
+            source = self.cluster.nodes[decision.source_id]
+            imported = self._just_imported(source) | 1 << decision.slot
+            self._imported[source] = imported, self.cluster.now_ms
+        elif isinstance(decision, events.RoleChanged) and decision.primary_id is not None:
+            self.unconfirmed = 0
+        if isinstance(decision, events.SlotImported | events.RoleChanged):
+            self._slots, self._quiet_ms = self.cluster.myself.slots, 0
+
+    def _just_imported(self, source: KnownNode) -> int:
+        """Return our slots that came from ``source`` within a node timeout and are not leaving."""
+        cluster = self.cluster
+        imported, at_ms = self._imported.get(source, (0, 0))
+        if not imported or cluster.now_ms > at_ms + cluster.node_timeout_ms:
+            return 0
+        return imported & cluster.myself.slots & ~slots.of(cluster.migrating)
+
+    def before_claim(self, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
+        """Case 2: take a larger epoch than a late claim of the source has."""
+        own_epoch, self._claim_epoch = self.cluster.myself.config_epoch, config_epoch
+        if config_epoch > own_epoch and claimed & self._just_imported(claimant):
+            epochs.bump(self.cluster)
+        elif config_epoch < own_epoch and claimant in self._imported:
+            # What it has released cannot come back in a delayed header now. A later claim is
+            # deliberate, and outbidding it would make both nodes raise their epochs in turn.
+            imported, at_ms = self._imported[claimant]
+            self._imported[claimant] = imported & claimed, at_ms
+
+    def on_loss(self, claimant: KnownNode, lost: int, is_first_hand: bool) -> int:
+        """Cases 1 and 3: return the slots whose keys may go now, including confirmed ones."""
+        cluster, myself = self.cluster, self.cluster.myself
+        # Following our own successor is safe: only a sync from that node replaces our data.
+        if lost and lost == myself.shard.slots and claimant.is_successor_of(myself.shard):
+            self.unconfirmed = 0
+            return lost
+        for slot, target in cluster.migrating.items():
+            is_target = claimant is target or claimant.is_successor_of(target)
+            if is_target and lost >> slot & 1 and cluster.server.count_keys(slot):
+                cluster.log(
+                    "warning", f"{claimant.id} has claimed slot {slot}, which has keys here"
+                )
+                cluster.importing[slot] = claimant
+        if is_first_hand:
+            # A delayed, older header confirms nothing.
+            if self.unconfirmed and self._claim_epoch >= claimant.config_epoch:
+                lost |= self._confirm(claimant)
+            return lost & ~slots.of(cluster.importing)
+        if lost:
+            if not self.unconfirmed:
+                self._unconfirmed_epoch = myself.config_epoch
+            self.unconfirmed |= lost
+            heartbeats.ping(cluster, claimant)  # its PONG will carry its own claim
+        return 0
+
+    def _confirm(self, claimant: KnownNode) -> int:
+        """Return the unconfirmed slots that ``claimant`` does claim, and take back the others."""
+        cluster, myself = self.cluster, self.cluster.myself
+        lost, denied = self.unconfirmed & claimant.claimed, self.unconfirmed & claimant.released
+        self.unconfirmed &= ~claimant.slots
+        # With a newer epoch than we had then, our claim could beat that of a rightful later owner.
+        if denied and not myself.is_replica and myself.config_epoch == self._unconfirmed_epoch:
+            cluster.log("warning", f"Reclaiming slots {slots.describe(denied)} from {claimant.id}")
+            for slot in slots.members(denied & slots.of(cluster.importing)):
+                del cluster.importing[slot]
+            cluster.assign(denied, myself)
+        return lost
+
+    def may_follow(self, primary: KnownNode) -> bool:
+        """Return False while we may have the only copy of keys in slots that we do not own."""
+        cluster = self.cluster
+        if primary.is_successor_of(cluster.myself.shard):  # it has been copying them
+            return True
+        return not self.unconfirmed and not any(map(cluster.server.count_keys, cluster.importing))
+
+    def advance(self) -> int:
+        """Case 5, and keeping track of the slots that our shard gets, gets back and releases."""
+        cluster, myself = self.cluster, self.cluster.myself
+        if self._slots != myself.slots:
+            gained, released = myself.slots & ~self._slots, self._slots & ~myself.slots
+            is_single = gained.bit_count() == 1 and cluster.cron_runs > 0  # not from nodes.conf
+            if is_single and cluster.server.count_keys(gained.bit_length() - 1):
+                self._quiet_ms = cluster.now_ms + QUIET_MS
+            # A target stops outbidding us when it sees that we have released its slot.
+            self._slots, cluster.must_announce = myself.slots, cluster.must_announce or released > 0
+        if self._quiet_ms:
+            cluster.must_announce = cluster.now_ms >= self._quiet_ms
+            if cluster.must_announce:
+                self._quiet_ms = 0
+        if self.unconfirmed:
+            self.unconfirmed &= ~myself.shard.slots
+        self._released = myself.shard.released
+        return NEVER
+
+    def on_promotion(self, old: KnownNode) -> None:
+        """Case 4: do not claim the slots that ``old`` had released."""
+        self.cluster.assign(self._released & self.cluster.myself.slots, None)

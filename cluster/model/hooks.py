@@ -1,0 +1,75 @@
+"""The attachment points: all that the plain rules know about extensions.
+
+``Cluster.hooks`` has one object for each extension that ``ha-extensions`` selects, and is empty
+with ``none``. An extension overrides some of these methods, whose defaults change nothing.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.base.timers import NEVER
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.bus import Link
+    from pyredis.cluster.model.events import ClusterDecision
+    from pyredis.cluster.model.messages import Heartbeat, Message
+    from pyredis.cluster.model.nodes import KnownNode
+    from pyredis.cluster.model.view import Cluster
+
+
+class Hooks:
+    """The base class of the extensions."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+
+    # Called around the rules (machine.py, view.py)
+
+    def advance(self) -> int:
+        """Act before the rules run, at each cron and after each change. Return a deadline."""
+        return NEVER
+
+    def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:
+        """See a message before the rules do. Return True to keep it from them."""
+        return False
+
+    def on_decision(self, decision: ClusterDecision) -> None:
+        """Take note of what a rule has just decided."""
+
+    def on_link_lost(self, link: Link, node: KnownNode) -> None:
+        """Handle the loss of our link to ``node``, or a failed attempt to open it."""
+
+    def on_resume(self, idle_ms: int) -> None:
+        """Handle the end of a time in which this process did not run, although a timer was due."""
+
+    def stop(self) -> None:
+        """Release what this extension holds, because CONFIG SET has turned it off."""
+
+    # Called by the rules
+
+    def extend_heartbeat(self, receiver: KnownNode, body: Heartbeat) -> Heartbeat:
+        """Return the gossip and the ping extensions to send to ``receiver``."""
+        return body
+
+    def why_postponed(self) -> str:
+        """Return why this replica should not request votes yet; empty if it may."""
+        return ""
+
+    def waives_vote_interval(self, candidate: KnownNode) -> bool:
+        """Return whether ``candidate`` may get a vote despite a recent one for its shard."""
+        return False
+
+    def on_promotion(self, old: KnownNode) -> None:
+        """Act after this node has replaced its primary ``old``."""
+
+    def before_claim(self, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
+        """Act before a claim to slots is judged."""
+
+    def on_loss(self, claimant: KnownNode, lost: int, is_first_hand: bool) -> int:
+        """Return those of the slots just ``lost`` to ``claimant`` whose keys may be deleted."""
+        return lost
+
+    def may_follow(self, primary: KnownNode) -> bool:
+        """Return whether this node, whose shard has no slots left, may copy ``primary``."""
+        return True

@@ -1,0 +1,112 @@
+"""The best copy: which server a failover should promote, and whether to wait for a better one.
+
+Promoting a server replaces the data of all the others with its own. Redis promotes the replica that
+answers and has the best priority or offset, even if it has just restarted empty. When the old
+primary returns a moment later, with all its data on disk, it is emptied too.
+
+The extension ``best-copy``, of Sentinel and of the cluster, applies one rule instead:
+
+1. Rank the servers that answer by what they provably hold (``rank``).
+2. If the best is empty, foreign or from before a restart, and a server that is known to have the
+   data may come back, wait for that server, but no longer than ``ha-data-wait`` (``wait_for``).
+3. Promote the best.
+
+An ordinary failover never waits, because its best copy has followed the primary. An operator's
+command skips step 2. Times are monotonic, in milliseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+DEFAULT_WAIT_FACTOR: Final = 10  # times the failure timeout
+
+
+class Holding(IntEnum):
+    """What a server provably holds; smaller is better."""
+
+    HISTORY = 0  # the group's replication history, up to its offset
+    OLD_DATA = 1  # keys of an earlier or unknown history: from an AOF, for example
+    EMPTY = 2  # no keys, and it has not synchronized since it started
+    FOREIGN = 3  # a copy of a server outside the group
+
+
+class Copy(NamedTuple):
+    """What is known about the data of a server that could be promoted."""
+
+    name: str
+    holding: Holding
+    offset: int  # in the group's history; it means nothing for any other holding
+    priority: int = 100  # the operator's preference; smaller is better
+    was_in_sync: bool = True  # it received the stream until the primary failed
+    has_restarted: bool = False  # and has not synchronized since: its files may lack writes
+    is_outdated: bool = False  # it lost its primary so long ago that Redis would not promote it
+
+    @property
+    def defect(self) -> str:
+        """Why this copy is worth a wait for a better one, or "" if it is an ordinary replica."""
+        if self.holding is Holding.EMPTY:
+            return "is empty"
+        if self.holding is Holding.FOREIGN:
+            return "has the data of another group"
+        if self.holding is Holding.OLD_DATA or self.has_restarted:
+            return "has data from before a restart"
+        return "lost its primary long before the failure" if self.is_outdated else ""
+
+
+class Wait(NamedTuple):
+    """The decision to postpone a failover."""
+
+    best: Copy
+    holder: str  # the name of the server that may come back
+    until_ms: int
+
+    def describe(self, now_ms: int, way_out: str) -> str:
+        """Return the reason, the time left, and that the command ``way_out`` ends the wait."""
+        left_s = max(0, self.until_ms - now_ms) / 1000
+        return (
+            f"{self.best.name} {self.best.defect}, and {self.holder} may come back with the data: "
+            f"waiting for it for {left_s:.1f} more seconds (ha-data-wait). {way_out} promotes now."
+        )
+
+
+def rank(copies: Iterable[Copy]) -> list[Copy]:
+    """Return the copies, the best first. Equal ones keep their order.
+
+    Priority decides among replicas that were in sync, as in Redis. It does not favor one that had
+    stopped earlier, whatever the cause, while another has more of the stream.
+    """
+    copies = list(copies)
+    most = max((each.offset for each in copies if each.holding is Holding.HISTORY), default=0)
+
+    def key(copy: Copy) -> tuple[int, ...]:
+        offset = copy.offset if copy.holding is Holding.HISTORY else most
+        known_lag = 0 if copy.was_in_sync else most - offset
+        return copy.holding, known_lag, copy.priority, -offset
+
+    return sorted(copies, key=key)
+
+
+def wait_limit_ms(ha_data_wait: int, failure_timeout_ms: int) -> int:
+    """Return the longest wait, given the value of the directive, where -1 selects the default."""
+    return DEFAULT_WAIT_FACTOR * failure_timeout_ms if ha_data_wait < 0 else ha_data_wait
+
+
+def wait_for(
+    best: Copy, holders: Mapping[str, int], failed_ms: int, limit_ms: int, now_ms: int
+) -> Wait | None:
+    """Return the wait that must pass before ``best`` is promoted, or None to promote it now.
+
+    ``holders`` has the servers, the primary included, that are known to have had the data and
+    cannot be promoted now, each with the time since when. A refused connection does not exclude
+    one: it proves that the process is dead, not that the disk is. ``failed_ms`` is the time at
+    which the primary failed.
+    """
+    if not best.defect or not holders:
+        return None
+    holder = max(holders, key=holders.__getitem__)
+    # A server that comes and goes must not prolong the wait.
+    until_ms = min(holders[holder], failed_ms) + limit_ms
+    return Wait(best, holder, until_ms) if now_ms < until_ms else None

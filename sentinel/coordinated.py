@@ -1,0 +1,194 @@
+"""SENTINEL FAILOVER name COORDINATED, from Valkey: a planned switch that loses no write.
+
+After an ordinary election, the old primary hands over with its own FAILOVER command, which pauses
+writes until the target has caught up. If it refuses or times out, it stays the primary; if it dies
+meanwhile, the failover continues as an automatic one. Once it follows the target, the switch is
+complete, even if the target has died since: an automatic failover then replaces the target.
+
+Redis has no such option. It uses the attachment points, but acts only on that command, so it is
+present whatever ``ha-extensions`` says.
+"""
+
+from functools import partial
+from typing import ClassVar, Final
+
+from pyredis.base.timers import NEVER
+from pyredis.protocol.client.replies import Reply
+from pyredis.sentinel import toolkit
+from pyredis.sentinel.model.attachment import Extension, Hold
+from pyredis.sentinel.model.events import AbortReason, Ineligibility
+from pyredis.sentinel.model.failover import Mode, Selection, State, Transition
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.instances import Node, Peer
+from pyredis.sentinel.rules import failover, hello, monitoring, node_commands
+
+HANDOVER_MS: Final = 5000  # timeout of the FAILOVER command, during which writes are paused
+MARGIN_MS: Final = 1000  # how long our own pause of writes outlasts that timeout
+HELLO_WAIT_MS: Final = 200  # longest wait for the peers to acknowledge the new primary
+
+
+class PlannedSwitch(Extension):
+    """An operator's failover that pauses the old primary, and releases it whatever the outcome."""
+
+    mode: ClassVar[Mode]
+
+    def __init__(self, group: Group) -> None:
+        super().__init__(group)
+        self._unaware: set[Peer] = set()  # the peers that have not acknowledged the new primary
+
+    def advance(self, now_ms: int) -> None:
+        """Do this kind's work in the current state, before the promotion."""
+
+    def release(self, now_ms: int, old: Node) -> None:
+        """Send the clients of the replaced primary away, while it is still paused."""
+
+    @property
+    def is_running(self) -> bool:
+        """Whether a failover of this kind is in progress."""
+        return self.group.failover.mode is self.mode and self.group.failover.is_active
+
+    @property
+    def is_eager(self) -> bool:
+        return self.is_running
+
+    def act(self, now_ms: int) -> int:
+        group, attempt = self.group, self.group.failover
+        if self.is_running and attempt.is_undecided:
+            self.advance(now_ms)
+        if not self.is_running:
+            return NEVER
+        if attempt.state is State.RECONF_SLAVES:
+            # The old primary's clients will ask any Sentinel, and must not get its address again.
+            if self._unaware and now_ms < attempt.state_ms + HELLO_WAIT_MS:
+                return attempt.state_ms + HELLO_WAIT_MS
+            self.resume(now_ms)
+        since_ms = attempt.started_ms
+        return min(
+            toolkit.poll(group, now_ms, n, max(since_ms, n.commanded_ms)) for n in group.nodes()
+        )
+
+    def hold(self, now_ms: int) -> Hold | None:
+        if self.is_running and self.group.failover.state is State.SELECT_SLAVE:
+            return toolkit.await_offsets(self.group, now_ms, self.group.failover.state_ms)
+        return None
+
+    def on_transition(self, now_ms: int, transition: Transition) -> None:
+        group, attempt = self.group, self.group.failover
+        if attempt.mode is not self.mode:
+            return
+        if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result
+            monitoring.request_info(group, now_ms, group.target)
+        elif transition is Transition.PROMOTED:
+            toolkit.switch_now(group, now_ms)
+            self._unaware = set(toolkit.responsive_peers(group, now_ms))
+            for peer in toolkit.responsive_peers(group, now_ms):
+                hello.send(group, now_ms, peer, partial(self._on_acknowledgement, peer))
+        elif not attempt.is_active:
+            self.resume(now_ms)
+            if group.vote.leader == group.my_id:  # a real failure must not wait for this attempt
+                group.attempt_ms = None
+
+    def resume(self, now_ms: int) -> None:
+        """Lift our pause of the old primary; if it has been replaced, release its clients first."""
+        old = self.group.failover.old_primary
+        if old is not None and old.writes_paused:
+            if old is not self.group.primary:
+                self.release(now_ms, old)
+            old.link.request("CLIENT", "UNPAUSE")
+            old.writes_paused = False
+
+    def _on_acknowledgement(self, peer: Peer, now_ms: int, reply: Reply) -> None:
+        self._unaware.discard(peer)
+        self.group.schedule_rules()
+
+
+class CoordinatedFailover(PlannedSwitch):
+    """The handover of one group's primary."""
+
+    mode = Mode.COORDINATED
+    _is_handing_over = False  # the primary may be executing our FAILOVER command
+    _aborted_ms: int | None = None  # when we sent FAILOVER ABORT
+
+    def advance(self, now_ms: int) -> None:
+        group, state = self.group, self.group.failover.state
+        if state is State.WAIT_PROMOTION and self._is_complete():
+            failover.commit(group, now_ms)
+        elif group.odown_since_ms is not None:  # a primary that is down cannot hand over
+            self.resume(now_ms)
+            group.failover.mode = Mode.AUTOMATIC
+            if group.failover.target is not None:
+                group.take(now_ms, Transition.TARGET_LOST)
+        elif state is State.WAIT_START:
+            toolkit.request_votes(group, now_ms)
+        elif state is State.SEND_SLAVEOF_NOONE:
+            self._start_handover(now_ms)
+        elif state is State.WAIT_PROMOTION:
+            self._watch_handover(now_ms)
+
+    def revise(self, now_ms: int, selection: Selection) -> None:
+        if selection.mode is self.mode:  # a primary hands over only to a replica that it feeds
+            for node in self.group.replicas.values():
+                if not node.report.is_synced:
+                    selection.exclude(node, Ineligibility.NOT_SYNCED)
+
+    def release(self, now_ms: int, old: Node) -> None:
+        old.transact(now_ms, *node_commands.DISCONNECT)  # its own command has made it a replica
+
+    def resume(self, now_ms: int) -> None:
+        group, old = self.group, self.group.failover.old_primary
+        if self._is_handing_over and old is group.primary:
+            old.link.request("FAILOVER", "ABORT")
+        has_switched = old is not None and old.writes_paused and old is not group.primary
+        self._is_handing_over = False
+        super().resume(now_ms)
+        if old is not None and has_switched:  # last, so that no client waits for the disks
+            for node in (old, group.primary):
+                node.link.request("CONFIG", "REWRITE")
+
+    def _start_handover(self, now_ms: int) -> None:
+        """Send FAILOVER TO to the primary, in place of SLAVEOF NO ONE to the target."""
+        group, primary = self.group, self.group.primary
+        if not primary.link.is_open:
+            group.abort(now_ms, AbortReason.DISCONNECTED, f"{primary.name} is disconnected")
+            return
+        host, port = primary.address_of(group.target)
+        # Our pause outlasts the handover. Otherwise the waiting writes would run on what is by then
+        # a replica, and fail with READONLY.
+        pause = "CLIENT", "PAUSE", str(self._timeout_ms + MARGIN_MS), "WRITE"
+        handover = "FAILOVER", "TO", host, str(port), "TIMEOUT", str(self._timeout_ms)
+        primary.transact(now_ms, pause, handover)
+        primary.writes_paused = self._is_handing_over = True
+        self._aborted_ms = None
+        group.take(now_ms, Transition.PROMOTION_SENT)
+
+    def _is_complete(self) -> bool:
+        """Return whether the primary reports that the target has accepted its role."""
+        report = self.group.primary.report
+        return not report.is_failing_over and self.group.target.is_at(*report.primary)
+
+    def _watch_handover(self, now_ms: int) -> None:
+        """Abort a handover that is late or has lost its target, and end one that has failed."""
+        group, primary, target = self.group, self.group.primary, self.group.target
+        is_running = not primary.shows_result or primary.report.is_failing_over
+        is_late = now_ms >= group.failover.state_ms + self._timeout_ms + MARGIN_MS
+        if error := primary.command_error:
+            self._is_handing_over = False
+            primary.writes_paused = "already in progress" not in error  # that one needs the pause
+            group.abort(now_ms, AbortReason.HANDOVER_REJECTED, f"the primary replied: {error}")
+        elif is_running and self._aborted_ms is None:
+            if is_late or target.is_down:
+                # The handover may finish before the abort arrives: only a later INFO can tell.
+                self._aborted_ms = now_ms
+                primary.transact(now_ms, ("FAILOVER", "ABORT"))
+        elif not is_running and target.is_down:  # another replica may do better
+            self._is_handing_over = False
+            self.resume(now_ms)
+            group.take(now_ms, Transition.TARGET_LOST)
+        elif not is_running or now_ms >= (self._aborted_ms or 0) + MARGIN_MS:
+            self._is_handing_over = False
+            cause = "did not catch up, or rejected the primary (check the primary's masterauth)"
+            group.abort(now_ms, AbortReason.HANDOVER_INCOMPLETE, f"{target.name} {cause}")
+
+    @property
+    def _timeout_ms(self) -> int:
+        return min(HANDOVER_MS, self.group.settings.failover_timeout_ms)

@@ -1,0 +1,42 @@
+"""The improvements on Redis' algorithm, which the directive ``ha-extensions`` selects by name.
+
+Each module begins with the situation in which Redis loses data or stays down, and names the
+scenario that shows it. ``model/attachment.py`` has the points at which they are attached.
+"""
+
+from typing import Final
+
+from pyredis.sentinel.coordinated import CoordinatedFailover, PlannedSwitch
+from pyredis.sentinel.extensions.addresses import Addresses
+from pyredis.sentinel.extensions.best_copy import BestCopy
+from pyredis.sentinel.extensions.early_demotion import EarlyDemotion
+from pyredis.sentinel.extensions.failed_handover import FailedHandover
+from pyredis.sentinel.extensions.fast_failover import FastFailover
+from pyredis.sentinel.extensions.lossless_switch import LosslessSwitch
+from pyredis.sentinel.extensions.quick_retry import QuickRetry
+from pyredis.sentinel.model.attachment import Extension
+from pyredis.sentinel.model.group import Group
+
+EXTENSIONS: Final[tuple[type[Extension], ...]] = (
+    # The order is that of the calls. These two add candidates, so they precede those that exclude.
+    BestCopy,
+    FailedHandover,
+    Addresses,
+    QuickRetry,
+    LosslessSwitch,
+    EarlyDemotion,
+    FastFailover,  # last: its election delay begins when no other hold is left
+)
+
+
+def attach(group: Group) -> None:
+    """Give a group the extensions that the settings select. Those that it has keep their state."""
+    selected = [each for each in EXTENSIONS if each.name in group.shared.settings.ha_extensions]
+    present = {type(each): each for each in group.extensions.active}
+    # SENTINEL FAILOVER COORDINATED uses the same points, but only acts on that command.
+    kinds: list[type[Extension]] = [CoordinatedFailover, *selected]
+    for kind, extension in present.items():
+        if kind not in kinds and isinstance(extension, PlannedSwitch):
+            extension.resume(group.failover.state_ms)  # or the primary would stay paused
+    group.extensions.active = [present.get(kind) or kind(group) for kind in kinds]
+    group.schedule_rules()

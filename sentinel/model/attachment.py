@@ -1,0 +1,112 @@
+"""The attachment points: all that an extension can add to the rules.
+
+Each group has its own instance of each selected ``Extension``. The rules know only
+``group.extensions``, which passes their calls on; without an extension, every point is neutral.
+An extension decides with the rules' own functions, and can delay a failover only through a
+``Hold``, which has an end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, ClassVar, NamedTuple
+
+from pyredis.base.timers import NEVER
+
+if TYPE_CHECKING:
+    from pyredis.sentinel.model.events import SdownReason
+    from pyredis.sentinel.model.failover import Selection, Transition
+    from pyredis.sentinel.model.group import Group
+    from pyredis.sentinel.model.instances import Node
+    from pyredis.sentinel.model.messages import Hello
+
+
+class Hold(NamedTuple):
+    """A delay of the failover's next step, or of its start."""
+
+    end_ms: int
+    reason: str  # a clause for SENTINEL WHY
+
+
+class Extension:
+    """The base class of the modules in ``extensions/``. Each overrides the points that it needs."""
+
+    name: ClassVar[str]  # as in ``ha-extensions``
+
+    def __init__(self, group: Group) -> None:
+        self.group = group
+
+    @property
+    def is_eager(self) -> bool:
+        """Whether the rules must now run after each event and at exact times, not only at ticks."""
+        return False
+
+    def primary_down_at(self) -> Iterable[tuple[int, SdownReason]]:
+        """Yield further times from which the primary is SDOWN, each with its reason."""
+        return ()
+
+    def act(self, now_ms: int) -> int:
+        """Do what is due, after failure detection. Return when to be called next, or ``NEVER``."""
+        return NEVER
+
+    def hold(self, now_ms: int) -> Hold | None:
+        """Return how long the failover must not advance. Must change nothing: WHY calls it too."""
+        return None
+
+    def revise(self, now_ms: int, selection: Selection) -> None:
+        """Change the result of the replica selection."""
+
+    def admits(self, node: Node) -> bool:
+        """Return whether a server may get SLAVEOF and carry hello messages."""
+        return True
+
+    def on_transition(self, now_ms: int, transition: Transition) -> None:
+        """React to a change of the failover's state."""
+
+    def on_hello(self, now_ms: int, hello: Hello) -> None:
+        """React to a hello message that the rules have processed."""
+
+    def on_question(self, now_ms: int) -> None:
+        """React to a peer's IS-MASTER-DOWN-BY-ADDR, which the rules have answered."""
+
+    def on_tilt(self, now_ms: int) -> None:
+        """React to the beginning of TILT mode, in which ``act`` is not called."""
+
+
+class Extensions:
+    """A group's extensions, as the rules see them. The ``on_...`` points are outside the rules."""
+
+    def __init__(self) -> None:
+        self.active: list[Extension] = []
+        self.due_ms = NEVER  # the earliest time that ``act`` or ``hold`` has named
+
+    @property
+    def is_eager(self) -> bool:
+        """Whether any extension is eager."""
+        return any(each.is_eager for each in self.active)
+
+    def primary_down_at(self) -> list[tuple[int, SdownReason]]:
+        """Return the further times from which the primary is SDOWN."""
+        return [limit for each in self.active for limit in each.primary_down_at()]
+
+    def act(self, now_ms: int) -> None:
+        """Let each extension do what is due."""
+        self.due_ms = min([each.act(now_ms) for each in self.active], default=NEVER)
+
+    def hold(self, now_ms: int) -> Hold | None:
+        """Return the longest hold that has not ended, or None."""
+        holds = [hold for each in self.active if (hold := each.hold(now_ms))]
+        longest = max(holds, default=None)
+        if longest is None or longest.end_ms <= now_ms:
+            return None
+        self.due_ms = min(self.due_ms, longest.end_ms)
+        return longest
+
+    def revise(self, now_ms: int, selection: Selection) -> None:
+        """Let each extension change the selection, in order."""
+        for each in self.active:
+            each.revise(now_ms, selection)
+
+    def admits(self, node: Node) -> bool:
+        """Return whether all extensions admit a server."""
+        return all(each.admits(node) for each in self.active)

@@ -1,0 +1,131 @@
+"""When each group's rules run: at the timer's ticks, except those at which nothing can happen.
+
+Most ticks find a healthy group with no request due. Skipping them changes nothing that the rules
+do, and lets a Sentinel monitor hundreds of groups, and the simulator run hours in seconds. While
+an extension is *eager*, the rules also run after every event and at exact times.
+"""
+
+import heapq
+from bisect import bisect_left
+from typing import Final
+
+from pyredis.base.timers import NEVER
+from pyredis.sentinel.model import epochs, identity
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.messages import Hello
+from pyredis.sentinel.model.shared import Shared
+from pyredis.sentinel.rules import detection, hello, monitoring, timer
+
+_ROUNDS_MAX: Final = 100
+_SLEEP_MAX_MS: Final = 1000
+
+
+class Scheduler:
+    """The timer of one Sentinel, and the deadlines of its groups."""
+
+    def __init__(self, shared: Shared) -> None:
+        self._shared = shared
+        self._ticks: list[int] = []  # the coming ticks, as far as they have been drawn
+        self._timers: list[tuple[int, int, Group]] = []  # heap of (deadline, sequence, group)
+        self._sequence = 0
+
+    @property
+    def deadline_ms(self) -> int | None:
+        """When ``run`` must be called next; None if no group is monitored."""
+        timers = self._timers
+        while timers and not self._is_valid(timers[0]):
+            heapq.heappop(timers)
+        return timers[0][0] if timers else None
+
+    def run(self, now_ms: int) -> None:
+        """Run the rules of the groups that are due, and plan the next run of those that changed."""
+        timers, changed = self._timers, self._shared.due_groups
+        while timers and timers[0][0] <= now_ms:
+            if self._is_valid(entry := heapq.heappop(timers)):
+                entry[2].schedule_rules()
+        while changed:
+            group = changed.pop(0)
+            if not group.rules_are_due or not self._is_monitored(group):
+                continue
+            if group.deadline_ms <= now_ms or group.extensions.is_eager:
+                at_ms = self._run_rules(group, now_ms)
+            else:
+                at_ms = min(group.deadline_ms, self._tick_from(now_ms, now_ms + 1))
+            group.rules_are_due = False
+            if at_ms != group.deadline_ms:
+                group.deadline_ms = at_ms
+                self._sequence += 1
+                heapq.heappush(timers, (at_ms, self._sequence, group))
+
+    def _run_rules(self, group: Group, now_ms: int) -> int:
+        """Run a group's rules. Return when they must run next."""
+        extensions = group.extensions
+        for _ in range(_ROUNDS_MAX):
+            group.rules_are_due, extensions.due_ms = False, NEVER
+            probes_ms = update_identities(group, now_ms)
+            timer.tick(group, now_ms)
+            if not (group.rules_are_due and extensions.is_eager):
+                break
+        else:
+            raise AssertionError(f"the rules for {group.name} keep waking the group")
+        due_ms = min(probes_ms, extensions.due_ms, _next_work_ms(group, now_ms))
+        at_ms = self._tick_from(now_ms, max(now_ms + 1, min(due_ms, now_ms + _SLEEP_MAX_MS)))
+        return min(at_ms, max(now_ms + 1, extensions.due_ms)) if extensions.is_eager else at_ms
+
+    def _tick_from(self, now_ms: int, at_ms: int) -> int:
+        """Return the time of the first tick at or after ``at_ms``."""
+        ticks = self._ticks
+        del ticks[: bisect_left(ticks, now_ms)]
+        while not ticks or ticks[-1] < at_ms:
+            ticks.append((ticks[-1] if ticks else now_ms) + timer.next_period_ms(self._shared.rng))
+        return ticks[bisect_left(ticks, at_ms)]
+
+    def _is_monitored(self, group: Group) -> bool:
+        return self._shared.owner.groups.get(group.name) is group
+
+    def _is_valid(self, entry: tuple[int, int, Group]) -> bool:
+        return entry[2].deadline_ms == entry[0] and self._is_monitored(entry[2])
+
+
+def _next_work_ms(group: Group, now_ms: int) -> int:
+    """Return the earliest time at which the plain rules can have work, unless an event comes."""
+    if group.rules_are_due or group.primary.is_down or group.failover.is_active:
+        return now_ms
+    times = []
+    for member in group.members():
+        times.append(member.link.maintain(now_ms, group.settings.down_after_ms))
+        if not member.is_down and not group.shared.in_tilt:
+            times.append(detection.down_at(group, member)[0])
+        if member.link.is_open and not member.link.is_overloaded:
+            times += monitoring.ping_due_ms(group, member), member.hello_due_ms
+            if isinstance(member, Node):
+                times.append(monitoring.info_due_ms(group, member))
+    return min(times)
+
+
+def update_identities(group: Group, now_ms: int) -> int:
+    """Apply what lookups and probes have shown about the members. Return the next deadline."""
+    if group.names_version != group.shared.names.version:
+        group.names_version = group.shared.names.version
+        identity.merge(group)
+        identity.discover(group, now_ms)
+        deferred, group.deferred = group.deferred, {}
+        for message in deferred.values():
+            receive_hello(group, now_ms, message)
+    identity.drop_self(group)
+    return identity.run_probes(group, now_ms) if group.probes else NEVER
+
+
+def receive_hello(group: Group, now_ms: int, message: Hello) -> None:
+    """Pass a hello message to the rules, if its epochs are plausible and its names are resolved."""
+    is_plausible = epochs.admit(group.shared, max(message.epoch, message.config_epoch))
+    if is_plausible and identity.is_ready(group, now_ms, message):
+        hello.receive(group, now_ms, message)
+        for extension in group.extensions.active:
+            extension.on_hello(now_ms, message)
+        # One config epoch has one primary, so an unknown address may be an alias of ours.
+        address = message.primary_host, message.primary_port
+        is_known = group.primary.is_at(*address)
+        if not is_known and identity.names_unknown_address(group, now_ms, message):
+            identity.probe(group, now_ms, *address)

@@ -1,0 +1,77 @@
+"""The rule that ranks the copies of a group's data, and the bounded wait for a better one."""
+
+from itertools import permutations
+
+import pytest
+
+from pyredis.replication.copies import Copy, Holding, rank, wait_for, wait_limit_ms
+
+REPLICA = Copy("b", Holding.HISTORY, 100)
+EMPTY = Copy("e", Holding.EMPTY, 0, was_in_sync=False, has_restarted=True)
+
+
+@pytest.mark.parametrize(
+    "order",
+    [
+        [REPLICA, Copy("behind", Holding.HISTORY, 99)],
+        [Copy("preferred", Holding.HISTORY, 99, priority=1), REPLICA],
+        [REPLICA, Copy("cut off", Holding.HISTORY, 99, priority=1, was_in_sync=False)],
+        [Copy("cut off late", Holding.HISTORY, 100, priority=1, was_in_sync=False), REPLICA],
+        [
+            Copy("stopped at a failed command", Holding.HISTORY, 100, was_in_sync=False),
+            Copy("cut off", Holding.HISTORY, 50, was_in_sync=False),
+            Copy("cut off earlier", Holding.HISTORY, 40, priority=1, was_in_sync=False),
+        ],
+        [
+            Copy("cut off", Holding.HISTORY, 1, was_in_sync=False),
+            Copy("from an AOF", Holding.OLD_DATA, 500, priority=3),
+            Copy("empty", Holding.EMPTY, 600, priority=2),
+            Copy("foreign", Holding.FOREIGN, 700, priority=1),
+        ],
+    ],
+)
+def test_copies_are_ranked_by_what_they_hold(order: list[Copy]) -> None:
+    assert all(rank(each) == order for each in permutations(order))
+
+
+def test_offsets_of_unknown_histories_are_not_compared() -> None:
+    copies = [Copy(name, Holding.OLD_DATA, offset) for name, offset in (("b", 1), ("c", 2))]
+    assert rank(copies) == copies
+
+
+def test_an_ordinary_replica_is_promoted_at_once() -> None:
+    for best in (REPLICA, REPLICA._replace(was_in_sync=False)):
+        assert wait_for(best, {"a": 1000}, 1000, 500, 1000) is None
+
+
+@pytest.mark.parametrize(
+    "best",
+    [
+        EMPTY,
+        REPLICA._replace(has_restarted=True),
+        REPLICA._replace(holding=Holding.OLD_DATA),
+        REPLICA._replace(holding=Holding.FOREIGN),
+    ],
+)
+def test_the_wait_for_a_better_copy_ends(best: Copy) -> None:
+    assert wait_for(best, {"a": 1000, "c": 900}, 1000, 500, 1499) == (best, "a", 1500)
+    assert wait_for(best, {"a": 1000, "c": 900}, 1000, 500, 1500) is None
+    assert wait_for(best, {}, 1000, 500, 1000) is None
+
+
+def test_neither_a_retired_server_nor_a_flapping_one_prolongs_the_wait() -> None:
+    assert wait_for(EMPTY, {"retired": 500}, 1000, 500, 1000) is None
+    assert wait_for(EMPTY, {"flapping": 1499}, 1000, 500, 1500) is None
+
+
+def test_a_wait_names_its_reason_the_time_left_and_the_way_out() -> None:
+    wait = wait_for(EMPTY, {"a": 0}, 0, 20_000, 1500)
+    assert wait is not None
+    assert wait.describe(1500, "SENTINEL FAILOVER") == (
+        "e is empty, and a may come back with the data: waiting for it for 18.5 more seconds "
+        "(ha-data-wait). SENTINEL FAILOVER promotes now."
+    )
+
+
+def test_the_default_limit_is_ten_failure_timeouts() -> None:
+    assert [wait_limit_ms(each, 2000) for each in (-1, 0, 7)] == [20_000, 0, 7]
