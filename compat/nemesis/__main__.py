@@ -1,0 +1,143 @@
+"""Test Sentinel groups and clusters of real processes under random faults, beside Redis 8.8.
+
+    python -m compat.nemesis                             one seed of each kind, on both
+    python -m compat.nemesis --seeds 1..10 --jobs 4      the table in the manual
+    python -m compat.nemesis --kind cluster --side mixed --faults reshard,kill-primary -v
+
+It needs Linux, root and iproute2. All sides get the same schedule of faults, which depends on the
+seed alone. The timing of real processes does not: repeat a seed to confirm what it has shown.
+
+Asynchronous replication permits lost writes and outages, so these are counted. A run of pyredis
+fails if it loses a write that WAIT has confirmed on all replicas, or any without a fault of a
+primary; if it applies a write twice, or one that it has refused; if a process crashes; or if roles
+and contents do not converge. Redis' protocol permits some of that, too: see what Redis has done.
+"""
+
+from __future__ import annotations
+
+import argparse
+import itertools
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+
+from compat.environments import ROOT, redis_server
+from compat.nemesis.faults import FAULTS
+from compat.nemesis.result import Result, Tally
+from compat.nemesis.run import KINDS, SIDES, Plan
+from pyredis.lab.cli.arguments import seed_range
+
+_UNSHARE = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
+
+
+def carry_out(root: Path, plan: Plan) -> Result:
+    """Run a plan in its own namespaces, unless its folder has the result of the same plan."""
+    folder = root / f"{plan.kind}-{plan.seed}-{plan.side}"
+    plan_path, result_path = folder / "plan.json", folder / "result.json"
+    text = json.dumps(asdict(plan))
+    if not result_path.exists() or plan_path.read_text() != text:
+        folder.mkdir(parents=True, exist_ok=True)
+        result_path.unlink(missing_ok=True)
+        plan_path.write_text(text)
+        command = [*_UNSHARE, sys.executable, "-m", "compat.nemesis.run", folder]
+        if subprocess.run(command, cwd=ROOT).returncode:
+            return Result(disorder="the run did not come to its end")
+    return Result(**json.loads(result_path.read_text()))
+
+
+def report(plan: Plan, result: Result, is_verbose: bool) -> None:
+    """Print the result of one run."""
+    print(f"{plan.kind}, seed {plan.seed}, {plan.side}: {_shown(result.tally)}")
+    details = [f"{_shown(Tally(*tally))}: {name}" for name, tally in result.episodes]
+    for line in (*(details + result.notes if is_verbose else ()), *result.failures):
+        print(f"    {line}")
+    sys.stdout.flush()
+
+
+def _shown(tally: Tally) -> str:
+    return f"{tally.lost} lost ({tally.lost_confirmed} confirmed), {tally.no_service_s:.1f} s down"
+
+
+def print_table(results: dict[str, list[Result]]) -> None:
+    """Print the totals as a Markdown table, with a column for each kind and side."""
+    rows = {
+        "runs": lambda result: 1,
+        "acknowledged writes": lambda result: result.acknowledged,
+        "lost": lambda result: result.tally.lost,
+        "lost although WAIT had confirmed them": lambda result: result.tally.lost_confirmed,
+        "seconds without service": lambda result: result.tally.no_service_s,
+        "runs that did not converge": lambda result: bool(result.disorder),
+    }
+    print(f"\n| | {' | '.join(results)} |\n|---|{'--:|' * len(results)}")
+    for name, value in rows.items():
+        cells = (f"{sum(map(value, column)):,.0f}" for column in results.values())
+        print(f"| {name} | {' | '.join(cells)} |")
+    loads = [result.load for column in results.values() for result in column]
+    print(f"\nLoad average: {min(loads):.1f} to {max(loads):.1f}, on {os.cpu_count()} cores")
+
+
+def parse() -> argparse.Namespace:
+    """Parse the command line."""
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = parser.add_argument
+    add("--kind", action="append", choices=KINDS, help="default: both")
+    add("--side", action="append", choices=SIDES, help="default: pyredis and redis")
+    add("--seeds", type=seed_range, default=range(1, 2), metavar="A..B", help="default: 1..1")
+    add("--seconds", type=float, default=60, help="the length of a schedule (default: 60)")
+    add("--faults", type=lambda text: set(text.split(",")), metavar="NAME,...", help="only these")
+    add("--timeout", type=int, default=2000, metavar="MS", help="of failures (default: 2000)")
+    add("--extensions", default="all", help="ha-extensions of pyredis (default: all)")
+    add("--jobs", type=int, default=2, help="runs at a time (default: 2)")
+    add("--keep", type=Path, metavar="DIR", help="for logs and results; those in it are reused")
+    add("-v", "--verbose", action="store_true", help="print every episode")
+    options = parser.parse_args()
+    options.kind, options.side = options.kind or list(KINDS), options.side or ["pyredis", "redis"]
+    for kind in options.kind:
+        if unknown := (options.faults or set()) - FAULTS[kind].keys():
+            parser.error(f"{min(unknown)} is none of the {kind} faults: {', '.join(FAULTS[kind])}")
+    if options.seconds <= 0:
+        parser.error("--seconds must be positive")
+    if sys.platform != "linux" or os.geteuid() or not shutil.which("ip"):
+        parser.error("this needs Linux, root and iproute2")
+    return options
+
+
+def main() -> int:
+    """Run the command line, and return the exit status."""
+    options = parse()
+    redis_server()  # installs it, which a run cannot do without a network
+    plans = [
+        Plan(
+            *(kind, side, seed, options.seconds),
+            sorted(options.faults or FAULTS[kind]),
+            *(options.timeout, "all" if side == "redis" else options.extensions),
+        )
+        for kind, seed, side in itertools.product(options.kind, options.seeds, options.side)
+    ]
+    root = (options.keep or Path(tempfile.mkdtemp(prefix="pyredis-nemesis-"))).resolve()
+    columns: dict[str, list[Result]] = {}
+    failed = 0
+    with ThreadPoolExecutor(options.jobs) as pool:
+        for plan, result in zip(plans, pool.map(partial(carry_out, root), plans), strict=True):
+            report(plan, result, options.verbose)
+            columns.setdefault(f"{plan.kind}, {plan.side}", []).append(result)
+            failed += plan.side != "redis" and bool(result.failures)
+    print_table(columns)
+    if failed:
+        print(f"{failed} runs FAILED; the logs are in {root}")
+    elif not options.keep:
+        shutil.rmtree(root)
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

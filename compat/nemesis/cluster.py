@@ -1,0 +1,158 @@
+"""A cluster of three shards, each a primary and a replica."""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from random import Random
+
+import redis
+from redis.cluster import ClusterNode, RedisCluster
+from redis.crc import key_slot
+
+from compat.environments import redis_server
+from compat.nemesis.deployment import CLIENT_OPTIONS, TAGS, Deployment, Roles, Server, eventually
+from pyredis import local
+from pyredis.local.cluster import is_served, is_synced
+from pyredis.protocol.client.blocking import ClientError
+from pyredis.protocol.nodes import Line, read_line
+
+_SHARDS = 3
+_KEYS_PER_MIGRATE = 100
+_MIGRATE_PAUSE_S = 0.03  # so that a move lasts long enough to meet a fault
+
+
+class ClusterDeployment(Deployment):
+    """A cluster whose replicas stay with their shards."""
+
+    replicas = 1
+
+    def create(self, folder: Path, timeout_ms: int, seed: int) -> None:
+        """Write the files. In a mixed cluster, each shard has both programs."""
+        nodes = self._nodes(2 * _SHARDS)
+        self.group = self._hosted(local.Cluster)(
+            [nodes[shard::_SHARDS] for shard in range(_SHARDS)],
+            node_timeout_ms=timeout_ms,
+            directives=["cluster-allow-replica-migration no"],
+            folder=folder,
+        )
+        self._moving = threading.Lock()
+
+    # What the nodes say
+
+    def _lines(self) -> list[Line]:
+        """Return the lines of CLUSTER NODES of all nodes that answer."""
+        return [
+            line
+            for each in self._answers(self.servers, "CLUSTER", "NODES")
+            for line in _parse(each)
+        ]
+
+    def _has_open_slots(self) -> bool:
+        return any(line.migrating or line.importing for line in self._lines())
+
+    def primary(self, tag: str) -> Server:
+        slot = key_slot(tag.encode())
+        claims = [
+            (line.config_epoch, line.host) for line in self._lines() if line.slots >> slot & 1
+        ]
+        if not claims:
+            raise ClientError(f"No node names an owner of slot {slot}")
+        return self._server_at(max(claims)[1])
+
+    def copies(self, tag: str) -> list[Server]:
+        primary = self.primary(tag)
+        hosts = {line.host for line in self._lines() if line.primary_id == primary.node.run_id}
+        return [primary, *(each for each in self.servers if each.host in hosts - {primary.host})]
+
+    def draw_roles(self, rng: Random) -> Roles:
+        tag = rng.choice(TAGS)
+        primary, *replicas = self.copies(tag)
+        replicas = replicas or [each for each in self.servers if each is not primary][:1]
+        return Roles(primary, _pick(rng, replicas), tag)
+
+    def disorder(self) -> str:
+        views = set()
+        for server in self.servers:
+            with server.connect(5) as client:
+                if not is_served(client) or not is_synced(client):
+                    return f"{server.name} is down, or not connected to its primary"
+                lines = _parse(client.call("CLUSTER", "NODES"))
+            views.add(frozenset((e.id, e.flags - {"myself"}, e.primary_id, e.slots) for e in lines))
+        if len(views) > 1 or len(lines) != len(self.servers):
+            return "the nodes disagree on the roles or on the owners of slots"
+        owners = {line.id for line in lines if line.slots}
+        for line in lines:
+            if line.flags - {"myself", "master", "slave"}:
+                return f"{line.host} has the flags {sorted(line.flags)}"
+            if (line.primary_id or line.id) not in owners:
+                return f"neither {line.host} nor its primary has slots"
+        return ""
+
+    # The operator
+
+    def draw_target(self, source: Server, rng: Random) -> Server:
+        """Choose another primary."""
+        hosts = {line.host for line in self._lines() if line.slots and "myself" in line.flags}
+        others = [each for each in self.servers if each is not source]
+        return _pick(rng, [each for each in others if each.host in hosts] or others)
+
+    def move(self, tag: str, source: Server, target: Server) -> None:
+        """Move a slot key by key, with the commands of ``redis-cli --cluster reshard``."""
+        setslot = "CLUSTER", "SETSLOT", (slot := key_slot(tag.encode()))
+        with self._moving, source.connect(10) as client:
+            if self._has_open_slots():
+                raise ClientError("A slot is open")  # redis-cli refuses, too
+            target.ask(*setslot, "IMPORTING", source.node.run_id)
+            client.call(*setslot, "MIGRATING", target.node.run_id)
+            while keys := client.call("CLUSTER", "GETKEYSINSLOT", slot, _KEYS_PER_MIGRATE):
+                client.call("MIGRATE", *target.address, "", 0, 3000, "KEYS", *keys)
+                time.sleep(_MIGRATE_PAUSE_S)
+            for server in (target, source):
+                server.ask(*setslot, "NODE", target.node.run_id)
+
+    def repair(self) -> str:
+        """Close the slots of interrupted moves with Redis' own ``redis-cli --cluster fix``."""
+        for _ in range(2):  # closing one slot can reveal another problem
+            if not self._has_open_slots():
+                return ""
+            self.notes.append("redis-cli --cluster fix")
+            tool = Path(redis_server()).with_name("redis-cli")
+            command = [tool, "--cluster", "fix", self.servers[0].node.endpoint, "--cluster-yes"]
+            with (self.group.folder / "fix.log").open("ab") as log:
+                subprocess.run(
+                    ["timeout", "60", *command], input=b"yes\n" * 5, stdout=log, stderr=log
+                )
+            eventually(self.disorder, 10)
+        return "redis-cli cannot close the open slots" if self._has_open_slots() else ""
+
+    # Clients
+
+    def connect(self) -> RedisCluster:
+        return RedisCluster(
+            startup_nodes=[ClusterNode(*each.address) for each in self.servers],
+            dynamic_startup_nodes=False,
+            require_full_coverage=False,
+            **CLIENT_OPTIONS,
+        )
+
+    def route(self, client: RedisCluster, key: str) -> redis.Redis:
+        return client.get_redis_connection(client.get_node_from_key(key))
+
+    def send(self, client: RedisCluster, command: Sequence[object]) -> object:
+        return client.execute_command(*command, target_nodes=client.get_node_from_key(command[1]))
+
+    def rediscover(self, client: RedisCluster) -> None:
+        client.nodes_manager.initialize()
+
+
+def _parse(reply: bytes) -> list[Line]:
+    return [read_line(line) for line in reply.decode().splitlines()]
+
+
+def _pick(rng: Random, servers: Sequence[Server]) -> Server:
+    """Choose with one random number, so that later draws do not depend on how many there are."""
+    return servers[int(rng.random() * len(servers))]

@@ -1,0 +1,103 @@
+"""The result of a run, from the clients' records and the final contents alone."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from compat.nemesis.faults import HARMLESS
+from compat.nemesis.workload import Key, Write
+
+OUTSIDE = "outside"
+"""The client that measures the service. It shares a host with no server."""
+GAP_S = 0.5
+"""A longer time between two of its writes counts as a time without service."""
+
+
+class Period(NamedTuple):
+    """The time from one episode of faults to the next, on the monotonic clock."""
+
+    faults: Sequence[str]
+    targets: str
+    start_s: float
+    end_s: float
+
+
+class Tally(NamedTuple):
+    """The harm done in one period, or in several."""
+
+    lost: int = 0  # acknowledged writes that are missing at the end
+    lost_confirmed: int = 0  # those of them that WAIT had confirmed on all replicas
+    no_service_s: float = 0.0
+
+    @classmethod
+    def total(cls, tallies: Sequence[Sequence[float]]) -> Tally:
+        """Add tallies up."""
+        return cls(*map(sum, zip(*tallies, strict=True)))
+
+
+@dataclass
+class Result:
+    """What one run has shown. It can be saved as JSON."""
+
+    acknowledged: int = 0
+    episodes: list[tuple[str, Tally]] = field(default_factory=list)
+    disorder: str = ""  # why the deployment did not converge
+    defects: list[str] = field(default_factory=list)  # what asynchronous replication cannot excuse
+    notes: list[str] = field(default_factory=list)
+    load: float = 0.0  # the machine's load average at the end
+
+    @property
+    def tally(self) -> Tally:
+        """The harm of all episodes."""
+        return Tally.total([tally for _, tally in self.episodes])
+
+    @property
+    def failures(self) -> list[str]:
+        """Why the run has failed; empty if it has passed."""
+        return [*self.defects, *([f"not converged: {self.disorder}"] if self.disorder else [])]
+
+
+def missing(writes: Sequence[Write], final: Mapping[Key, Sequence[int]]) -> set[Write]:
+    """Return the acknowledged writes that ``final`` lacks. A key that it lacks is empty."""
+    present = {(key, number) for key, numbers in final.items() for number in numbers}
+    return {w for w in writes if w.is_acknowledged and (w.key, w.number) not in present}
+
+
+def judge(
+    writes: Sequence[Write], final: Mapping[Key, Sequence[int]], periods: Sequence[Period]
+) -> Result:
+    """Compare all attempted writes with the numbers that the primaries have in the end.
+
+    A write that was lost later is no service. A lost write counts for the period of its reply, and
+    a gap for the period in which it exceeds ``GAP_S``. The first period includes the time before.
+    """
+    lost = missing(writes, final)
+    start_s, end_s = periods[0].start_s, periods[-1].end_s
+    kept = (w for w in writes if w.client == OUTSIDE and w.is_acknowledged and w not in lost)
+    served = [start_s, *(w.time_s for w in kept if start_s < w.time_s < end_s), end_s]
+    gaps = [(a + GAP_S, b - a) for a, b in itertools.pairwise(served) if b - a > GAP_S]
+
+    def period_of(time_s: float) -> Period:
+        return next((each for each in periods if time_s < each.end_s), periods[-1])
+
+    result = Result(sum(write.is_acknowledged for write in writes))
+    for period in periods:
+        own = [write.outcome for write in lost if period_of(write.time_s) is period]
+        no_service_s = sum(gap_s for at_s, gap_s in gaps if period_of(at_s) is period)
+        tally = Tally(len(own), own.count("confirmed"), round(no_service_s, 1))
+        result.episodes.append((f"{' + '.join(period.faults)} on {period.targets}", tally))
+
+    possible = {(write.key, write.number) for write in writes if write.outcome != "refused"}
+    stored = [(key, number) for key, numbers in final.items() for number in numbers]
+    is_harmless = all(HARMLESS.issuperset(each.faults) for each in periods)
+    counts = {
+        "writes are lost that WAIT had confirmed": result.tally.lost_confirmed,
+        "writes are lost although no primary has failed": len(lost) if is_harmless else 0,
+        "writes were applied twice": len(stored) - len(set(stored)),
+        "writes are stored that were refused or never sent": len(set(stored) - possible),
+    }
+    result.defects = [f"{count} {what}" for what, count in counts.items() if count]
+    return result

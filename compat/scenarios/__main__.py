@@ -1,0 +1,113 @@
+"""Compare the simulator, with ``ha-extensions none``, with Redis 8.8 on the same scenarios.
+
+    python -m compat.scenarios                       all, against the recording of Redis
+    python -m compat.scenarios 'more/cluster-*' -v   those with these names, with every run
+    python -m compat.scenarios my.txt                a scenario file; Redis runs it now
+    python -m compat.scenarios --record              run new and changed scenarios on Redis
+
+The exit status is 1 if a scenario differs that known.py does not explain, or is not recorded.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from concurrent.futures import ProcessPoolExecutor, as_completed
+from fnmatch import fnmatch
+from functools import partial
+from pathlib import Path
+
+from compat.scenarios import recording
+from compat.scenarios.cases import Case, cases, make_case
+from compat.scenarios.known import KNOWN
+from compat.scenarios.measure import Run, on_redis, sample, simulated
+from compat.scenarios.recording import Recorded
+from compat.scenarios.verdict import differences, typical
+from pyredis.lab.simulator import reduced_gc
+
+
+def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
+    """Run on Redis what the recording lacks, or all if ``is_fresh``; drop what no case has."""
+    texts = {case.name: case.text for case in cases()}
+    kept = {name: each for name, each in recording.load().items() if texts.get(name) == each.text}
+    with ProcessPoolExecutor(jobs) as pool:
+        running = {
+            pool.submit(sample, partial(on_redis, case.text)): case
+            for case in chosen
+            if not case.obstacle and (is_fresh or case.name not in kept)
+        }
+        for future in as_completed(running):
+            case = running[future]
+            if future.exception() is None:
+                kept[case.name] = Recorded(case.text, future.result())
+                recording.save(kept)  # at once, so that an interrupted recording can be continued
+            print(
+                f"{case.name}: {future.exception() or shown(typical(future.result()))}", flush=True
+            )
+    recording.save(kept)
+
+
+def compare(chosen: list[Case], recorded: dict[str, Recorded], options: argparse.Namespace) -> bool:
+    """Print a line for each scenario, and the totals. Return whether all is as expected."""
+    agreed = compared = unexpected = 0
+    print(f"{'':38}{'simulator: promoted, outage, lost':>36}{'Redis':>36}")
+    for name, text, obstacle in chosen:
+        if obstacle or name not in recorded or recorded[name].text != text:
+            print(f"{name:38}not compared: {obstacle or 'it needs --record'}")
+            unexpected += not obstacle
+            continue
+        ours = sample(partial(simulated, text, extensions=options.extensions))
+        theirs = recorded[name].runs
+        found = differences(ours, theirs)
+        verdict = f"  DIFFERS: {', '.join(found)}" if found else ""
+        print(
+            f"{name:38}{shown(typical(ours)):>36}{shown(typical(theirs)):>36}{verdict}", flush=True
+        )
+        for note in (typical(ours).problem, typical(theirs).problem, found and KNOWN.get(name)):
+            if note:
+                print(f"    {note}")
+        for side, runs in (("simulator", ours), ("Redis", theirs)) if options.verbose else ():
+            print(f"    {side}: {'; '.join(' '.join(shown(run).split()) for run in runs)}")
+        compared += 1
+        agreed += not found
+        unexpected += bool(found) and name not in KNOWN
+    print(f"{agreed} of {compared} scenarios agree")
+    return not unexpected
+
+
+def shown(run: Run) -> str:
+    """Return the cells of a run."""
+    return f"{run.promoted or '-'} {run.outage_s:5.2f} s {run.lost:4}"
+
+
+def main() -> int:
+    """Run the command line, and return the exit status."""
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = parser.add_argument
+    add("names", nargs="*", default=["*"], help="patterns of names, or files that end in .txt")
+    add("--record", action="store_true", help="update the recording instead of comparing")
+    add("--fresh", action="store_true", help="with --record: also repeat what is recorded")
+    add("--jobs", type=int, default=8, help="with --record: scenarios at a time (default: 8)")
+    add("--extensions", default="none", help="the simulator's ha-extensions (default: none)")
+    add("-v", "--verbose", action="store_true", help="print every run")
+    options = parser.parse_args()
+    files = [name for name in options.names if name.endswith(".txt")]
+    chosen = [case for case in cases() if any(fnmatch(case.name, each) for each in options.names)]
+    if not chosen and (options.record or not files):
+        parser.error("no scenario has such a name")
+    if options.record:
+        record(chosen, options.fresh, options.jobs)
+        return 0
+    recorded = recording.load()
+    for case in (make_case(name, Path(name).read_text("utf-8")) for name in files):
+        chosen.append(case)
+        if not case.obstacle:
+            recorded[case.name] = Recorded(case.text, sample(partial(on_redis, case.text)))
+    with reduced_gc():
+        return 0 if compare(chosen, recorded, options) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

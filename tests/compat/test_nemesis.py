@@ -1,0 +1,85 @@
+"""The verdicts of ``python -m compat.nemesis``, on invented records. CI also runs it for real."""
+
+from __future__ import annotations
+
+import re
+import sys
+
+import pytest
+
+from compat.nemesis.__main__ import parse
+from compat.nemesis.faults import FAULTS, HARMLESS, schedule
+from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
+from compat.nemesis.workload import Key, Write
+from tests.support import ROOT
+
+KEY = Key("a", "list")
+PERIODS = (Period(["kill-primary"], "x", 0, 2), Period(["halves"], "y", 2, 4))
+ALL = range(1, 16)
+
+
+def judged(
+    stored: list[int] | range, periods: tuple[Period, ...] = PERIODS, **outcomes: set[int]
+) -> Result:
+    """Judge a write every quarter of a second, acknowledged unless ``outcomes`` has its number."""
+    named = {number: outcome for outcome, numbers in outcomes.items() for number in numbers}
+    writes = [Write(OUTSIDE, KEY, n, n / 4, named.get(n, "acknowledged")) for n in ALL]
+    return judge(writes, {KEY: list(stored)}, periods)
+
+
+def without(*numbers: int) -> list[int]:
+    return [number for number in ALL if number not in numbers]
+
+
+def test_a_run_without_harm() -> None:
+    result = judged(ALL)
+    assert (result.acknowledged, result.tally, result.failures) == (15, Tally(), [])
+
+
+def test_lost_writes_count_for_their_episode_and_are_no_service() -> None:
+    result = judged(without(2, 9, 10, 11))
+    assert result.episodes == [("kill-primary on x", (1, 0, 0)), ("halves on y", (3, 0, 1.0))]
+    assert not result.failures
+
+
+def test_a_write_without_a_reply_may_be_stored_or_not() -> None:
+    result = judged(without(3), unknown={3, 4, 5})
+    assert (result.tally, result.failures) == ((0, 0, 1.0), [])
+
+
+def test_an_outage_that_never_ends_counts() -> None:
+    assert judged(range(1, 9), refused=set(range(9, 16))).tally == (0, 0, 2.0)
+
+
+def test_what_asynchronous_replication_does_not_excuse() -> None:
+    assert judged(without(3), confirmed={3}).failures == [
+        "1 writes are lost that WAIT had confirmed"
+    ]
+    assert judged([*ALL, 3]).failures == ["1 writes were applied twice"]
+    assert judged([*ALL, 99], refused={3}).failures == [
+        "2 writes are stored that were refused or never sent"
+    ]
+    assert judged(without(3), (Period(["kill-replica"], "x", 0, 4),)).failures == [
+        "1 writes are lost although no primary has failed"
+    ]
+
+
+@pytest.mark.parametrize("kind", FAULTS)
+def test_the_seeds_of_the_manual_draw_nearly_all_faults(kind: str) -> None:
+    episodes = [each for seed in range(1, 11) for each in schedule(list(FAULTS[kind]), seed, 60, 2)]
+    assert len(FAULTS[kind].keys() - {name for each in episodes for name in each.faults}) <= 1
+
+
+def test_the_harmless_faults_exist() -> None:
+    assert HARMLESS.issubset(name for faults in FAULTS.values() for name in faults)
+
+
+def test_the_options_in_the_manual_exist(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    text = (ROOT / "docs/failover.md").read_text("utf-8")
+    (options,) = re.findall(r"(?m)^    python -m compat.nemesis (.*)", text)
+    monkeypatch.setattr(sys, "argv", ["nemesis", *options.split(), "--help"])
+    with pytest.raises(SystemExit, match="0"):
+        parse()
+    assert set(options.split()[::2]) <= set(capsys.readouterr().out.split())
