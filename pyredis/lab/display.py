@@ -1,33 +1,39 @@
 """The tables and progress displays of ``pyredis lab``, drawn by rich.
 
 Tables go to standard output. If that is not a terminal, they are plain text with one line for each
-row, however long. Progress goes to standard error.
+row, however long. Progress goes to standard error. Most runs draw neither, so rich is imported
+when it is needed.
 """
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, TypeVar
-
-from rich.console import Console
-from rich.live import Live
-from rich.progress import MofNCompleteColumn, Progress
-from rich.table import Column, Table
-from rich.text import Text
+from typing import Final, TextIO, TypeVar
 
 T = TypeVar("T")
 
 _UNLIMITED_WIDTH: Final = 100_000
 _REFRESH_S: Final = 0.1
+_CONTROL: Final = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")  # also non-UTF-8 bytes
+
+
+def echo(*parts: object, sep: str = " ", end: str = "\n", file: TextIO | None = None) -> None:
+    """Print text from a scenario, a story or a trace, with its control characters escaped."""
+    print(_CONTROL.sub(lambda c: ascii(c[0])[1:-1], sep.join(map(str, parts))), end=end, file=file)
 
 
 def print_table(
     headers: Sequence[str], rows: Iterable[Sequence[object]], numeric: Collection[str] = ()
 ) -> None:
     """Print a table. The columns whose headers are in ``numeric`` are aligned to the right."""
+    from rich.console import Console
+    from rich.table import Column, Table
+    from rich.text import Text
+
     columns = [Column(each, justify="right" if each in numeric else "left") for each in headers]
     columns[0].no_wrap = True
     table = Table(*columns, box=None, pad_edge=False)
@@ -45,6 +51,9 @@ def track(items: Iterable[T], total: int, title: str) -> Iterator[T]:
     if not sys.stderr.isatty():
         yield from items
         return
+    from rich.console import Console
+    from rich.progress import MofNCompleteColumn, Progress
+
     # No refresh thread: the lab forks worker processes, which is unsafe with other threads.
     progress = Progress(
         *Progress.get_default_columns(),
@@ -70,6 +79,10 @@ def status_line() -> Iterator[Callable[[str], None]]:
     if not sys.stderr.isatty():
         yield partial(print, file=sys.stderr)
         return
+    from rich.console import Console
+    from rich.live import Live
+    from rich.text import Text
+
     console = Console(stderr=True)
     with Live(console=console, auto_refresh=False, transient=True, redirect_stdout=False) as live:
         yield lambda text: live.update(Text(text), refresh=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import gc
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
@@ -81,6 +80,8 @@ def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> 
     if jobs == 1:
         yield from map(function, seeds)
         return
+    from concurrent.futures import ProcessPoolExecutor  # imports all of multiprocessing
+
     with ProcessPoolExecutor(jobs) as pool:
         try:
             yield from pool.map(function, seeds, chunksize=min(_BATCH, len(seeds) // jobs + 1))

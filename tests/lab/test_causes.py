@@ -20,8 +20,8 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.world.world import US_PER_S
 from pyredis.replication.failover import Failover
+from pyredis.sentinel.model.failover import Mode, Selection
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
 
 Plant = Callable[[Simulation], None]
 
@@ -35,6 +35,7 @@ config {{b,c}}: replicaof {{a}}
 monitor mymaster a quorum 1 down-after 1s failover-timeout 5s
 load w to a until 5s mix none
 """
+NO_WAIT = "config sentinels: ha-data-wait 0\n"
 B_IS_BEHIND = "at 4s partition a from b\nat 6s kill a\nend 10s\n"
 CLUSTER = """\
 cluster {a1,a2} {b1} {c1}
@@ -97,10 +98,10 @@ def follows(name: str, primary: str | None) -> Plant:
 def b_is_selected(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make Sentinel always select the replica b."""
 
-    def only_b(group: Group, *_: object) -> list[Node]:
-        return [each for each in group.replicas.values() if each.name.startswith("b")]
+    def only_b(group: Group, now_ms: int, mode: Mode) -> Selection:
+        return Selection(mode, [each for each in group.replicas.values() if each.name[0] == "b"])
 
-    monkeypatch.setattr("pyredis.sentinel.rules.failover.candidates", only_b)
+    monkeypatch.setattr("pyredis.sentinel.rules.selection.select", only_b)
 
 
 @pytest.mark.parametrize("cause", list(Cause)[3:], ids=lambda cause: cause.value)
@@ -259,7 +260,7 @@ def test_two_primaries_excuse_only_the_writes_after_the_takeover() -> None:
 
 def test_two_primaries_do_not_excuse_a_deletion() -> None:
     text = (SHIPPED / "loss-two-primaries.txt").read_text().replace("expect lost-writes > 20", "")
-    assert "b deleted them" in violation(run(text, (12.5, deletes("b"))))
+    assert "n2 deleted them" in violation(run(text, (12.5, deletes("n2"))))
 
 
 def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:
@@ -289,7 +290,7 @@ def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:
     ids=["worse priority", "empty", "foreign"],
 )
 def test_priority_excuses_only_a_better_replica_of_the_same_primary(lines: str) -> None:
-    assert "although c had them and could be promoted" in violation(run(GROUP + lines))
+    assert "although c had them and could be promoted" in violation(run(GROUP + NO_WAIT + lines))
 
 
 # interrupted-move
@@ -428,11 +429,33 @@ at 7500ms c2: CLUSTER FAILOVER TAKEOVER
 def test_a_second_primary_loses_to_one_that_was_elected_before_its_restart() -> None:
     text = GROUP.replace("config {b,c}: replicaof {a}", "config c: replica-priority 0")
     text = text.replace("until 5s", "until 14s")
-    text += """config *: appendonly yes
+    text += (
+        NO_WAIT
+        + """config *: appendonly yes
 at 100ms b: REPLICAOF a\nat 100ms c: REPLICAOF a
 at 11s kill b\nat 11100ms start b\nat 11500ms kill a
 at 11500ms partition a from s
 at 13s start a\nat 14200ms kill b\nat 14300ms start b\nat 15s heal
 eventually from 15s within 40s a INFO replication master_link_status == up
 end 16s"""
+    )
     assert Cause.TWO_PRIMARIES in causes(run(text))
+
+
+def test_the_plain_rules_prefer_an_empty_replica_with_a_better_priority() -> None:
+    text = """
+        nodes n1 n2 n3
+        config {n2,n3}: replicaof {n1}
+        config n2: replica-priority 10
+        set repl-diskless-sync-delay 0
+        sentinels s1 s2 s3
+        monitor mymaster n1 quorum 2 down-after 1s failover-timeout 4s
+        load w to mymaster rate 5 mix none
+        set ha-extensions none
+        at 3s kill {n1,n2}
+        at 3100ms erase n2
+        at 3200ms start n2
+        end 8s
+    """
+    outcome = run(text)
+    assert (outcome.violations, [each.cause for each in outcome.lost]) == ([], ["priority"])

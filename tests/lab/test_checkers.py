@@ -143,14 +143,22 @@ class _Refusing:
         return Refusal.NOT_IN_BACKLOG
 
 
-@pytest.mark.parametrize("loglevel", ["notice", "nothing"])
-def test_replica_that_rejects_the_stream_is_a_defect(loglevel: str) -> None:
+@pytest.mark.parametrize(
+    "line",
+    [
+        "config b: loglevel notice",
+        "config b: loglevel nothing",
+        # A script excuses errors of its own commands only.
+        """at 3s a: EVAL "redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'odd')" 0""",
+    ],
+)
+def test_replica_that_rejects_the_stream_is_a_defect(line: str) -> None:
     def plant(simulation: Simulation) -> None:
         simulation.nodes["b"].ask_now("CONFIG", "SET", "replica-read-only", "no")
         simulation.nodes["b"].ask_now("SET", "odd", "1")
         simulation.nodes["a"].ask_now("RPUSH", "odd", "x")
 
-    violation = broken(plant, f"config b: loglevel {loglevel}")
+    violation = broken(plant, line)
     assert violation.kind == "defect"
     assert "CRITICAL" in violation.text
 

@@ -26,6 +26,24 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
+def test_a_file_cannot_control_the_terminal(
+    folder: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file, trace, story = (str(folder / name) for name in ("s.txt", "t.lab", "s.json"))
+    Path(file).write_text('nodes a\nat 0s a: "\\x1b[2J\\xc2\\x9b\\xff"\nend 1ms')
+    main(["run", file, "--verbose", "--trace", trace, "--story", story])
+    Path(story).write_text(Path(story).read_text().replace("[2J", "\\u001b\\r"))
+    main(["show", trace])
+    main(["explain", story])
+    output = "".join(capsys.readouterr())
+    assert "\\x1b[2J" in output
+    assert output.replace("\n", "").isprintable()
+    # Not even in a comment: it could hide a line from someone who reads the file before --trust.
+    Path(file).write_text("nodes a # \x1b[2K\nend 1ms")
+    assert main(["run", file]) == 2
+    assert "line 1: expected no control characters" in capsys.readouterr().err
+
+
 def test_run_prints_the_result(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", f"{folder}/good.txt", "--seed", "3", "--details"]) == 0
     lines = capsys.readouterr().out.splitlines()

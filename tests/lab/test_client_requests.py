@@ -8,6 +8,7 @@ import pytest
 
 from pyredis.lab.clients.client import Load, ReplyPosition, SimClient
 from pyredis.lab.cluster.client import SimClusterClient
+from pyredis.lab.history.operations import History
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS as MS
@@ -40,7 +41,7 @@ class Servers:
         for name in "ab":
             network.host(name).ports[6379] = self.accept
         kind = SimClient if load.slot is None else SimClusterClient
-        self.client = kind(self.world, network, Trace(), load, 6379, self)
+        self.client = kind(self.world, network, Trace(), load, 6379, self, History())
         self.world.run(until_ms * MS)
 
     def note(self, endpoint: Endpoint, what: str) -> None:

@@ -8,8 +8,10 @@ import pytest
 
 from pyredis.lab.clients.lock import LockUser, count_overlaps
 from pyredis.lab.clients.workload import FAMILIES, Picker, Workload
+from pyredis.lab.history.operations import History
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.world.world import World
 from tests.support import ReplyError, new_client
 
 HARMLESS = (
@@ -19,6 +21,7 @@ HARMLESS = (
     *(b"CMS: key", b"TopK: key", b"ERR T-Digest: key"),  # it exists already, or not yet
     *(b"ERR TSDB: key already", b"ERR TSDB: the key does not", b"ERR TSDB: the destination key"),
     *(b"ERR TSDB: Timestamp is older", b"ERR TSDB: cannot increment/decrement NaN"),
+    b"ERR TSDB: Can't delete an event which is older than retention",  # of a series with a rule
     b"ERR TSDB: Error at upsert",  # NaN and a number at one timestamp
 )
 
@@ -96,10 +99,14 @@ def test_busy_option_limits_the_operations() -> None:
 
 
 def test_a_lock_is_held_from_the_reply_until_a_millisecond_before_its_ttl() -> None:
-    first, second = LockUser("lock", "a", 3000), LockUser("lock", "b", 999)
-    assert first.request(100) == [[b"SET", b"lock", b"a", b"NX", b"PX", b"3"]]
-    assert second.request(0)[0][-1] == b"1"
-    assert (first.on_granted(2100), first.on_granted(2099)) == (0, 2100)
+    world, history = World(1), History()
+    first = LockUser("lock", "a", 3000, world, history)
+    second = LockUser("lock", "b", 999, world, history)
+    world.run(100)
+    assert first.request() == [[b"SET", b"lock", b"a", b"NX", b"PX", b"3"]]
+    assert second.request()[0][-1] == b"1"
+    for now_us in (2100, 2099):
+        first.on_reply(now_us, "n1", b"OK")
     assert first.held == [(2099, 2100)]
     second.held = [(0, 2099), (2100, 3000), (2000, 2100)]
     assert count_overlaps([first, second]) == 1

@@ -14,6 +14,7 @@ from pyredis.lab.cli import main
 from pyredis.lab.cli.presenter import Presenter
 from pyredis.lab.course.document import CourseError, Document, parse_document
 from pyredis.lab.course.experiments import (
+    WITHOUT_EXTENSIONS,
     attempt,
     check_document,
     judge,
@@ -22,7 +23,7 @@ from pyredis.lab.course.experiments import (
     scenario_text,
 )
 from pyredis.lab.course.library import find, installed
-from pyredis.lab.exercises.model import CATALOG
+from pyredis.lab.exercises.library import CATALOG
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
@@ -48,7 +49,7 @@ def test_all_claims_hold(document: Document) -> None:
 
 
 def test_each_lesson_has_all_parts() -> None:
-    assert len(LESSONS) == 12
+    assert len(LESSONS) == 16
     for lesson in LESSONS:
         assert len(blocks(lesson, "predict")) >= 3, lesson["name"]
         assert blocks(lesson, "task")[0]["hint"]
@@ -58,6 +59,26 @@ def test_each_lesson_has_all_parts() -> None:
         prose = "\n".join(block["markdown"] for block in blocks(lesson, "text"))
         for heading in ("Break it", "Repair it", "Questions", "Where Redis differs"):
             assert f"## {heading}" in prose, lesson["name"]
+
+
+def test_only_the_end_of_a_lesson_uses_extensions_and_shows_them_beside_redis() -> None:
+    for document in LESSONS + PITFALLS:
+        extended = [
+            name
+            for name in document["experiments"]
+            if WITHOUT_EXTENSIONS not in scenario_text(document, name)
+        ]
+        pairs = [block["experiments"] for block in blocks(document, "compare")]
+        assert extended == [other for one, other in pairs if other in extended]
+        assert not {one for one, _ in pairs} & set(extended)
+        if extended:
+            texts = (block["markdown"] for block in blocks(document, "text"))
+            assert "cost" in next(each for each in texts if each.startswith("## Questions"))
+
+
+def test_the_lines_of_a_student_get_no_extensions_either() -> None:
+    scenario = parse_scenario(scenario_text(find("lesson", "7"), "plan", added=["sentinels s3"]))
+    assert all("ha-extensions none" in scenario.directives(name) for name in scenario.servers)
 
 
 def test_the_exercises_that_lessons_name_exist() -> None:
@@ -119,9 +140,9 @@ def test_documents_and_results_are_json_values() -> None:
         ("slaves == 1", "slaves == 2", "the check 'expectation' failed"),
         ("* READONLY", "* MOVED", "no event matches"),
         ("contains READONLY", "contains MOVED", "0 choices are right"),
-        ("* OK | reply write == OK", "* OK | up a", "2 choices are right"),
-        ("goal: expect reply write == OK", "goal: expect up a", "without any change"),
-        ("allow: at * b:", "allow: config", "the solution is not accepted"),
+        ("* OK | reply write == OK", "* OK | up n1", "2 choices are right"),
+        ("goal: expect reply write == OK", "goal: expect up n1", "without any change"),
+        ("allow: at * n2:", "allow: config", "the solution is not accepted"),
     ],
 )
 def test_the_check_finds_untrue_claims(old: str, new: str, problem: str) -> None:
@@ -136,9 +157,9 @@ def test_the_check_finds_untrue_claims(old: str, new: str, problem: str) -> None
         ("REPLICAOF\n```", "REPLICAOF", "this block is not closed"),
         ("from refused", "from other", "no scenario named 'other'"),
         ("task accepted", "task refused", "already in use"),
-        ("on b replied", "b replied", "expected 'on EVENT'"),
+        ("on n2 replied", "n2 replied", "expected 'on EVENT'"),
         ("goal: expect", "goal:", "a goal must begin with expect"),
-        ("nodes a b", "node a b", "x/refused: in 'node a b': expected one of title"),
+        ("nodes n1 n2", "node n1 n2", "x/refused: in 'node n1 n2': expected one of title"),
         ("write == OK\n*", "writ == OK\n*", "expected the label of a reply"),
         ("scenario refused", "scenario refused without luck", "no safeguard 'luck'"),
         ("::History", "::Mystery", "does not define 'Mystery'"),
@@ -168,19 +189,27 @@ def test_a_number_is_judged_with_its_tolerance() -> None:
 @pytest.mark.parametrize(
     ("lesson", "lines", "problem"),
     [
-        ("lag", "at 5s b: REPLICAOF NO ONE; at 5s a: REPLICAOF b", "lost-writes == 0: found '6'"),
         (
             "lag",
-            "at 5s a: CLIENT PAUSE 2000 WRITE; at 6s b: REPLICAOF NO ONE; at 6s a: REPLICAOF b",
+            "at 5s n2: REPLICAOF NO ONE; at 5s n1: REPLICAOF n2",
+            "the number of lost writes is 6, but should be 0",
+        ),
+        (
+            "lag",
+            "at 5s n1: CLIENT PAUSE 2000 WRITE; at 6s n2: REPLICAOF NO ONE; at 6s n1: REPLICAOF n2",
             "",
         ),
-        ("lag", "at 2s heal", "a line must begin with 'at ... a:' or 'at ... b:'"),
-        ("lag", "at five a: FAILOVER", "in 'at five a: FAILOVER': expected"),
-        ("resync", "config a: repl-backlog 1mb", "Bad directive"),
-        ("resync", "config a: repl-backlog-size 1mb", "repl_backlog_size <= 49152"),
-        ("empty-restart", "set down-after 200ms", ""),
-        ("quorum", "set down-after 6s", "outage < 5s"),
-        ("gossip", "at 8s a2: CLUSTER FAILOVER FORCE", "expect served"),
+        ("lag", "at 2s heal", "a line must begin with 'at ... n1:' or 'at ... n2:'"),
+        ("lag", "at five n1: FAILOVER", "in 'at five n1: FAILOVER': expected"),
+        ("resync", "config n1: repl-backlog 1mb", "Bad directive"),
+        (
+            "resync",
+            "config n1: repl-backlog-size 1mb",
+            "of n1 is 1048576, but should be at most 81920",
+        ),
+        ("empty-restart", "at 5s start n1", "+promoted-slave is 0, but should be 1"),
+        ("quorum", "set down-after 9500ms", "but should be less than 9s"),
+        ("gossip", "at 8s a2: CLUSTER FAILOVER FORCE", "slot"),
         ("gossip", "at 8s b2: cluster failover takeover", ""),
     ],
 )
@@ -195,14 +224,14 @@ def test_an_interactive_lesson_asks_again_until_the_input_is_valid(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     typed: Iterator[str] = iter(
-        "z;B;;help;hint;show;kill a;at 7s b: PING;at 1s b: REPLICAOF NO ONE".split(";")
+        "z;B;;help;hint;show;kill n1;at 7s n2: PING;at 1s n2: REPLICAOF NO ONE".split(";")
     )
     monkeypatch.setattr("builtins.input", lambda prompt: next(typed))
     Presenter(parse_document(EXAMPLE, "x"), "lesson/x", 1, is_interactive=True).present()
     out = capsys.readouterr().out
     expected = (
         *("Right. The run shows: b)", "Type a line", "Type a line", "Only a primary"),
-        *("must begin", "Not yet: expect", "Solved.", "1 of"),
+        *("must begin", "Not yet: the reply write is", "Solved.", "1 of"),
     )
     assert re.search(".*".join(map(re.escape, expected)), out, re.S), out
     assert "connected_slaves" not in out
@@ -225,8 +254,8 @@ def test_a_lecturers_lesson_follows_the_built_in_ones(
     (tmp_path / "lessons").mkdir()
     (tmp_path / "lessons/01-read-only.md").write_text(EXAMPLE)
     monkeypatch.setenv("PYREDIS_COURSE", str(tmp_path))
-    assert main(["lessons"]) == main(["lesson", "13"]) == 0
-    assert re.search(r"13  read-only .*Answer: b\) An error", capsys.readouterr().out, re.S)
+    assert main(["lessons"]) == main(["lesson", "17"]) == 0
+    assert re.search(r"17  read-only .*Answer: b\) An error", capsys.readouterr().out, re.S)
 
 
 @pytest.mark.parametrize(

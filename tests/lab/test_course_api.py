@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.course.library import find
-from pyredis.lab.exercises.model import CATALOG
+from pyredis.lab.course.library import find, installed
+from pyredis.lab.exercises.library import CATALOG
 from pyredis.lab.exercises.submission import LocalModule
 from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.course import with_course
@@ -65,7 +65,7 @@ def ask(type_: str, sandbox: Sandbox | None = None, **values: Any) -> Any:
 
 def test_the_catalog_has_markup_as_text_and_only_safe_links(own: Path) -> None:
     catalog = ask("course")
-    assert [len(each) for each in catalog.values()] == [13, 19, 19]
+    assert [len(each) for each in catalog.values()] == [17, 19, 25]
     assert str(CATALOG.parent.parent) not in json.dumps(catalog)  # a site is public
     ((tag, _, content),) = catalog["lesson"][-1]["blocks"][0]["markdown"]
     assert tag == "p"
@@ -82,22 +82,23 @@ def test_a_faulty_lesson_is_named(own: Path) -> None:
 
 
 def test_a_run_judges_the_predictions(own: Path) -> None:
-    result = ask("experiment", kind="lesson", number=13, name="one", answers={"2": 1, "4": 1.0})
+    number = len(installed("lesson"))
+    result = ask("experiment", kind="lesson", number=number, name="one", answers={"2": 1, "4": 1.0})
     assert [each["is_right"] for each in result["verdicts"].values()] == [False, True]
     assert result["story"]["events"][result["scenes"][0]["event"]]["text"].startswith("a replied")
 
 
 def test_a_failed_attempt_shows_the_error_reply_to_a_command() -> None:
     blocks = [block["type"] for block in find("lesson", "1")["blocks"]]
-    tried = ask("attempt", kind="lesson", number=1, block=blocks.index("task"), text="at 5s a: X")
-    assert "A command was refused at 5s a: X: ERR unknown command" in tried["problem"]
+    tried = ask("attempt", kind="lesson", number=1, block=blocks.index("task"), text="at 5s n1: X")
+    assert "A command was refused at 5s n1: X: ERR unknown command" in tried["problem"]
 
 
 @pytest.mark.slow
 def test_an_endless_script_in_an_attempt_is_stopped() -> None:
     blocks = [block["type"] for block in find("lesson", "1")["blocks"]]
     sandbox = with_course(Sandbox())
-    text = 'at 1s a: EVAL "while true do string.rep(1, 1e7) end" 0'
+    text = 'at 1s n1: EVAL "while true do string.rep(1, 1e7) end" 0'
     with Worker(sandbox, limit_s=1):
         tried = ask(
             "attempt", sandbox, kind="lesson", number=1, block=blocks.index("task"), text=text
@@ -109,7 +110,7 @@ def test_a_grade_advances_by_one_run_and_abandoned_ones_are_closed() -> None:
     loaded = set()
 
     @contextmanager
-    def load(source: str, filename: str) -> Iterator[LocalModule]:
+    def load(source: str, filename: str, library: str) -> Iterator[LocalModule]:
         loaded.add(source[-1])
         try:
             yield LocalModule(source, filename)

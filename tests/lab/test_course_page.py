@@ -64,9 +64,9 @@ def test_a_whole_lesson_is_taken_and_remembered(course: Open) -> None:
     assert watch(page).startswith("Right. The run shows: b) nil")
     assert page.get_by_label("b) nil").is_disabled()
     page.keyboard.press("ArrowUp")
-    assert page.inner_text(".caption p") == "b replied to GET color: (nil)"
+    assert page.inner_text(".caption p") == "n2 replied to GET color: (nil)"
     page.keyboard.press("End")  # it belongs to the text while that has the focus
-    assert page.inner_text(".caption p") == "b replied to GET color: (nil)"
+    assert page.inner_text(".caption p") == "n2 replied to GET color: (nil)"
     page.click(".caption")
     page.keyboard.press("Home")
     assert page.inner_text(".clock") == "0.0000 s"
@@ -77,12 +77,12 @@ def test_a_whole_lesson_is_taken_and_remembered(course: Open) -> None:
 
     lines = page.get_by_label("Your lines")
     for typed, expected in (
-        ("kill a", "must begin with"),
-        ("at 5s b: REPLICAOF NO ONE", "Not yet: this did not hold"),
-        ("at 5s a: FAILOVER", "Solved."),
+        ("kill n1", "must begin with"),
+        ("at 5s n2: REPLICAOF NO ONE", "Not yet: the role of n1 is master, but should be slave"),
+        ("at 5s n1: FAILOVER", "Solved."),
     ):
         click(page, "Hint")
-        page.wait_for_selector("text=One command to a is enough")
+        page.wait_for_selector("text=One command to n1 is enough")
         lines.fill(typed)
         lines.press("Enter")
         page.locator(".verdict", has_text=expected).wait_for()
@@ -92,11 +92,11 @@ def test_a_whole_lesson_is_taken_and_remembered(course: Open) -> None:
     page.keyboard.press("Escape")
 
     click(page, "Open in the sandbox")
-    wait_for_run(page, "a: FAILOVER")
+    wait_for_run(page, "n1: FAILOVER")
     assert "expect" not in scenario(page)
     page.go_back()
     assert "Right predictions: 1 of 2." in page.inner_text(".end")
-    assert lines.input_value() == "at 5s a: FAILOVER"
+    assert lines.input_value() == "at 5s n1: FAILOVER"
     page.get_by_role("link", name="All lessons").click()
     assert page.inner_text(".entries .done strong") == "Replication lag done"
     page.click(".entries .done a")
@@ -195,4 +195,19 @@ def test_the_sandbox_and_the_course_link_to_each_other(course: Open) -> None:
     page = course("")
     page.get_by_role("link", name="Course").click()
     page.get_by_role("link", name="Sandbox").click()
-    looks(page, "a", "primary")
+    looks(page, "n1", "primary")
+
+
+def test_a_prediction_is_drawn_for_the_students_name(course: Open) -> None:
+    page = course("#exercise/predict-lag")
+    default = page.inner_text("pre.lines")
+    page.fill("form input", "Ada")
+    click(page, "Draw my task")
+    # A function, because the page's security policy forbids evaluating an expression again.
+    page.wait_for_function("() => document.querySelector('textarea').value.includes('student ada')")
+    drawn = page.inner_text("pre.lines")
+    assert drawn != default
+    page.reload()
+    assert page.inner_text("pre.lines") == drawn
+    assert "no answer" in grade(page)
+    assert page.inner_text(".points") == "0 of 2 points"

@@ -104,7 +104,7 @@ end 4s"""
     [
         (f"{GROUP}at 1s partition {{primary,x}}", "partition {a,x} from {b,s}"),
         (f"{GROUP}at 1s partition s from primary", "partition {s} from {a}"),
-        (f"{PAIR}at 1s hold b to primary", "partition {b} -> {a}"),
+        (f"{PAIR}at 1s hold b to primary", "hold {b} -> {a}"),
         (f"{PAIR}at 0s b: REPLICAOF a\nat 1s delay primary -> b 1s", "delay {a} -> {b} 1s"),
         ("cluster 3 x 1\nat 1s partition primary of slot 6000", "partition {b1} from {a1,c1}"),
     ],
@@ -209,5 +209,6 @@ def test_sets_hold_and_to_are_shorthands() -> None:
         return [step.words for step in parse_scenario(text).steps]
 
     assert steps("kill {a,c}") == steps("kill a", "kill c")
-    assert steps("hold a -> b") == steps("partition a to b") == steps("partition a -> b")
+    assert steps("partition a to b") == steps("partition a -> b") == [("block", "a", "b")]
+    assert steps("hold a -> b") == [("block", "a", "b", "hold")]
     assert steps("delay a to {b,c} 1s") == steps("delay a -> {b,c} 1s")

@@ -11,7 +11,8 @@ from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
-from pyredis.sentinel.model.votes import Vote, why_refused
+from pyredis.sentinel.model.votes import Vote
+from pyredis.sentinel.rules.election import why_refused
 
 GROUP = """\
 nodes a b c
@@ -114,11 +115,11 @@ def test_runs_repeat_byte_for_byte() -> None:
 
 
 def test_a_safeguard_is_restored_after_the_run() -> None:
-    import pyredis.sentinel.model.votes as place
+    import pyredis.sentinel.rules.election as place
 
     def never(*asked: object) -> bool:
         return False
 
     with without([Safeguard("x", "", place, "why_refused", never)]):
-        assert not place.why_refused(Vote(), 0, 1, True)
+        assert not place.why_refused(Vote(), 0, 0)
     assert place.why_refused is why_refused

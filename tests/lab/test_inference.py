@@ -1,4 +1,4 @@
-"""Which earlier event a story names as the cause of a decision, in events built by hand."""
+"""Which earlier event a story links a decision to, in events built by hand."""
 
 from __future__ import annotations
 
@@ -8,15 +8,12 @@ import pytest
 
 from pyredis.lab.story.inference import CauseFinder
 
-ROUTES = {"partition": "blocked", "delay": "slow"}
-
 
 def cause_of_last(text: str) -> int | None:
     """Feed events such as "kill a; down a; s MarkedSdown a g", and return the last one's cause.
 
-    A partition or a delay affects the route between the two nodes that it names. A decision is
-    NODE RULE [SUBJECT [GROUP]]; all nodes take a for the primary. A "message" is caused by the
-    event before it, and triggers the one after it.
+    A decision is NODE RULE [SUBJECT [GROUP]]; all nodes take a for the primary. A "message" is
+    caused by the event before it, and triggers the one after it.
     """
     events: list[Any] = []
     finder = CauseFinder(events)
@@ -39,10 +36,6 @@ def cause_of_last(text: str) -> int | None:
             nodes = [first[:-1]] if first.endswith(":") else words
             event |= {"type": "fault", "action": line, "nodes": nodes}
             finder.steps.append(event)
-            if first in ROUTES:
-                finder.on_network({ROUTES[first]: [words]})
-            elif first == "heal":
-                finder.on_network({"blocked": [], "slow": []})
     return events[-1]["cause"]
 
 
@@ -51,23 +44,13 @@ def cause_of_last(text: str) -> int | None:
     [
         ("kill a; kill b; a: GET k; partition a b; down a", 0),
         ("kill a; a: shutdown; down a", 1),
-        # A suspicion: the first fault that still lasts, or else the last that has passed
-        ("heal; kill a; down a; partition s a; s MarkedSdown a", 1),
-        ("heal; partition a s; kill a; down a; s MarkedSdown a", 1),
-        ("heal; down a; s MarkedSdown a", 1),
-        ("kill a; down a; start a; up a; s MarkedSdown a", 2),
-        ("clock a; delay s a; s MarkedSdown a", 1),
-        ("delay s a; network loss; pause b; s MarkedSdown a", 1),
-        ("clock a; partition s a; heal; s MarkedSdown a", 1),
-        ("pause s; partition t a; s MarkedPfail a", 0),
-        ("pause s; resume s; s TiltEntered", 0),
+        ("kill a; down a; start a; up a; a: CONFIG GET x; down a", None),
+        ("restart a; down a; up a", 0),
+        # Only an experiment finds what a suspicion is due to.
+        ("kill a; down a; s MarkedSdown a", None),
+        ("pause s; resume s; s TiltEntered", None),
         ("s TiltEntered; s Elected; s TiltExited", 0),
-        # A recovery: the last repair since the suspicion
-        ("partition s a; s MarkedSdown a; heal; s MarkedSdown b; s ClearedSdown a", 2),
-        ("down a; s MarkedSdown a; up a; s ClearedSdown a", 2),
-        ("up a; s MarkedSdown a; s ClearedSdown a", 1),
-        ("s MarkedSdown a; down a; s ClearedSdown a", 0),
-        ("partition s a; heal; s ClearedSdown a", 1),
+        ("partition s a; s MarkedSdown a; heal; s MarkedSdown b; s ClearedSdown a", 1),
         ("s ClearedSdown a", None),
         # Other decisions: the nearest event on the same matter
         ("s MarkedPfail b; s MarkedPfail c; s MarkedFail b", 0),
@@ -79,6 +62,7 @@ def cause_of_last(text: str) -> int | None:
         ("s Elected x g; s Elected x h; s ReplicaSelected x g", 0),
         ("s Elected x g; s ClusterStateChanged", 0),
         ("up s; s MarkedFail b", 0),
+        ("s MarkedSdown a g; s MarkedSdown t g; message; s MarkedOdown a g", 0),
         ("s Elected x g; t Elected x g; message; s VoteGranted x g", 2),
         ("s Elected x g; t Elected x h; message; message; s VoteGranted x g", 0),
     ],

@@ -219,7 +219,7 @@ def test_story_of_a_failover_has_causes_phases_and_losses() -> None:
     reports.add(1600, "ack", "w", number=12, server="b")
     reports.add(1600, "lost", "w", numbers=[8, 9], server="b")
     story = reports.story()
-    chain = story["events"][3:]
+    chain = story["events"][4:]
     assert [each["cause"] for each in chain[1:]] == [each["id"] for each in chain[:-1]]
     (outage,) = story["outages"]
     assert (outage["from"], outage["until"]) == (500_000, 1_600_000)
@@ -260,14 +260,18 @@ def test_long_story_keeps_all_roles_but_not_all_offsets() -> None:
 def test_run_on_real_processes_has_a_story(tmp_path: Path) -> None:
     (tmp_path / "s.txt").write_text(
         "nodes a b\nconfig b: replicaof {a}\nsentinels s\nmonitor g a quorum 1 down-after 1s\n"
-        "load w to g from 0s until 4s\nat 1s kill a\nend 4s\nexpect primary g == b\n"
+        "expect at 500ms b INFO replication master_link_status == up\n"
+        'expect at 500ms log s contains "+slave"\n'
+        "load w to g from 0s until 4s\nat 1s kill a\nexpect at 3s primary g == b\nend 4s\n"
     )
     options = ["--real", "--patience", "30", "--story", f"{tmp_path}/s.json"]
     assert main(["run", f"{tmp_path}/s.txt", *options]) == 0
     story = story_format.loads((tmp_path / "s.json").read_text())
     promotion = next(each for each in story["events"] if each.get("rule") == "ReplicaPromoted")
-    first = causes(story, promotion)[0]
-    assert (first["text"], round(first["time"], -5)) == ("kill a", 1_000_000)
+    assert causes(story, promotion)[0]["rule"] == "MarkedSdown"
+    (step,) = (each for each in story["events"] if each["type"] == "fault")
+    assert (step["text"], round(step["time"], -5)) == ("kill a", 1_000_000)
     states = states_at(story, story["end"])
     assert (states["a"]["status"], states["b"]["role"]) == ("down", "primary")
-    assert any(outage["cause"] == first["id"] for outage in story["outages"])
+    assert any("after 'kill a'" in outage["text"] for outage in story["outages"])
+    assert "because" not in story_format.dumps({**story, "sources": {}})

@@ -111,7 +111,7 @@ def test_a_cluster_must_not_elect_the_replica_that_is_behind(
         assert isinstance(node, SimClusterNode)
         monkeypatch.setattr(
             "pyredis.cluster.rules.election.rank",
-            lambda cluster: 5 if cluster is node.cluster else 0,
+            lambda cluster, rivals=None: 5 if cluster is node.cluster else 0,
         )
 
     text = f"""cluster {{a1,a2,a3}} {{b1}} {{c1}} {{d1}} {{e1}}

@@ -361,6 +361,18 @@ def test_data_for_a_vanished_peer(off_ms: int, route: str, spent_ms: int, reason
     assert net.client.events[-1] == reason
 
 
+def test_more_data_does_not_hasten_the_retransmission_to_a_vanished_peer() -> None:
+    net = exact()
+    host = net.network.host("s")
+    host.powered = False
+    net.other.vanish()
+    for _ in range(7):
+        net.endpoint.send(b"x")
+        net.run_ms(1000)
+    host.powered = True
+    assert (7000 + wait_ms(net, lambda: not net.endpoint.open)) // 100 == 126
+
+
 @pytest.mark.parametrize(("delay_us", "is_late"), [(50_000, False), (50_001, True)])
 def test_a_delay_of_more_than_50_ms_is_recorded(net: Net, delay_us: int, is_late: bool) -> None:
     net.network.settings.set(["delay", str(delay_us), str(delay_us)])

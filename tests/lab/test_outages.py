@@ -1,4 +1,4 @@
-"""How a story finds outages, their causes and their phases, in events that are built by hand."""
+"""How a story finds outages and their phases, in events that are built by hand."""
 
 from __future__ import annotations
 
@@ -20,15 +20,24 @@ def events(text: str) -> list[Any]:
     found = []
     for number, line in enumerate(filter(None, text.split("; "))):
         time, what, *words = line.split()
-        event = {"id": number, "time": round(float(time) * S), "cause": None, "text": what}
+        event = {
+            "id": number,
+            "time": round(float(time) * S),
+            "cause": None,
+            "text": what,
+            "node": "b",
+        }
+        event["major"] = True
         if what[0].isupper():
             numbers = dict(zip(("member", "group"), words, strict=False))
             event |= {"type": "decision", "rule": what, "numbers": numbers}
         elif what == "error":
             event |= {"type": "message", "node": words[0], "to": "w", "name": "READONLY"}
+            event["fields"] = {"error": "READONLY"}
         elif what == "why":
             reason = " ".join(words[1:])
             event |= {"type": "why", "node": words[0], "text": reason, "lines": [reason]}
+            event["unmet"] = "QUORUM"
         elif what in ("up", "down"):
             event |= {"type": "process", "node": words[0], "status": what}
         else:
@@ -39,23 +48,18 @@ def events(text: str) -> list[Any]:
 
 
 @pytest.mark.parametrize(
-    ("text", "cause"),
+    ("text", "words"),
     [
-        ("", None),
-        ("4 kill a; 4.5 kill c", 0),
-        ("3.999999 kill a; 4.5 kill c; 4.6 kill d", 2),
-        ("1 pause a; 4.5 kill c", 0),
-        ("1 partition w; 2 resume c; 4.5 kill c", 0),
-        ("1 pause a; 2 resume a; 4.5 kill c", 2),
-        ("1 partition a; 2 heal; 4.5 kill c", 2),
-        ("4.5 a: DEBUG SLEEP; 4.6 kill c", 0),
-        ("4.5 a: GET k; 4.6 kill c", 1),
-        ("5.1 kill a", 0),
-        ("5.100001 kill a", None),
+        ("", ""),
+        ("1 kill a; 2 kill b; 3 kill c; 4 a: GET k", ", after 'kill b', 'kill c' and 'a: GET k'"),
+        ("5.1 kill a", ", after 'kill a'"),
+        ("5.100001 kill a", ""),
     ],
 )
-def test_the_cause_of_an_outage_from_5_s(text: str, cause: int | None) -> None:
-    assert describe_outage(LOAD, ENDED, events(text), False)["cause"] == cause
+def test_without_an_experiment_an_outage_has_no_cause(text: str, words: str) -> None:
+    outage = describe_outage(LOAD, ENDED, events(text), [])
+    assert outage["text"] == f"w had no service for 4.0 s from 5.000 s{words}"
+    assert outage["cause"] is None
 
 
 FAILOVER = "4.9 kill a; 6 MarkedSdown a; 6.5 MarkedOdown a; 7 Elected; 8 ReplicaPromoted"
@@ -88,16 +92,25 @@ FAILOVER = "4.9 kill a; 6 MarkedSdown a; 6.5 MarkedOdown a; 7 Elected; 8 Replica
             "tilt 1, agree 2, reconnect",
         ),
         ("6 TiltExited", "wait"),
-        ("6 start c; 7 start d", "wait 1, reconnect"),
-        ("6 b: REPLICAOF NO ONE; 7 start c", "wait 0, reconnect"),
-        ("6 heal; 7 start c", "wait 0, reconnect"),
         ("5 a: DEBUG SLEEP; 6 kill c", "wait"),
     ],
 )
 def test_each_phase_ends_with_an_event(text: str, phases: str) -> None:
-    found = describe_outage(LOAD._replace(group="g"), ENDED, events(text), False)["phases"]
+    found = describe_outage(LOAD._replace(group="g"), ENDED, events(text), [])["phases"]
     assert ", ".join(f"{each['name']} {each['event']}" for each in found) == f"{phases} None"
     assert [each["from"] for each in found] + [9 * S] == [5 * S] + [each["until"] for each in found]
+
+
+def test_a_step_that_the_end_needed_ends_a_wait() -> None:
+    told = events(f"{FAILOVER}; 8.5 heal; 8.6 kill c")
+    states: Any = [{"time": S, "node": "", "set": {"blocked": [["w", "b"]]}}]
+    tested, untested = (
+        describe_outage(LOAD, ENDED, told, states, None, each)["phases"] for each in ([5], None)
+    )
+    assert tested[-2]["text"] == "w could not reach b until 'heal'"
+    assert untested[-1]["text"] == (
+        "w could not reach b until b acknowledged a write of w, after 'heal' and 'kill c'"
+    )
 
 
 WHY = "1 up s; 1 up t; 6 why s state: fail, a reason; 7 why t another"
@@ -108,16 +121,20 @@ PLAIN = "plain replication has no automatic failover"
     ("load", "text", "reason"),
     [
         (LOAD, "6 heal", PLAIN),
-        (LOAD, "4.899999 error a; 4.9 error b", f"{PLAIN}; w got READONLY from b"),
+        (LOAD, "4.899999 error a; 4.9 error b", f"w got READONLY from b; {PLAIN}"),
         (LOAD._replace(finds_primary=False), FAILOVER, "w writes only to a or b"),
         (LOAD._replace(group="g"), "", "no node has given a reason"),
         (LOAD._replace(group="g"), WHY, "no failover, according to s: fail, a reason"),
-        (LOAD, f"{WHY}; 8 down s", "no failover, according to t: another"),
-        (LOAD, f"{WHY}; 8 down s; 8 down t", "no running node could start a failover"),
+        (LOAD._replace(group="g"), f"{WHY}; 8 down s", "no failover, according to t: another"),
+        (
+            LOAD._replace(group="g"),
+            f"{WHY}; 8 down s; 8 down t",
+            "no running node could start a failover",
+        ),
     ],
 )
 def test_why_an_outage_has_not_ended(load: Load, text: str, reason: str) -> None:
-    (phase,) = describe_outage(load, UNENDED, events(text), False)["phases"]
+    (phase,) = describe_outage(load, UNENDED, events(text), [])["phases"]
     assert (phase["name"], phase["text"]) == ("wait", reason)
 
 
@@ -150,14 +167,14 @@ def test_an_outage_is_a_missed_write(load: Load, times_ms: Any, gaps_ms: Any) ->
     [
         (1400 * MS - 1, [], []),
         (1400 * MS, [["w", "b"]], [PLAIN]),
-        (1400 * MS, [["w", "a"]], [f"w is cut off from a; {PLAIN}"]),
-        (1400 * MS, [["a", "w"]], [f"w is cut off from a; {PLAIN}"]),
+        (1400 * MS, [["w", "a"]], [f"w could not reach a; {PLAIN}"]),
+        (1400 * MS, [["a", "w"]], [f"w could not reach a; {PLAIN}"]),
     ],
 )
 def test_a_story_has_the_outages_of_200_ms(end_us: int, blocked: Any, texts: list[str]) -> None:
     states: Any = [
-        {"time": S, "set": {"blocked": blocked}},
-        {"time": end_us, "set": {"blocked": []}},
+        {"time": S, "node": "", "set": {"blocked": blocked}},
+        {"time": end_us, "node": "", "set": {"blocked": []}},
     ]
     found = find_outages([client(LOAD, 1101)], [], states, end_us)
     assert [each["phases"][0]["text"] for each in found] == texts

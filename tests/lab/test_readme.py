@@ -18,8 +18,8 @@ from pyredis.tools.cli import main
 from tests.support import ROOT
 from tests.support.transcripts import commands, matches_lab_output
 
-GUIDE, README = ROOT / "docs/lab.md", SHIPPED.parent / "README.md"
-PAGES = GUIDE.read_text("utf-8") + README.read_text("utf-8")
+PATHS = ROOT / "docs/lab.md", ROOT / "docs/browser.md", SHIPPED.parent / "README.md"
+PAGES = "".join(path.read_text("utf-8") for path in PATHS)
 FIRST_STEPS = (SHIPPED / "first-steps.txt").read_text()
 
 
@@ -40,15 +40,16 @@ def run(command: str, folder: Path, capsys: pytest.CaptureFixture[str]) -> str:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_the_examples_print_what_the_readme_shows(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     count = 0
     for block in blocks():
-        if block[0].startswith("config "):  # the third step: lines to be added
+        if block[0].startswith("config "):  # the second step: lines to be added
             (tmp_path / "mine.txt").write_text("\n".join([FIRST_STEPS, *block, ""]))
-        elif block[0].startswith("faults "):  # the fourth step: a line in place of the faults
+        elif block[0].startswith("faults "):  # the third step: a line in place of the faults
             kept = [line for line in FIRST_STEPS.splitlines() if not line.startswith("at ")]
             (tmp_path / "chance.txt").write_text("\n".join([*kept, *block, ""]))
         for command, shown in commands("\n".join([*block, ""])):

@@ -17,6 +17,7 @@ from pyredis.lab.cli import main
 from pyredis.lab.real.addresses import PORT, RealAddresses
 from pyredis.lab.real.proxy import ProxyLink
 from pyredis.lab.real.run import RealRun, Setup, run_real
+from pyredis.lab.real.story import record_real
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Record, Trace
@@ -112,6 +113,16 @@ def test_pyredis_and_redis_sentinels_fail_over_together(
 
 
 @needs_redis
+@pytest.mark.parametrize("keeps_time", [False, True])
+def test_an_outage_includes_the_grace_period_or_says_that_it_does_not(keeps_time: bool) -> None:
+    text = "nodes a\nload w to a from 0s mix none\nat 100ms kill a\nexpect at 800ms up a\nend 99s"
+    setup = Setup({"a": (str(REDIS_SERVER),)}, patience_s=0.5, keeps_time=keeps_time)
+    [*_, outage] = record_real(parse_scenario(text), 1, setup, Trace()).story["outages"]
+    assert outage["until"] >= (1_250_000 if keeps_time else 800_000)
+    assert ("the clock was stopped" in outage["text"]) != keeps_time
+
+
+@needs_redis
 def test_a_cluster_of_pyredis_and_redis_is_repaired(tmp_path: Path) -> None:
     text = """
         cluster 2 x 1
@@ -191,8 +202,8 @@ def test_replies_have_the_addresses_of_the_simulator() -> None:
 
 
 @needs_redis
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=lambda each: each.name)
-def test_no_server_outlives_a_lab_that_ends_during_a_restart(number: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", ["SIGTERM", "SIGKILL"])
+def test_no_server_outlives_a_lab_that_ends_during_a_restart(name: str, tmp_path: Path) -> None:
     (tmp_path / "s.txt").write_text("nodes a\nat 10ms restart a\nend 1h")
     (tmp_path / "server.sh").write_text(
         'test -e started && echo hangs $$ && exec sleep 600\ntouch started\nexec redis-server "$@"'
@@ -207,7 +218,7 @@ def test_no_server_outlives_a_lab_that_ends_during_a_restart(number: int, tmp_pa
             line = next(line for line in lab.stdout if b" hangs " in line)
             server = os.pidfd_open(int(line.split()[-1]))
         finally:
-            lab.send_signal(number)
+            lab.send_signal(signal.Signals[name])
         lab.communicate()
     has_ended = select.select([server], [], [], PATIENCE_S)[0]
     os.close(server)
@@ -251,7 +262,7 @@ def test_an_internal_error_fails_the_run(
         ("at 1s clock a +1h", [], "line 2: 'clock' is not supported on real processes: all"),
         ("", ["--without", "majority"], "--without cannot be combined with --real"),
         ("config a: no-such-directive 1", [], "s.txt, line 2: no-such-directive 1: Bad directive"),
-        ("config a: no-such-directive 1", ["--server", "false"], "a cannot start"),
+        ("config a: no-such-directive 1", ["--server", "false", "--trust"], "a cannot start"),
         ("", ["--server", "z=redis-server"], "unknown node 'z'"),
         ("", ["--server", ""], "--server : no program given"),
         ("", ["--server", 'a="'], '--server a=": No closing quotation'),

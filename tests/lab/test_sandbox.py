@@ -59,9 +59,9 @@ def link(text: str, **more: str) -> str:
 def test_a_failover_by_clicking_stepping_and_going_back(sandbox: Open) -> None:
     page = sandbox()
     assert "token" not in page.url
-    choose(page, "a", "Kill")
-    wait_for_run(page, "at 5s kill a")
-    looks(page, "a", "down")
+    choose(page, "n1", "Kill")
+    wait_for_run(page, "at 5s kill n1")
+    looks(page, "n1", "down")
     while "became the leader" not in (caption := page.locator(".caption p").inner_text()):
         page.keyboard.press("ArrowRight")
     assert page.evaluate(UNREADABLE) == []
@@ -75,7 +75,7 @@ def test_a_failover_by_clicking_stepping_and_going_back(sandbox: Open) -> None:
 
     click(page, "Undo")
     page.locator(".event", has_text=f"{leader} promoted").wait_for()
-    assert scenario(page).endswith("at 5s kill a\n")
+    assert scenario(page).endswith("at 5s kill n1\n")
     page.keyboard.press("Control+Shift+Z")
     looks(page, leader, "down")
 
@@ -91,13 +91,13 @@ def test_clicks_become_a_file_that_runs_on_real_processes(sandbox: Open, tmp_pat
     page = sandbox(PAIR.replace("9s", "4.5s"))
     page.keyboard.press("Home")
     click(page, "Add a client")
-    wait_for_run(page, "load w to primary")
+    wait_for_run(page, "load w1 to primary")
     for node, label, other, line in [
         ("b", "Pause", "", "pause b"),
         ("b", "Resume", "", "resume b"),
         ("a", "Delay a link…", "b", "delay a -> b 300ms"),
         ("a", "Cut one link…", "b", "partition a from b"),
-        ("a", "Cut off with…", "w", "partition {a,w}"),
+        ("a", "Cut off with…", "w1", "partition {a,w1}"),
         ("a", "Heal the network", "", "heal"),
         ("b", "Promote", "", "b: REPLICAOF NO ONE"),
         ("b", "Follow…", "a", "b: REPLICAOF a"),
@@ -155,7 +155,7 @@ def test_a_wrong_text_gets_one_message_and_keeps_the_last_run(sandbox: Open) -> 
     editor.fill(f"{PAIR}at 1s kill b\nexpect at 2s up b")
     click(page, "Run")
     click(page, "Remove the expectations")
-    page.wait_for_selector(".sandbox:not(.incomplete) .chip.passed")
+    page.wait_for_selector(".sandbox:not(.incomplete, :has(.chip.failed)) [aria-valuemax='9']")
     click(page, "+10 s")
     page.wait_for_selector("[role=slider][aria-valuemax='19']")
 
@@ -177,7 +177,7 @@ def test_a_link_runs_only_after_a_click_and_its_markup_is_text(sandbox: Open) ->
     assert page.locator("h1").inner_text() == MARKUP
     assert page.locator("img").count() == 0
     click(page, "Share…")
-    assert page.get_by_label("Link").input_value() == page.url
+    assert page.get_by_label("Link", exact=True).input_value() == page.url
     page.reload()  # its own experiment needs no confirmation
     page.locator(".chip", has_text="seed 7").wait_for()
 

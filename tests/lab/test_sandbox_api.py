@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import socket
+import subprocess
+import sys
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -121,7 +123,7 @@ def test_a_step_is_appended_and_a_late_one_extends_the_run(time_us: int, expecte
 
 def test_an_earlier_partition_applies_to_a_new_client() -> None:
     (step,) = parse_scenario(editing.add_client("nodes a b\nat 1s partition a", 2_000_000)).steps
-    assert step.words == ("partition", "a", "b,w")
+    assert step.words == ("partition", "a", "b,w1")
 
 
 @pytest.mark.parametrize(
@@ -197,3 +199,21 @@ def test_an_endless_script_ends_only_its_own_run() -> None:
         endless = 'nodes a\nat 1ms a: EVAL "while true do string.rep(1, 1e7) end" 0\nend 1s'
         assert "endless script" in sandbox.handle({**request, "scenario": endless})["error"]
         assert sandbox.handle({**request, "scenario": "nodes a\nend 1s"})["complete"]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows counts wall time")
+def test_time_without_the_cpu_does_not_count_against_a_run() -> None:
+    program = "import time\nfrom pyredis.base.system.limits import ended_after\n"
+    program += "with ended_after(0.2):\n    time.sleep(0.5)"
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
+
+
+@pytest.mark.parametrize("has_run", [True, False])
+def test_the_causes_of_a_run_are_a_request_of_their_own(has_run: bool) -> None:
+    sandbox = Sandbox()
+    text = "nodes a\nload w to a from 0s\nat 300ms a: PING\nat 500ms kill a\nend 1s\n"
+    if has_run:
+        assert "because" not in ask(sandbox, "run", scenario=text)["story"]["outages"][0]
+    (outage,) = ask(sandbox, "causes", scenario=text)["story"]["outages"]
+    assert outage["because"]["text"] == "because of 'kill a'"

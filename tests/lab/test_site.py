@@ -10,6 +10,7 @@ import pytest
 
 from pyredis.lab.cli import SHIPPED, main
 from tests.lab.exercises.answers import ANSWERS
+from tests.lab.exercises.clients import CORRECT
 from tests.lab.test_course_api import OWN
 from tests.lab.test_course_page import grade, watch
 from tests.lab.test_sandbox import PAIR, click, link, looks
@@ -69,8 +70,13 @@ def test_the_course_runs_in_the_browser_and_python_restarts_after_stop(
         with page.workers[0].expect_event("close"):
             click(page, "Stop")
         wrong = ANSWERS["replica-choice"].solution.replace("-offset", "offset")
-        assert grade(page, wrong).startswith("Not passed. At 5.000 s")
+        assert "'n2 lags behind'. At " in grade(page, wrong)
         assert page.locator(".comparing .pane").count() == 2
+        page.goto(f"{url}#exercise/client-counter")
+        page.get_by_text("client-counter.py").wait_for()
+        assert "Lua cannot run in the browser" in grade(page, CORRECT["client-counter", "script"])
+        plain = "import lab\nasync def increment(): return await lab.send('n1:6379', 'INCR', 'k')"
+        assert "line 2: TimeoutError" in grade(page, plain)  # at the second level
         assert grade(page, "import os\nos._exit(0)").startswith("Error. Python has crashed.")
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.story.summary import explain, short_command, summarize
+from pyredis.lab.story.summary import explain, group_losses, short_command, summarize
 from tests.lab.checks.stubs import MS, S
 
 
@@ -141,13 +141,15 @@ def test_the_longest_outages_of_three_clients_are_shown() -> None:
 
 
 def test_losses_and_unavailable_writes() -> None:
-    writes = [{"count": 2, "why": "first"}, {"count": 1, "why": "second"}]
-    losses = [{"count": 3, "cause": "cause", "writes": writes}]
+    whys = {"x": "first", "y": "second", "z": "first"}
+    writes: Any = [{"client": name, "count": 1, "why": why} for name, why in whys.items()]
+    losses = group_losses(("cause", each) for each in writes)
     unavailable = [{"count": 1, "where": "a"}, {"count": 4, "where": "b"}]
     assert lines(story(losses=losses, unavailable=unavailable))[2:] == [
         "Lost: 3 of 9 acknowledged writes; "
         "no primary serves 5 of them, which are on a or elsewhere",
-        "3 cause (for 2 of them): first",
+        "2 of x and z (cause): first",
+        "1 of y (cause): second",
     ]
 
 

@@ -43,12 +43,8 @@ from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.cli.presenter import Presenter
 from pyredis.lab.course.document import CourseError, parse_document
 from pyredis.lab.exercises import grading
-from pyredis.lab.exercises.model import (
-    ExerciseError,
-    find_exercise,
-    parse_condition,
-    parse_exercise,
-)
+from pyredis.lab.exercises.library import find_exercise, parse_exercise
+from pyredis.lab.exercises.model import ExerciseError, parse_condition
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.expect import check_condition

@@ -23,16 +23,18 @@ load w to cluster rate 20 from 2500ms until 6s
 at 3s kill a1
 end 6s
 """
-# Returns the texts of the drawings that overlap another text, leave the window or are tiny.
-UNREADABLE = """() => {
-  const texts = [...document.querySelectorAll("svg text")].filter((text) => text.textContent);
+# Returns the texts of the drawings that overlap another text, leave the window or are small.
+UNREADABLE = """(mayScroll) => {
+  const texts = [...document.querySelectorAll("svg text")]
+    .filter((text) => text.textContent && text.checkVisibility());
   const boxes = texts.map((text) => text.getBoundingClientRect().toJSON());
   const overlap = (a, b) => Math.min(a.right, b.right) - Math.max(a.left, b.left) > 0
     && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 3;
   return texts.filter((text, index) => {
     const box = boxes[index];
     const size = parseFloat(getComputedStyle(text).fontSize) * text.getScreenCTM().a;
-    return size < 10 || box.left < 0 || box.right > innerWidth || box.bottom > innerHeight
+    return size < (text.closest(".stage") ? 13.99 : 12) || box.left < 0 || box.right > innerWidth
+      || (box.bottom > innerHeight && !mayScroll)
       || boxes.some((other) => other !== box && overlap(box, other));
   }).map((text) => text.textContent);
 }"""
@@ -51,7 +53,7 @@ def story(name: str, seed: int = 1) -> Any:
 @pytest.fixture
 def show(browser: Any, tmp_path: Path) -> Iterator[Open]:
     """A function that writes the HTML page for some recorded runs and opens it in the browser."""
-    page = browser.new_page(viewport={"width": 1280, "height": 720})
+    page = browser.new_page(viewport={"width": 1280, "height": 720}, reduced_motion="reduce")
     path = tmp_path / "page.html"
     errors: list[object] = []
     requests: list[str] = []
@@ -59,16 +61,18 @@ def show(browser: Any, tmp_path: Path) -> Iterator[Open]:
     page.on("pageerror", lambda error: errors.append(error))
     page.on("request", lambda request: requests.append(request.url))
 
-    def open_page(*stories: Any) -> Any:
+    def open_page(*stories: Any, inspector: bool = True) -> Any:
         path.write_text(render_page(stories), encoding="utf-8")
         page.goto(path.as_uri())
         page.wait_for_selector(".card, .problem")
+        if inspector:
+            page.keyboard.press("i")
         return page
 
     yield open_page
     page.close()
     assert errors == []
-    assert {url for url in requests if not url.startswith("data:")} == {path.as_uri()}
+    assert {url for url in requests if not url.startswith(("data:", "blob:"))} == {path.as_uri()}
 
 
 def card(page: Any, name: str) -> Any:
@@ -84,10 +88,10 @@ def test_why_leads_from_the_promotion_back_to_the_fault(show: Open) -> None:
     page = show(story("first-failover"))
     assert 6 < now(page)[0] < 6.5
     page.get_by_role("tab", name="Why?").click()
-    assert "kill a" in page.locator(".origin").inner_text()
+    assert "kill n1" in page.locator(".causes").inner_text()
     page.locator(".causes .event.fault").click()
     assert now(page) == [5]
-    assert "down" in card(page, "a").text_content()
+    assert "down" in card(page, "n1").text_content()
 
 
 def test_decision_shows_the_source_of_its_rule(show: Open) -> None:
@@ -98,19 +102,19 @@ def test_decision_shows_the_source_of_its_rule(show: Open) -> None:
     page.locator("button.rule").click()
     assert page.locator(".source").is_visible()
     assert f"def {sdown['function']}(" in page.locator(".source").inner_text()
-    assert "MarkedSdown(" in page.locator(".source mark").inner_text()
+    assert "group.mark_down(" in page.locator(".source mark").inner_text()
 
 
 def test_why_not_and_beliefs_before_the_failure_is_detected(show: Open) -> None:
     page = show(story("first-failover"))
     page.locator(".mark.fault path").first.click()
-    card(page, "s").click()
+    card(page, "s1").click()
     assert "not needed" in page.locator(".unmet").inner_text()
-    page.get_by_role("button", name="as s believes").click()
-    assert "primary" in card(page, "a").get_attribute("class")
-    assert card(page, "a").locator(".tag").text_content() == "really down"
+    page.get_by_role("button", name="as s1 believes").click()
+    assert "primary" in card(page, "n1").get_attribute("class")
+    assert card(page, "n1").locator(".tag").text_content() == "really down"
     page.keyboard.press("Escape")
-    assert "down" in card(page, "a").get_attribute("class")
+    assert "down" in card(page, "n1").get_attribute("class")
 
 
 def test_why_not_marks_the_first_unmet_condition_and_its_line(show: Open) -> None:
@@ -152,9 +156,9 @@ def test_keyboard_steps_through_the_major_events(show: Open) -> None:
     page.wait_for_function("() => document.querySelector('[role=slider]').ariaValueNow > 0.01")
     page.keyboard.press("Space")
     assert now(page)[0] < 35
-    card(page, "t").focus()
+    card(page, "s2").focus()
     page.keyboard.press("Enter")
-    assert page.locator(".lead").inner_text() == "Failover of mymaster by t"
+    assert page.locator(".lead").inner_text() == "Failover of mymaster by s2"
 
 
 def test_elastic_axis_expands_the_election(show: Open) -> None:
@@ -171,7 +175,7 @@ def test_elastic_axis_expands_the_election(show: Open) -> None:
 
 
 def test_dragging_moves_both_runs(show: Open) -> None:
-    page = show(story("first-failover"), story("first-failover", 2))
+    page = show(story("first-failover"), story("first-failover", 2), inspector=False)
     box = page.get_by_role("slider").first.bounding_box()
     page.mouse.move(box["x"] + 100, box["y"] + 20)
     page.mouse.down()
@@ -187,6 +191,7 @@ def test_themes_and_print(show: Open) -> None:
     page = show(story("first-failover"))
     ink = "() => getComputedStyle(document.body).color"
     light = page.evaluate(ink)
+    page.get_by_role("button", name="More…").click()
     page.get_by_role("button", name="Theme").click()
     assert page.evaluate(ink) != light
     page.emulate_media(media="print")
@@ -198,7 +203,7 @@ def test_themes_and_print(show: Open) -> None:
     "name", ["first-steps", "first-failover", "split-brain", "resharding", "twelve"]
 )
 def test_drawings_are_readable_at_every_major_event(show: Open, name: str) -> None:
-    page = show(story(name))
+    page = show(story(name), inspector=False)
     for width, height in [(1280, 720), (1920, 1080)]:
         page.set_viewport_size({"width": width, "height": height})
         page.evaluate("() => new Promise(requestAnimationFrame)")

@@ -12,6 +12,7 @@ from pyredis.lab.story.wire import readable
 
 SENTINELS = """nodes a b
 config b: replicaof {a}
+config *: repl-diskless-sync-delay 0
 sentinels s
 monitor g a quorum 1 down-after 200ms
 at 1s kill a

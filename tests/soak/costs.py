@@ -3,6 +3,8 @@
     python -m tests.soak costs --seconds 600            # the worst ones come last
     python -m tests.soak costs --case 17 --seed 3       # repeat one case
     python -m tests.soak costs --new --counts           # only what came after Redis 7.4
+    python -m tests.soak costs --large                  # requests of 1 MB, and a day of samples
+    python -m tests.soak costs --keys 1000000 --only SCAN --only KEYS
 
 An input is up to 64 KB of hostile requests (``tests/support/hostile.py``). Both servers are
 processes with the same data. While one runs the input, another client sends PINGs continuously; the
@@ -10,8 +12,10 @@ longest wait is the time for which the server was blocked. On Linux it is measur
 CPU time, which other programs hardly affect. Slow inputs are retried on fresh data, and the
 shortest time counts. An input also fails if the server ends, hangs or reports an internal error.
 
-A case is determined by its seed and number. A redis-server that lacks a command refuses it at once,
-so for these the limit is absolute, as it is for the commands of a cluster node.
+With ``--large`` or ``--keys``, an input may take 250 ms, or ten times as long as in Redis.
+
+A case is determined by its seed and number. The redis-server is the one on the path. If it lacks a
+command, it refuses it at once, so the limit is then absolute, as for those of a cluster node.
 """
 
 from __future__ import annotations
@@ -30,16 +34,13 @@ from bench.servers import cpu_time_s
 from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.registry import Entry
 from tests.support import WireClient
-from tests.support.hostile import Input, case, populate, targets
+from tests.support.hostile import Input, case, day_of_samples, populate, targets
 from tests.support.world import Server, wait_until
-
-LIMIT_S: Final = 0.2
-"""By so much this server may be slower."""
 
 _TIMEOUT_S: Final = 15.0  # a server that is blocked for longer is killed
 _WATCH_S: Final = 2.0  # a pipeline that leaves other clients their turns is not awaited for longer
 _MARK: Final = b"the end of the input"
-_TRIES: Final = 4
+_TRIES: Final = 2
 _WRITES_AT_ONCE: Final = (
     25  # inputs that may have changed something, between two resets of the data
 )
@@ -49,6 +50,17 @@ _OPTIONS: Final = (
     *("--sanitize-dump-payload", "yes"),
 )
 _CLUSTER: Final = ("--cluster-enabled", "yes", "--cluster-require-full-coverage", "no")
+
+
+class Scale(NamedTuple):
+    """The size of the inputs and of the data. ``keys`` is the number of additional strings."""
+
+    is_large: bool = False
+    keys: int = 0
+
+    def limit_s(self, real_s: float) -> float:
+        """Return how long an input may block this server, given how long it blocks Redis."""
+        return max(0.25, 10 * real_s) if self.is_large or self.keys else real_s + 0.2
 
 
 class Outcome(NamedTuple):
@@ -61,7 +73,9 @@ class Outcome(NamedTuple):
 class Side:
     """One server, and a client that measures its latency while other clients send inputs."""
 
-    def __init__(self, kind: str, is_cluster: bool = False) -> None:
+    def __init__(self, kind: str, scale: Scale, is_cluster: bool = False) -> None:
+        self.scale = scale
+        self.has_day = False
         self.server = Server(kind, *_OPTIONS, *(_CLUSTER if is_cluster else ()))
         self.other = self._connect()
         self.writes_left = 0  # until the data is recreated
@@ -80,11 +94,15 @@ class Side:
             self.server.start()
         self.other.close()
         self.other = self._connect()
-        requests = list(populate())
+        self._send(list(populate()))
+        if self.scale.keys:
+            self.other("DEBUG", "POPULATE", self.scale.keys)
+        self.writes_left, self.has_day = _WRITES_AT_ONCE, False
+
+    def _send(self, requests: Sequence[list[bytes]]) -> None:
         self.other.socket.sendall(b"".join(map(encode_command, requests)))
         for _ in requests:
             self.other.read()
-        self.writes_left = _WRITES_AT_ONCE
 
     def _clock_s(self) -> float:
         return cpu_time_s(self.server) if sys.platform == "linux" else time.perf_counter()
@@ -96,6 +114,9 @@ class Side:
         """
         if not self.writes_left:
             self._populate()
+        if self.scale.is_large and what.label.startswith("TS.") and not self.has_day:
+            self._send(list(day_of_samples()))
+            self.has_day = True
         try:
             with closing(self._connect(what.protocol)) as sender:
                 served_s, replies = self._longest_wait(sender.socket, what.wire)
@@ -117,8 +138,9 @@ class Side:
         other = self.other.socket
         worst_s, replies, is_open = 0.0, bytearray(), True
         idle_pings = 0  # PINGs without any activity; many mean that the command is blocking
+        idle_max = 4 + len(wire) // 4096  # the server reads a long input in many batches
         end_s = time.monotonic() + _WATCH_S
-        while is_open and idle_pings < 4 and time.monotonic() < end_s:
+        while is_open and idle_pings < idle_max and (not replies or time.monotonic() < end_s):
             started_s = self._clock_s()
             other.sendall(b"PING\r\n")
             idle_pings += 1
@@ -153,6 +175,7 @@ class Finding(NamedTuple):
 
     ours_s: float
     real_s: float
+    limit_s: float
     number: int
     what: str
     label: str
@@ -160,8 +183,8 @@ class Finding(NamedTuple):
 
     @property
     def longer_s(self) -> float:
-        """How much longer pyredis was blocked than Redis."""
-        return self.ours_s - self.real_s
+        """How much longer pyredis was blocked than it may be; negative within the limit."""
+        return self.ours_s - self.limit_s
 
     def __str__(self) -> str:
         times = f"{self.ours_s * 1000:7.0f} ms, redis-server {self.real_s * 1000:5.0f} ms"
@@ -171,7 +194,8 @@ class Finding(NamedTuple):
 def _compare(ours: Side, real: Side, number: int, what: Input) -> Finding:
     (ours_s, is_executed), real_s = ours.run(what), real.run(what).blocked_s
     for _ in range(_TRIES):
-        if ours_s - real_s <= LIMIT_S / 2 or ours_s == _TIMEOUT_S:
+        # Noise hardly explains twice the limit, and such inputs are costly to repeat.
+        if not 1 < ours_s / ours.scale.limit_s(real_s) < 2:
             break
         ours.writes_left = real.writes_left = 0
         ours_s, real_s = (
@@ -180,23 +204,29 @@ def _compare(ours: Side, real: Side, number: int, what: Input) -> Finding:
         )
     # A Redis that fails does not excuse a failure here.
     real_s = 0 if ours_s == _TIMEOUT_S else real_s
-    return Finding(ours_s, real_s, number, str(what), what.label, is_executed)
+    return Finding(
+        ours_s, real_s, ours.scale.limit_s(real_s), number, str(what), what.label, is_executed
+    )
 
 
 def compare_servers(
-    entries: Sequence[Entry], seed: int, numbers: Iterator[int], say: Callable[[str], None] = print
+    entries: Sequence[Entry],
+    seed: int,
+    numbers: Iterator[int],
+    scale: Scale,
+    say: Callable[[str], None] = print,
 ) -> list[Finding]:
     """Run cases on both servers, and return the results, worst first."""
     findings: list[Finding] = []
     with ExitStack() as stack:
-        ours, real = (stack.enter_context(closing(Side(kind))) for kind in ("ours", "real"))
+        ours, real = (stack.enter_context(closing(Side(kind, scale))) for kind in ("ours", "real"))
         node: Side | None = None
         for number in numbers:
-            what, side = case(entries, seed, number), ours
+            what, side = case(entries, seed, number, scale.is_large), ours
             if what.needs_cluster:
-                side = node = node or stack.enter_context(closing(Side("ours", is_cluster=True)))
+                side = node = node or stack.enter_context(closing(Side("ours", scale, True)))
             findings.append(_compare(side, real, number, what))
-            if findings[-1].longer_s > LIMIT_S:
+            if findings[-1].longer_s > 0:
                 say(f"TOO LONG {findings[-1]}")
     return sorted(findings, key=lambda each: -each.longer_s)
 
@@ -232,14 +262,16 @@ def main() -> int:
     parser.add_argument("--case", type=int, help="run only this case")
     parser.add_argument("--only", action="append", default=[], help="a command, several times")
     parser.add_argument("--new", action="store_true", help="only what came after Redis 7.4")
+    parser.add_argument("--large", action="store_true", help="requests of up to 1 MB")
+    parser.add_argument("--keys", type=int, default=0, help="add so many keys to the data")
     parser.add_argument("--counts", action="store_true", help="list how often each was executed")
     options = parser.parse_args()
     entries = targets(options.only, options.new)
     numbers = _numbers(1, options.seconds) if options.case is None else iter((options.case,))
-    findings = compare_servers(entries, options.seed, numbers)
+    findings = compare_servers(entries, options.seed, numbers, Scale(options.large, options.keys))
     if options.case is None:
         _print_counts(entries, findings, options.counts)
-    slow = [each for each in findings if each.longer_s > LIMIT_S]
+    slow = [each for each in findings if each.longer_s > 0]
     print(f"\n{len(findings)} inputs, seed {options.seed}, {len(slow)} held this server too long")
     for finding in reversed(findings[:15]):
         print(finding)

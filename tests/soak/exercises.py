@@ -12,7 +12,8 @@ import time
 from dataclasses import replace
 
 from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.model import CaseExercise, find_exercise
+from pyredis.lab.exercises.library import find_exercise
+from pyredis.lab.exercises.model import CaseExercise
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.page import render_page
 from tests.lab.exercises.answers import ANSWERS

@@ -51,7 +51,7 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
     except SimulationOnlyError as error:
         return "refused", [str(error)]
     command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
-    command += [f"--server={each}" for each in servers.split()]
+    command += ["--trust", *(f"--server={each}" for each in servers.split())]
     done = subprocess.run([*command, "--quiet", "--json", *options], capture_output=True, text=True)
     if not done.stdout or done.stderr:
         return "FAILS", done.stderr.splitlines()

@@ -33,7 +33,7 @@ _RUN = """async (experiment) => {
 def differences(page: Any, path: Path) -> list[str]:
     """Return the places at which a scenario's story on the site differs from that of CPython."""
     text = path.read_text("utf-8")
-    without = [] if path.parent == SHIPPED else [path.stem]
+    without = [path.stem] if path.parent.name in ("cluster", "sentinels") else []
     encoded = page.evaluate(_RUN, {"scenario": text, "seed": 1, "without": without})
     story = record(parse_scenario(text), 1, Runner(disabled=tuple(without))).story
     # JavaScript has only floats, so it rounds an epoch such as 2**62.

@@ -148,7 +148,8 @@ class LossAnalysis:
             why = f"{promoted}, although {' and '.join(passed)} had them and could be promoted"
             if election.is_named:
                 return Verdict(Cause.ORDERED, f"{order}, although {' and '.join(passed)} had them")
-            if election.outranked.issuperset(passed) and term.was_synced and term.parent is owner:
+            is_copy = term.was_synced and term.parent is owner
+            if election.outranked.issuperset(passed) and (is_copy or election.ignores_data):
                 return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
             return Verdict(None, why)
         if old is None:  # the same server: it lost the write while it was a replica

@@ -16,7 +16,8 @@ linearizability.)
     restart       After a restart, a server has the first n writes that it had before. With an
                   append-only file n is as large as the fsync policy guarantees; after a shutdown
                   that saved, all writes are there.
-    defect        No server reports a bug, and no replica refuses the stream of its primary.
+    defect        No server reports a bug, and no replica refuses the stream of its primary,
+                  except a command of a script that has withheld writes with ``redis.set_repl``.
     down          At the end, no server has exited unexpectedly.
     client        Every client was served.
 
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
 EVERYSEC_US: Final = 2 * US_PER_S
 """Writes of this period may be lost with ``appendfsync everysec``: in a power cut, or, if the
 server delays writes to the file because a sync is slow, when the process ends."""
+_STREAM_ERROR: Final = "This replica is sending an error to its master"
 
 
 class Checkers:
@@ -61,6 +63,7 @@ class Checkers:
         self.findings: dict[str, Findings] = {}  # at the end, by client
         self.checks_made = dict.fromkeys(CHECKS, 0)
         self._now_us: Callable[[], int] = lambda: run.world.now_us
+        self._run = run
         self._nodes = nodes
         self._clients = run.clients
         self._report = report
@@ -84,7 +87,7 @@ class Checkers:
             node.on_copy = self.on_copy
             node.on_batch = self.loss_checker.copies.observe
             node.on_request = self.loss_checker.copies.on_command
-            node.on_defect = lambda text: self.fail("defect", text)
+            node.on_defect = self._on_defect
             node.on_endless_script = lambda text: self.fail("script", text)
 
     def fail(self, kind: str, text: str) -> None:
@@ -93,6 +96,16 @@ class Checkers:
         self._report(Violation(kind, text, self._now_us()))
 
     # During the run
+
+    def _on_defect(self, text: str) -> None:
+        # A script that withholds a write from the replicas asks for errors of its own commands.
+        command = text.rstrip("'").rpartition("'")[2].upper()
+        if _STREAM_ERROR not in text or not any(
+            "redis.set_repl" in step.words[4] and f"'{command}'" in step.words[4].upper()
+            for step in self._run.scenario.steps
+            if step.words[3:4] == ("EVAL",) and step.words[4:] and step.time_us <= self._now_us()
+        ):
+            self.fail("defect", text)
 
     def on_history(self, node: SimDataNode) -> None:
         """Check new full syncs. Called when a server grants one or changes replication ID."""
@@ -121,7 +134,7 @@ class Checkers:
             self.checks_made["full-sync"] += 1
             state = replica.parts.replication
             offset = state.history.offset
-            if not state.has_history or backlog is None:
+            if not state.has_history or state.divergence.is_detected or backlog is None:
                 continue
             if not backlog.first - 1 <= offset <= history.offset:
                 continue  # it needs bytes that have left the backlog, or is ahead of the primary

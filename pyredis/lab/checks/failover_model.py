@@ -45,6 +45,7 @@ class ElectionRecord(NamedTuple):
     is_detached: bool = False  # the server has left its primary, and does not replace it
     replaced: str = ""  # the primary that the failover was about, if the failover names one
     outranked: frozenset[str] = frozenset()  # candidates with a worse priority
+    ignores_data: bool = False  # the priority decides even for a replica that has never synced
     suspect: tuple[str, int] = ("", 0)
     """The primary that was considered failed, and the earliest time of a fault that explains it."""
 

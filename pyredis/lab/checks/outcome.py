@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pyredis.lab.checks.losses import LostWrites, ranges
+from pyredis.lab.history.operations import History
+from pyredis.lab.history.picture import judge
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.world.world import US_PER_S
 
@@ -42,6 +44,7 @@ class Outcome:
     checks_made: dict[str, int] = field(default_factory=dict)  # how often, by the kind of the check
     lost: list[LostWrites] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # other facts that a user should know
+    history: History = field(default_factory=History, compare=False)
 
     @property
     def succeeded(self) -> bool:
@@ -66,12 +69,16 @@ class Outcome:
             yield "  no expectations; no check has found a violation (outages and losses may occur)"
 
     def details(self) -> Iterator[str]:
-        """Yield lines with the counters, the trace hash, the checks made and the lost writes."""
+        """Yield lines with the counters, the trace hash, the checks made, the lost writes and
+        the verdicts on the history.
+        """
         yield f"  {_listed(self.counters)}"
         yield f"  trace {self.trace_hash}"
         if self.checks_made:
             yield f"  checks made: {_listed(self.checks_made)}"
         yield from (f"  lost: {each}" for each in self.lost)
+        if self.history.operations:
+            yield from (f"  {line}" for each in judge(self.history) for line in each.lines())
 
     def as_json(self) -> str:
         """Return the result as one line of JSON. Times are in seconds."""

@@ -10,6 +10,9 @@
     pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
     pyredis lab run FILE --story s.json           run once, and save the story
     pyredis lab run FILE --html run.html          run once, and write an interactive page
+    pyredis lab run FILE --history h.jsonl        run once, and save the clients' operations
+    pyredis lab history h.jsonl --html h.html     check whether a history is linearizable
+    pyredis lab draw FILE --at 6s -o frame.svg    draw a moment, its messages or an animation
     pyredis lab serve                             open the sandbox in a browser
     pyredis lab site DIR                          write the sandbox as static files
     pyredis lab explain FILE --at 6s              print what each node believes and waits for
@@ -18,6 +21,7 @@
     pyredis lab show t.lab --node b --kind log    print a trace as text
     pyredis lab replay t.lab                      repeat a run, and compare all events
     pyredis lab shrink FILE --seed 7 -o small.txt find the smallest scenario that still fails
+    pyredis lab hunt FILE --expect 'lost-writes == 0'     find the fewest faults that break this
     pyredis lab campaign --seeds 1..1000          run random replication scenarios
     pyredis lab campaign --cluster --seeds 1..100 run random cluster scenarios
     pyredis lab campaign --sentinels --without majority   disable one safeguard
@@ -25,6 +29,8 @@
     pyredis lab exercises                         list the exercises
     pyredis lab start vote-rule                   write an exercise's task and a file to fill in
     pyredis lab grade vote-rule vote-rule.py      grade a file, or a folder of submissions
+    pyredis lab try client-lock client-lock.py    run your client of an exercise, without marks
+    pyredis lab autograder vote-rule OUT.zip      write an autograder for Gradescope
     pyredis lab run FILE --with my.py             run with your own functions in the servers
 
 The exit status is 0 on success, 1 if a run failed, and 2 for invalid arguments or files.
@@ -33,10 +39,13 @@ The exit status is 0 on success, 1 if a run failed, and 2 for invalid arguments 
 from __future__ import annotations
 
 import argparse
+import atexit
+import gc
+import importlib
 import sys
 from collections.abc import Sequence
 
-from pyredis.lab.cli import campaign, course, exercises, run, scenarios, traces, web
+from pyredis.base.starting import importing
 from pyredis.lab.cli.arguments import (
     LabError,
 )
@@ -44,6 +53,7 @@ from pyredis.lab.cli.files import (
     SHIPPED,
 )
 from pyredis.lab.course.document import CourseError
+from pyredis.lab.display import echo
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.story.format import StoryError
@@ -56,34 +66,34 @@ to begin:
   {program} new mine --from first-failover        copy it to mine.txt, to change it
   {program} lessons                               take the course
 
-The tutorial and the scenario language: {reference}
+The scenario language: {reference}
 """
 
 # Each has a function add_commands. The help lists the commands in this order.
 _MODULES = (
-    run,
-    web,
-    scenarios,
-    course,
-    traces,
-    campaign,
-    exercises,
+    *("run", "draw", "web", "scenarios", "course", "traces", "history", "hunt", "campaign"),
+    *("exercises", "clients"),
 )
 
 
 def main(arguments: Sequence[str] | None = None, program: str = "pyredis lab") -> int:
     """Run ``pyredis lab`` and return the exit status."""
-    options = _parser(program).parse_args(arguments)
+    words = sys.argv[1:] if arguments is None else arguments
+    with importing():
+        parser = _parser(program, words[0] if words else "")
+    options = parser.parse_args(words)
+    atexit.register(gc.freeze)  # collecting the runs at the exit would add a twentieth to the time
     try:
         with reduced_gc():
             status: int = options.run(options)
     except (LabError, CourseError, ScenarioError, StoryError) as error:
-        print(f"{program}: {error}", file=sys.stderr)
+        echo(f"{program}: {error}", file=sys.stderr)
         return 2
     return status
 
 
-def _parser(program: str) -> argparse.ArgumentParser:
+def _parser(program: str, wanted: str = "") -> argparse.ArgumentParser:
+    """Return a parser of the commands up to ``wanted``, or of all if there is no such command."""
     parser = argparse.ArgumentParser(
         program,
         description="Run replication and failover scenarios under injected faults.",
@@ -92,5 +102,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
     )
     commands = parser.add_subparsers(required=True, metavar="command")
     for module in _MODULES:
-        module.add_commands(commands)
+        importlib.import_module(f"{__name__}.{module}").add_commands(commands)
+        if wanted in commands.choices:
+            break
     return parser

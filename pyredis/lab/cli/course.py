@@ -24,7 +24,7 @@ def add_commands(commands: Commands) -> None:
     for kind, (list_help, show_help) in _KINDS.items():
         commands.add_parser(f"{kind}s", help=list_help).set_defaults(run=_list, kind=kind)
         show = commands.add_parser(kind, help=show_help)
-        show.set_defaults(run=_show, kind=kind, html=None)
+        show.set_defaults(run=_show, kind=kind)
         show.add_argument("name", help=f"a number or name from '{kind}s', or a file NAME.md")
         show.add_argument(
             "--seed", type=seed_number, default=1, help="the random seed (default: 1)"
@@ -32,10 +32,9 @@ def add_commands(commands: Commands) -> None:
         show.add_argument(
             "--check", action="store_true", help="for authors: test all claims against the runs"
         )
-        if kind == "pitfall":
-            show.add_argument(
-                "--html", type=Path, metavar="OUT", help="write a page with both runs"
-            )
+        show.add_argument(
+            "--html", type=Path, metavar="OUT", help="write a page with the first two compared runs"
+        )
 
 
 def _list(options: argparse.Namespace) -> int:

@@ -14,12 +14,14 @@ from pyredis.lab.cli.arguments import (
 )
 from pyredis.lab.course.experiments import scenario_text
 from pyredis.lab.course.library import Kind, find
+from pyredis.lab.display import echo
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import show_time
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.format import Story, StoryError, loads
+from pyredis.lab.story.recorder import record
 
 SHIPPED = Path(__file__).parent.parent / "scenarios"
 
@@ -32,7 +34,7 @@ def read_scenario(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenari
     text = _read_text(name)
     scenario = parse_scenario(text, name)
     for warning in _warnings(scenario):
-        print(warning, file=sys.stderr)
+        echo(warning, file=sys.stderr)
     for setting in settings:
         text = text.removesuffix("\n") + f"\nset {setting.replace('=', ' ', 1)}\n"
         place = f"{name}, line {text.count(chr(10))}: "
@@ -112,6 +114,16 @@ def load_story(path: Path) -> Story:
         raise LabError(f"cannot read {path}: {error.strerror}") from error
     except StoryError as error:
         raise LabError(f"{path}: {error}") from error
+
+
+def story_of(options: argparse.Namespace) -> Story:
+    """Return the saved story that the command line names, or record its scenario."""
+    if not options.file.endswith(".json"):
+        scenario, runner = prepare(options)
+        return record(scenario, 1 if options.seed is None else options.seed, runner).story
+    if options.seed is not None or options.without or options.set:
+        raise LabError("--seed, --set and --without apply to a scenario, not to a story")
+    return load_story(Path(options.file))
 
 
 def write_file(path: Path, data: bytes) -> None:

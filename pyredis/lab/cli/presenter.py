@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import dropwhile
 from string import ascii_lowercase
 from typing import TYPE_CHECKING, Final
 
@@ -62,7 +63,9 @@ class Presenter:
     def result(self, name: str) -> Result:
         """Return the result of an experiment, which is run at the first call."""
         if name not in self._results:
-            self._results[name] = run_experiment(self._document, name, self._seed)
+            self._results[name] = run_experiment(
+                self._document, name, self._seed, finds_causes=True
+            )
         return self._results[name]
 
     def present(self) -> None:
@@ -266,7 +269,9 @@ class Presenter:
             name = reference["target"].partition("::")[2]
             self._reference(f"`{name}`: {reference['note']}", f"{code['file']}:{code['line']}")
         for reference in block["docs"]:
-            self._reference(f"Redis documentation: {reference['note']}", reference["target"])
+            is_redis = reference["target"].startswith("https://redis.io/")
+            source = "Redis documentation: " if is_redis else ""
+            self._reference(source + reference["note"], reference["target"])
 
     def _reference(self, note: str, place: str) -> None:
         self._print(self._markdown(note), indent=2, end="")
@@ -274,8 +279,9 @@ class Presenter:
 
 
 def _result_lines(story: Story) -> list[str]:
-    """Return the headlines of a story's summary: outages, losses and cache statistics."""
-    lines = (line for line in story["summary"] if line.startswith(_RESULT_LINES))
+    """Return the headlines of a story's summary, and the verdicts on its history."""
+    lines = [line for line in story["summary"] if line.startswith(_RESULT_LINES)]
+    lines += dropwhile(lambda line: not line.startswith("History"), story["summary"])
     return [line for line in lines if not line.startswith("Outage: none")]
 
 

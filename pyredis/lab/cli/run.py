@@ -27,18 +27,22 @@ from pyredis.lab.cli.files import (
     write_file,
 )
 from pyredis.lab.cli.traces import print_record
-from pyredis.lab.display import status_line, track
+from pyredis.lab.clients.counters import NO_HISTORY
+from pyredis.lab.display import echo, status_line, track
+from pyredis.lab.history.jsonl import history_lines
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.render import show_time
 from pyredis.lab.simulator import Runner
+from pyredis.lab.story.counterfactual import WORK_MAX, Inquiry, add_causes, finish
 from pyredis.lab.story.format import Story, dumps
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import explain, overview
+from pyredis.lab.story.summary import explain, last_decision, overview
 from pyredis.lab.web.page import render_page
 from pyredis.lab.world.trace import Trace
 
 _PATIENCE_S = 2.0
+_EXPLAIN_WORK_MAX = 10 * WORK_MAX
 
 
 def add_commands(commands: Commands) -> None:
@@ -50,6 +54,9 @@ def add_commands(commands: Commands) -> None:
     explained.add_argument("file", help="a scenario, or a story whose name ends in .json")
     explained.add_argument("--at", type=virtual_time, metavar="TIME", help="a moment, such as 6.5s")
     explained.add_argument("--seed", type=seed_number, help="the random seed (default: 1)")
+    explained.add_argument(
+        "--all", action="store_true", help="with --at: list every step that led to the decision"
+    )
     add_changes(explained)
 
 
@@ -65,11 +72,23 @@ def _add_run(run: argparse.ArgumentParser) -> None:
     )
     run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to this file")
     run.add_argument("--story", type=Path, metavar="OUT", help="write the story to this JSON file")
+    run.add_argument(
+        "--history", type=Path, metavar="OUT", help="write the recorded operations to this file"
+    )
     run.add_argument("--html", type=Path, metavar="OUT", help="write an interactive page")
     run.add_argument(
-        "--beside", type=Path, metavar="STORY", help="with --html: also show this saved story"
+        "--beside",
+        nargs="?",
+        const="",
+        metavar="STORY",
+        help="with --html: also show this saved story or, with --real, the simulator's run",
     )
     run.add_argument("--real", action="store_true", help="use real processes, in real time")
+    run.add_argument(
+        "--trust",
+        action="store_true",
+        help="with --real: allow lines that could start programs, write files or reach other hosts",
+    )
     run.add_argument(
         "--server",
         action="append",
@@ -100,6 +119,9 @@ def _add_run(run: argparse.ArgumentParser) -> None:
     run.add_argument(
         "--details", action="store_true", help="also print counters, checks and the trace hash"
     )
+    run.add_argument(
+        "--no-causes", action="store_true", help="do not repeat the run to find the causes"
+    )
     run.add_argument("--quiet", action="store_true", help="print only failures")
     run.add_argument("--json", action="store_true", help="print each result as a line of JSON")
     run.add_argument("--verbose", action="store_true", help="print every event")
@@ -119,18 +141,26 @@ def _run_scenario(options: argparse.Namespace) -> int:
     """Run one seed in the simulator or on real processes, or several seeds."""
     if (options.server or options.keep or options.patience is not None) and not options.real:
         raise LabError("--patience, --server and --keep require --real")
+    if options.trust and not options.real:
+        raise LabError("--trust requires --real")
     if options.real and options.without:
         raise LabError("--without cannot be combined with --real")
     if options.seeds is not None and (options.real or options.trace or options.verbose):
         raise LabError("--seeds cannot be combined with --real, --trace or --verbose")
     saves_story = options.story or options.html
-    if saves_story and (options.server or options.seeds is not None):
+    if saves_story and options.seeds is not None:
         option = "--story" if options.story else "--html"
-        raise LabError(f"{option} cannot be combined with --server or --seeds")
-    if options.beside and not options.html:
+        raise LabError(f"{option} cannot be combined with --seeds")
+    if options.beside is not None and not options.html:
         raise LabError("--beside requires --html")
-    beside = [load_story(options.beside)] if options.beside else []
+    if options.beside == "" and not options.real:
+        raise LabError("--beside requires a saved story, or --real")
+    beside = [load_story(Path(options.beside))] if options.beside else []
     text, scenario = read_scenario(options.file, options.set)
+    if options.history and options.seeds is not None:
+        raise LabError("--history cannot be combined with --seeds")
+    if options.history and not any(load.calls or load.lock_us for load in scenario.loads):
+        raise LabError(f"--history: {NO_HISTORY}")
     runner = make_runner(scenario.kind, options.without)
     programs = _parse_programs(options.server, scenario)
     pyredis_servers = [name for name in scenario.servers if name not in programs]
@@ -145,14 +175,22 @@ def _run_scenario(options: argparse.Namespace) -> int:
     story: Story | None = None
     if options.real:
         outcome, story = _run_real(options, scenario, trace, programs)
+        if options.beside == "":
+            beside = [_simulated(scenario, options.seed, runner)]
     elif not saves_story and (options.json or options.quiet):
         outcome = runner.run(scenario, options.seed, trace)
     else:
-        outcome, story = record(scenario, options.seed, runner, trace)
+        outcome, story = recording = record(scenario, options.seed, runner, trace)
+        if not options.no_causes:
+            inquiry = Inquiry(recording, runner)
+            finish(inquiry.of_all() if saves_story else inquiry.of_harm())
     if story is not None and options.story is not None:
         write_file(options.story, dumps(story).encode())
     if story is not None and options.html is not None:
         write_file(options.html, render_page([story, *beside]).encode())
+    if options.history is not None:
+        lines = history_lines(outcome.history.operations)
+        write_file(options.history, "".join(f"{line}\n" for line in lines).encode())
     if options.trace is not None:
         data = trace.encode(
             source=options.file,
@@ -165,14 +203,21 @@ def _run_scenario(options: argparse.Namespace) -> int:
     if options.json:
         print(outcome.as_json())
     elif not (options.quiet and outcome.succeeded):
-        print("\n".join(outcome.lines(options.file)))
+        echo("\n".join(outcome.lines(options.file)))
         if options.details or story is None:
-            print("\n".join(outcome.details()))
+            echo("\n".join(outcome.details()))
         if story is not None:
-            print("", *story["summary"], sep="\n")
+            echo("", *story["summary"], sep="\n")
         if options.html is not None:
             print(f"Open in a browser: {options.html.resolve().as_uri()}")
     return 0 if outcome.succeeded else 1
+
+
+def _simulated(scenario: Scenario, seed: int, runner: Runner) -> Story:
+    """Return the story of a scenario in the simulator, with all its causes."""
+    recording = record(scenario, seed, runner)
+    add_causes(recording, runner)
+    return recording.story
 
 
 def _parse_programs(options: list[str], scenario: Scenario) -> dict[str, list[str]]:
@@ -201,22 +246,27 @@ def _run_real(
     trace: Trace,
     programs: dict[str, list[str]],
 ) -> tuple[Outcome, Story | None]:
-    """Run a scenario on real processes, and record its story if that is to be saved.
+    """Run a scenario on real processes, and record its story unless nobody will see it.
 
     Raises LabError if they cannot run it.
     """
+    from pyredis.lab.real.permissions import check_harmless
     from pyredis.lab.real.run import Setup, SimulationOnlyError, run_real
     from pyredis.lab.real.story import record_real
     from pyredis.local import StartError
 
+    if not options.trust:
+        check_harmless(scenario)
     for name in scenario.servers if options.keep else ():
         if (options.keep / name).exists():
             raise LabError(f"--keep {options.keep}: {name} already exists")
     patience_s = _PATIENCE_S if options.patience is None else options.patience
     try:
         with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
-            setup = Setup(programs, options.keep, patience_s, on_progress)
-            if options.story or options.html:
+            setup = Setup(
+                programs, options.keep, patience_s, on_progress, options.beside is not None
+            )
+            if options.story or options.html or not (options.json or options.quiet):
                 return record_real(scenario, options.seed, setup, trace)
             return run_real(scenario, options.seed, setup, trace), None
     except (SimulationOnlyError, StartError) as error:
@@ -234,9 +284,9 @@ def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -
         if options.json:
             print(outcome.as_json())
         elif not outcome.succeeded:
-            print(f"seed {outcome.seed} FAILED at {outcome.violations[0]}")
+            echo(f"seed {outcome.seed} FAILED at {outcome.violations[0]}")
     if not (options.quiet or options.json):
-        print(f"{len(options.seeds)} seeds, {failed} failed")
+        echo(f"{len(options.seeds)} seeds, {failed} failed")
     return 1 if failed else 0
 
 
@@ -248,9 +298,13 @@ def _explain(options: argparse.Namespace) -> int:
         story = load_story(Path(options.file))
     else:
         scenario, runner = prepare(options)
-        story = record(scenario, 1 if options.seed is None else options.seed, runner).story
+        recording = record(scenario, 1 if options.seed is None else options.seed, runner)
+        story, inquiry = recording.story, Inquiry(recording, runner, _EXPLAIN_WORK_MAX)
+        if options.at is not None and (decision := last_decision(story, options.at)):
+            finish(inquiry.of_events([decision]))
+        finish(inquiry.of_harm())
     if options.at is not None and options.at > story["end"]:
         raise LabError(f"--at {show_time(options.at)}: the run ends at {show_time(story['end'])}")
-    lines = overview(story) if options.at is None else explain(story, options.at)
-    print("\n".join(lines))
+    lines = overview(story) if options.at is None else explain(story, options.at, options.all)
+    echo("\n".join(lines))
     return 0

@@ -24,7 +24,7 @@ from pyredis.lab.cli.files import (
     read_scenario,
     write_file,
 )
-from pyredis.lab.display import print_table, track
+from pyredis.lab.display import echo, print_table, track
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
@@ -72,9 +72,10 @@ def _add_compare(parser: argparse.ArgumentParser) -> None:
 
 def _list(options: argparse.Namespace) -> int:
     """Run ``pyredis lab list``: print the built-in scenarios and the rules that can be disabled."""
-    paths = sorted(SHIPPED.glob("*.txt"))
+    paths = [path for each in ("*.txt", "histories/*.txt") for path in sorted(SHIPPED.glob(each))]
+    names = (path.relative_to(SHIPPED).with_suffix("").as_posix() for path in paths)
     titles = (parse_scenario(path.read_text("utf-8"), path.name).title for path in paths)
-    print_table(("scenario", "title"), zip((path.stem for path in paths), titles, strict=True))
+    print_table(("scenario", "title"), zip(names, titles, strict=True))
     for kind in KINDS.values():
         if kind.safeguards:
             print(f"\nSafeguards that --without can disable ({kind.name}):\n")
@@ -111,10 +112,10 @@ def _compare(options: argparse.Namespace) -> int:
     rows = ((setting, *compare.statistics(runs)) for setting, runs in results.items())
     print_table(("setting", *compare.HEADERS), rows, numeric=compare.HEADERS)
     bars = compare.BARS if "utf" in sys.stdout.encoding.lower() else compare.ASCII_BARS
-    print("", *compare.chart(results, bars), sep="\n")
+    echo("", *compare.chart(results, bars), sep="\n")
     failed = [(each, run) for each, runs in results.items() for run in runs if run.violation]
     for setting, run in failed:
-        print(f"{setting}, seed {run.seed} FAILED at {run.violation}")
+        echo(f"{setting}, seed {run.seed} FAILED at {run.violation}")
     return 1 if failed else 0
 
 
@@ -135,10 +136,10 @@ def _shrink(options: argparse.Namespace) -> int:
         f"# {shrinker.violation}\n"
     )
     if options.output is None:
-        print(head + render(found), end="")
+        echo(head + render(found), end="")
     else:
         write_file(options.output, (head + render(found)).encode())
-        print(
+        echo(
             f"{shrinker.runs} runs: {len(found.nodes)} nodes, {len(found.loads)} clients and "
             f"{len(found.steps)} steps are left in {options.output}"
         )

@@ -16,6 +16,7 @@ from pyredis.lab.cli.arguments import (
 from pyredis.lab.cli.files import (
     make_runner,
 )
+from pyredis.lab.display import echo
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.tokenizer import TIME_MAX_US
@@ -43,7 +44,7 @@ def add_commands(commands: Commands) -> None:
 
 def print_record(record: Record) -> None:
     """Print one record of a trace as a line of text."""
-    print(show_record(record))
+    echo(show_record(record))
 
 
 def _load_trace(path: Path) -> tuple[dict[str, Any], list[Record]]:
@@ -67,13 +68,13 @@ def _show(options: argparse.Namespace) -> int:
     hosts.update(each[2] for each in records if each[1] in ("up", "log"))
     if options.node and options.node not in hosts:
         raise LabError(f"--node {options.node}: expected one of {', '.join(sorted(hosts))}")
-    print(f"# {header['source']}, seed {header['seed']}, trace {header['hash']}")
+    echo(f"# {header['source']}, seed {header['seed']}, trace {header['hash']}")
     kinds = options.kind.split(",") if options.kind else None
     present = {kind for _, kind, *_ in records}
     absent = sorted(set(kinds or ()) - present)
     if absent:
         known = ", ".join(sorted(present))
-        print(f"no events of kind {', '.join(absent)}; the trace has: {known}", file=sys.stderr)
+        echo(f"no events of kind {', '.join(absent)}; the trace has: {known}", file=sys.stderr)
     for each, line in ((r, show_record(r)) for r in records) if options.raw else readable(records):
         time_us, kind, *rest = each
         if not options.start <= time_us <= options.until:
@@ -82,7 +83,7 @@ def _show(options: argparse.Namespace) -> int:
             continue
         if options.node and not any(_mentions(value, options.node) for value in rest):
             continue
-        print(line)
+        echo(line)
     return 0
 
 
@@ -102,17 +103,17 @@ def _replay(options: argparse.Namespace) -> int:
     trace = Trace(keep=True)
     outcome = runner.run(scenario, header["seed"], trace)
     if outcome.trace_hash == header["hash"]:
-        print(f"identical, {len(records)} events: {outcome.trace_hash}")
+        echo(f"identical, {len(records)} events: {outcome.trace_hash}")
         return 0
     again = read_trace(trace.encode())[1]
     at = next(
         (n for n, pair in enumerate(zip(records, again, strict=False)) if pair[0] != pair[1]),
         min(len(records), len(again)),
     )
-    print(f"the runs differ at event {at}:")
+    echo(f"the runs differ at event {at}:")
     pair = _from_difference([found[at] for found in (records, again) if at < len(found)])
     for title, found in (("recorded", records), ("replayed", again)):
-        print(f"  {title} {show_record(pair.pop(0)) if at < len(found) else '(end of trace)'}")
+        echo(f"  {title} {show_record(pair.pop(0)) if at < len(found) else '(end of trace)'}")
     return 1
 
 

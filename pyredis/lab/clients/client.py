@@ -16,11 +16,14 @@ client was served at all, because a run in which no client could write proves no
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from pyredis.lab.clients.cache import CacheSettings, CacheUser
 from pyredis.lab.clients.lock import LockUser
+from pyredis.lab.clients.recording import Calls, RecordingUser
 from pyredis.lab.clients.workload import Operation, Workload
+from pyredis.lab.history.operations import History
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import Failure, Push, Reply, ReplyReader
@@ -86,6 +89,9 @@ class Load(NamedTuple):
     retry_us: int = 0  # the pause before it connects again after a failure
     cache: CacheSettings | None = None  # lookups in a cache take the place of the mix
     lock_us: int = 0  # attempts to take a lock with this lifetime take the place of the mix
+    calls: Calls | None = None  # recorded operations on one key take the place of the mix
+    process: str = ""  # its name in the history, if it is a second connection of another client
+    resends: bool = False  # it sends a recorded operation again until there is a reply
     lifetime_us: int = NEVER_US  # it replaces a connection of this age
     password: str = ""
 
@@ -94,9 +100,18 @@ class Load(NamedTuple):
         """Whether the client finds its server through Sentinels or cluster nodes."""
         return bool(self.group) or self.slot is not None
 
+    @property
+    def only_reads(self) -> bool:
+        """Whether the client writes nothing, not even its ledger."""
+        return self.calls is not None and set(self.calls.functions) == {"read"}
+
 
 class SimClient:
     """One simulated client."""
+
+    _REDIRECTIONS: tuple[str, ...] = ()  # the errors that it follows
+    on_error: Callable[[str, str], None] | None = None
+    """Called with the server's name and the text of each error reply."""
 
     def __init__(
         self,
@@ -106,6 +121,7 @@ class SimClient:
         load: Load,
         port: int,
         observer: Observer,
+        history: History,
     ) -> None:
         self.load = load
         self.name = load.name
@@ -128,7 +144,12 @@ class SimClient:
         self._workload = Workload(self._rng, load.mix, tag) if load.mix else None
         prefix = f"cache:{tag}{load.name}:"
         self.cache = None if load.cache is None else CacheUser(load.cache, self._rng, prefix)
-        self.lock = LockUser(f"lock{tag}", load.name, load.lock_us) if load.lock_us else None
+        self.lock: LockUser | None = None
+        self.user: RecordingUser | None = None
+        if load.lock_us:
+            self.lock = LockUser(f"lock{tag}", load.name, load.lock_us, world, history)
+        if load.calls is not None:
+            self.user = RecordingUser(history, load.process or load.name, load.calls, tag)
         self._host = network.host(load.name)
         self._endpoint: Endpoint | None = None
         self._ready = False  # connected, to a primary if it needs one
@@ -174,11 +195,17 @@ class SimClient:
             self._operate()
 
     def _operate(self) -> None:
+        if self.user is not None and self.user.is_pending and self.load.resends:
+            self._ask([self.user.request()], self._on_recorded_reply)
+            return
         self.operations += 1
-        if self.cache is not None and self.operations & 1:
+        if self.user is not None and (self.operations & 1 or self.load.only_reads):
+            self.user.invoke(self._world.now_us)
+            self._ask([self.user.request()], self._on_recorded_reply)
+        elif self.cache is not None and self.operations & 1:
             self._ask(self.cache.lookup(self._world.now_us), self._on_cache_reply)
         elif self.lock is not None and self.operations & 1:
-            self._ask(self.lock.request(self._world.now_us), self._on_lock_reply)
+            self._ask(self.lock.request(), self._on_lock_reply)
         elif self._workload is None or not self.operations & 1:
             self._number = self.attempted
             self.attempted += 1
@@ -208,6 +235,8 @@ class SimClient:
             endpoint.close()
 
     def _give_up(self) -> None:
+        if user := self.user or self.lock:
+            user.on_silence(self._world.now_us)
         self._endpoint = None
         self._awaited = []
         self._at += 1
@@ -281,6 +310,8 @@ class SimClient:
         if isinstance(reply, Failure):
             kind = reply.split(" ", 1)[0]
             self.errors[kind] = self.errors.get(kind, 0) + 1
+            if self.on_error is not None and self._mark is not None:
+                self.on_error(self._mark.node, reply)
             if kind in _RECONNECT_ERRORS and self.load.finds_primary:
                 self._leave()
 
@@ -303,24 +334,37 @@ class SimClient:
         self._deadline_us += timeout_ms * US_PER_MS
 
     def _on_lock_reply(self, reply: Reply) -> None:
-        self._note_error(reply)
-        if reply is None or isinstance(reply, Failure):
-            return
-        if self.load.wait is None:
-            self._take_lock()
-        else:
-            self._ask_wait(self._on_lock_wait_reply)
-
-    def _on_lock_wait_reply(self, reply: Reply) -> None:
-        assert self.load.wait is not None
-        self._note_error(reply)
-        if isinstance(reply, int) and reply >= self.load.wait[0]:
-            self._take_lock()
-
-    def _take_lock(self) -> None:
         assert self.lock is not None
-        if until_us := self.lock.on_granted(self._world.now_us):
-            self._trace.add(self._world.now_us, "lock", self.name, until_us)
+        self._on_user_reply(self.lock, reply)
+
+    def _on_recorded_reply(self, reply: Reply) -> None:
+        assert self.user is not None
+        self._on_user_reply(self.user, reply)
+
+    def _on_user_reply(self, user: LockUser | RecordingUser, reply: Reply) -> None:
+        """Pass a reply on; that to a write only after WAIT has confirmed it, if configured."""
+        if self.load.wait is not None and user.changes_data(reply):
+            self._ask_wait(partial(self._on_confirmation, user, reply))
+            return
+        # After a redirection, the command is sent again, and its next reply counts.
+        if not (isinstance(reply, Failure) and reply.startswith(self._REDIRECTIONS)):
+            self._deliver(user, reply)
+        self._note_error(reply)
+
+    def _on_confirmation(self, user: LockUser | RecordingUser, reply: Reply, count: Reply) -> None:
+        assert self.load.wait is not None
+        if isinstance(count, int) and count >= self.load.wait[0]:
+            self._deliver(user, reply)
+        else:
+            user.on_silence(self._world.now_us)
+        self._note_error(count)
+
+    def _deliver(self, user: LockUser | RecordingUser, reply: Reply) -> None:
+        assert self._mark is not None
+        now_us = self._world.now_us
+        user.on_reply(now_us, self._mark.node, reply)
+        if isinstance(user, LockUser) and user.held and user.held[-1][0] == now_us:
+            self._trace.add(now_us, "lock", self.name, user.held[-1][1])
 
     def _on_cache_reply(self, reply: Reply) -> None:
         assert self.cache is not None
@@ -348,6 +392,10 @@ class SimClient:
             return f"{self.name} could never connect to {' or '.join(self.load.targets)}"
         errors = ", ".join(f"{kind} {count}" for kind, count in self.errors.items())
         suffix = f"; error replies: {errors}" if errors else ""
+        if self.user is not None and any(op.status == "ok" for op in self.user.operations):
+            return ""
+        if self.load.only_reads:
+            return f"none of the reads of {self.name} got a value{suffix}"
         if not self.attempted:
             return f"{self.name} could not write anything{suffix}"
         if not self.acknowledged:

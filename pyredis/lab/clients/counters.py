@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 NO_CACHE: Final = "no client has the option 'cache'"
 NO_CLIENT: Final = "no client runs, so there can be no outage"
+NO_HISTORY: Final = "no client has the option 'register', 'counter' or 'lock'"
+NO_WRITER: Final = "only a client that writes can have an outage"
 NO_LOCK: Final = "no client has the option 'lock'"
 
 
@@ -28,7 +30,14 @@ def client_count(what: str, clients: Sequence[SimClient], now_us: int) -> int | 
     if what == "confirmed":
         return sum(client.confirmed(client.acknowledged) for client in clients)
     if what == "outage":
+        if clients and all(client.load.only_reads for client in clients):
+            return NO_WRITER
         return longest_outage_us(clients, now_us) if clients else NO_CLIENT
+    if what in ("answered", "unanswered"):
+        users = [user for client in clients if (user := client.user or client.lock)]
+        wanted = ("ok", "fail") if what == "answered" else ("info",)
+        count = sum(op.status in wanted for user in users for op in user.operations)
+        return count if users else NO_HISTORY
     if what in ("database-queries", "database-wait"):
         caches = [client.cache for client in clients if client.cache is not None]
         if not caches:

@@ -3,42 +3,72 @@
 All such clients of a run compete for one lock. A client counts the lifetime from the moment at
 which it sent the request, so it never outlasts the key. With the option ``wait`` it considers the
 lock its own only if WAIT confirms the SET.
+
+In the history, the expiry is a ``release`` that gets no reply: it is called when the client's own
+count ends, and the server may drop the key at any later time.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from itertools import combinations
 from typing import TYPE_CHECKING
 
-from pyredis.lab.world.world import US_PER_MS
+from pyredis.lab.history.operations import NEVER, History, Operation
+from pyredis.lab.world.world import US_PER_MS, World
+from pyredis.protocol.client.replies import Failure, Reply
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.workload import Operation
+    from pyredis.lab.clients.workload import Request
 
 
 class LockUser:
     """The record of when one client believed that it held the lock."""
 
-    def __init__(self, key: str, owner: str, ttl_us: int) -> None:
+    def __init__(self, key: str, owner: str, ttl_us: int, world: World, history: History) -> None:
         self.held: list[tuple[int, int]] = []  # from and until, in microseconds
+        self.operations: list[Operation] = []  # its attempts
         ttl_ms = max(1, ttl_us // US_PER_MS)
         self._request = [b"SET", key.encode(), owner.encode(), b"NX", b"PX", b"%d" % ttl_ms]
         self._ttl_us = (ttl_ms - 1) * US_PER_MS  # the server rounds its clock down
         self._sent_us = 0
+        self._world = world
+        self._history = history
+        self._invoke = partial(history.invoke, owner, value=owner, key=key)
 
-    def request(self, now_us: int) -> Operation:
-        """Return the request that tries to take the lock."""
-        self._sent_us = now_us
+    def request(self) -> list[Request]:
+        """Record an attempt to take the lock, and return its requests."""
+        self._sent_us = self._world.now_us
+        self.operations.append(self._invoke("acquire", time_us=self._sent_us))
+        self._world.at(self._sent_us + self._ttl_us, self._on_expiry, self.operations[-1])
         return [self._request]
 
-    def on_granted(self, now_us: int) -> int:
-        """Record that the last request has succeeded. Return when the lock ends; 0 if it has."""
-        until_us = self._sent_us + self._ttl_us
-        if now_us >= until_us:
-            return 0
-        self.held.append((now_us, until_us))
-        return until_us
+    def _on_expiry(self, attempt: Operation) -> None:
+        if attempt.status in ("ok", "info"):
+            now_us = self._world.now_us
+            self._history.give_up(self._invoke("release", time_us=now_us), time_us=now_us)
+
+    def changes_data(self, reply: Reply) -> bool:
+        """Return whether this reply grants the lock."""
+        return reply is not None and not isinstance(reply, Failure)
+
+    def on_reply(self, now_us: int, node: str, reply: Reply) -> None:
+        """Record the reply to the last attempt. A grant that comes too late is not held."""
+        attempt, until_us = self.operations[-1], self._sent_us + self._ttl_us
+        if isinstance(reply, Failure):
+            self._history.refuse(attempt, reply.partition(" ")[0], time_us=now_us, node=node)
+        elif reply is None:
+            self._history.fail(attempt, time_us=now_us, node=node)
+        else:
+            self._history.ok(attempt, time_us=now_us, node=node)
+            if now_us < until_us:
+                self.held.append((now_us, until_us))
+
+    def on_silence(self, now_us: int) -> None:
+        """Record that the client has stopped waiting, if it has been."""
+        if self.operations and self.operations[-1].end == NEVER:
+            self._history.give_up(self.operations[-1], time_us=now_us)
 
 
 def count_overlaps(users: Iterable[LockUser]) -> int:

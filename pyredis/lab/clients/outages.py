@@ -28,7 +28,9 @@ class Gap(NamedTuple):
 def outages(client: SimClient, now_us: int) -> Iterator[Gap]:
     """Yield the outages of a client until ``now_us``, in order. O(acknowledged writes)."""
     load = client.load
-    per_write = 2 if load.mix or load.cache or load.lock_us else 1
+    if load.only_reads:
+        return
+    per_write = 2 if load.mix or load.cache or load.lock_us or load.calls else 1
     due_us, before = _operation_us(load, load.start_us, _CONNECTING + per_write - 1), ""
     marks = [(mark.time_us, mark.node) for mark in client.acknowledged.values()]
     for time_us, node in (*marks, (min(now_us, load.end_us), "")):

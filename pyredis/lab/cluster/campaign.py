@@ -7,7 +7,8 @@ the last digit of the seed selects what the episodes are drawn from:
     0, 5        one primary is lost in a healthy cluster: the failover is checked
     1, 4, 7     slots move; links may be slow, but every node keeps running
     2, 8        maintenance: membership changes, rolling restarts, manual failovers
-    3, 6, 9     crises, mixed with all of the above
+    3, 6        crises, mixed with all of the above
+    9           a primary is lost for long, and its replicas are empty or have diverged
 
 Then all faults end. The cluster has to recover by itself (``liveness.py``), and only after that
 does the operator repair what is left: open slots, stale IDs, shards without a primary.
@@ -20,9 +21,12 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
+from pyredis.cluster.model.slots import tag_of
+from pyredis.config import ha_extensions
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import CLUSTER_MIX
 from pyredis.lab.cluster.maintenance import Maintenance
+from pyredis.lab.scenario.fault_generator import Extensions
 from pyredis.lab.scenario.model import Expectation, NodeDirective, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -48,7 +52,8 @@ class Theme(enum.Enum):
     ONE_LOSS = (0, 5)
     MOVES = (1, 4, 7)
     MAINTENANCE = (2, 8)
-    CRISES = (3, 6, 9)
+    CRISES = (3, 6)
+    POOR_CHOICE = (9,)
 
 
 def random_scenario(seed: int) -> Scenario:
@@ -85,15 +90,19 @@ class _ScenarioGenerator(Maintenance):
         if theme is Theme.ONE_LOSS:  # the checks need a cluster that has been healthy for a while
             self.start_us += 2 * self.timeout_ms * US_PER_MS
             self.end_us = self.start_us + (2 * self.timeout_ms + 2000) * US_PER_MS
+        if theme is Theme.POOR_CHOICE:  # longer than a failover and the default ha-data-wait
+            self.timeout_ms = min(self.timeout_ms, 1000)
+            self.end_us = self.start_us + (14 * self.timeout_ms + 6000) * US_PER_MS
 
     def scenario(self, seed: int) -> Scenario:
         """Generate the scenario: configuration, network, clients, faults and final repairs."""
+        extensions = Extensions.draw(seed, ha_extensions.CLUSTER)
         config, self.network = tuple(self._config()), tuple(self._network())
         scenario = Scenario(
             source=f"cluster, seed {seed}",
             title=f"cluster {seed}",
             nodes=self.nodes,
-            config=config,
+            config=(*config, *extensions.directives(self.nodes)),
             network=self.network,
             loads=tuple(self._loads()),
             expectations=(
@@ -104,13 +113,15 @@ class _ScenarioGenerator(Maintenance):
             is_cluster=True,
             shards=self.shards,
         )
-        episodes = [step for step in self._episodes() if step.time_us < self.end_us]
+        episodes = [step for step in self._episodes(extensions) if step.time_us < self.end_us]
         return with_steps(scenario, [*episodes, *self._repairs()])
 
     def _config(self) -> Iterator[NodeDirective]:
+        # Only with the factor 0 does Redis promote a replica that has restarted.
+        factors = (0, 0, 10) if self.theme is Theme.POOR_CHOICE else (10, 10, 1)
         lines = [
             f"cluster-node-timeout {self.timeout_ms}",
-            f"cluster-replica-validity-factor {self.one_of(10, 10, 1)}",
+            f"cluster-replica-validity-factor {self.one_of(*factors)}",
             "repl-timeout 5",
             "repl-ping-replica-period 1",
         ]
@@ -122,7 +133,7 @@ class _ScenarioGenerator(Maintenance):
         for node in self.nodes:
             files = primary if node in self.owners.values() else replica
             own = [*lines, *(self.one_of(*_PERSISTENCE) if files is None else files)]
-            if self.chance(10):
+            if self.chance(10) and self.theme is not Theme.POOR_CHOICE:
                 own.append("cluster-replica-no-failover yes")
             yield from (NodeDirective(node, line) for line in own)
 
@@ -149,12 +160,16 @@ class _ScenarioGenerator(Maintenance):
                 end_us=self.end_us,
             )
 
-    def _episodes(self) -> Iterator[Step]:
+    def _episodes(self, extensions: Extensions) -> Iterator[Step]:
         time_us = self.soon(self.start_us, 1000)
         if self.theme is Theme.ONE_LOSS:
-            yield from self.one_of(
-                self.lag, self.lag, self.lose_permanently, *[self.lose_source] * 2
-            )(time_us)
+            losses: list[Episode] = [self.lose_permanently, *(self.lag, self.lose_source) * 2]
+            if "open-slots" in extensions.names:  # otherwise ``moved-write`` does not apply
+                losses += [self.lose_source_permanently] * 3
+            yield from self.one_of(*losses)(time_us)
+            return
+        if self.theme is Theme.POOR_CHOICE:
+            yield from self._poor_choice(time_us + US_PER_S)
             return
         moves: list[Episode] = [self.swap_slots, *[self.rebalance] * 3, self.cancel_migration]
         maintenance: list[Episode] = [
@@ -175,6 +190,22 @@ class _ScenarioGenerator(Maintenance):
             else:
                 yield from self._crisis(time_us)
                 time_us = self.soon(time_us + (self.timeout_ms + 200) * US_PER_MS, 4000)
+
+    def _poor_choice(self, time_us: int) -> Iterator[Step]:
+        """Yield the loss of a primary whose replicas lack writes. It may return early."""
+        (slot, primary), shard = self.one_of(*zip(self.owners.items(), self.shards, strict=True))
+        if self.chance(2):
+            if len(shard) > 2 and self.chance(2):  # this one has no error, but misses more writes
+                yield Step(time_us - US_PER_S, ("block", primary, shard[-1]))
+                yield Step(time_us + 1, ("heal",))
+            yield from self.diverge(primary, time_us - US_PER_S // 2, tag_of(slot).decode())
+        else:
+            for replica in shard[1:]:  # an erased disk would also lose the node's identity
+                yield Step(time_us + 1, ("power-off", replica))
+                yield Step(self.soon(time_us + 2, 500), ("start", replica))
+        yield Step(time_us, (self.one_of("kill", "power-off"), primary))
+        if self.chance(4):
+            yield Step(self.soon(time_us + 1, 5 * self.timeout_ms), ("start", primary))
 
     def _crisis(self, time_us: int) -> Iterator[Step]:
         """Yield a real or apparent loss of a primary, and further faults during the election."""

@@ -11,10 +11,10 @@
     choice         No replica with ``cluster-replica-no-failover`` is elected, and none requests
                    votes with data older than ``cluster-replica-validity-factor`` allows.
     failover-time  A primary that dies in a healthy cluster is replaced right after
-                   cluster-node-timeout.
+                   cluster-node-timeout; without the extensions, after Redis' further delays.
     agreement      Two primaries that reach each other soon have different config epochs.
     moved-write    A replica that takes over during a migration redirects clients to the keys that
-                   have left.
+                   have left (with ``open-slots``).
 
 The first three make an election safe. ``liveness.py`` checks that the cluster recovers after the
 last fault. As for Sentinel, most checks apply only when one fault has happened at a time
@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
+from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import slot_of
 from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import ledgers, seconds
@@ -71,7 +72,7 @@ class ClusterChecks:
         self._manual: set[str] = set()  # replicas in a manual failover that may request votes
         self._in_minority_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
-        self._claims: dict[str, tuple[int, int]] = {}  # that successor's config epoch and slots
+        self._claims: dict[str, tuple[SimClusterNode, int, int]] = {}  # who, in which epoch, slots
         self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
         self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
         self._collided_us: dict[tuple[str, str], int] = {}  # since when a pair has collided
@@ -189,19 +190,21 @@ class ClusterChecks:
         return node.name in self._failed_us and self._failed_us[node.name] >= since_us
 
     def _on_attempt(self, node: SimClusterNode) -> None:
-        election = node.cluster.election
-        if election is not None:  # its primary may be new in this batch
+        if (election := node.cluster.election) is not None:  # its primary may be new in this batch
             self._primary_of[node.name] = self._name_of(election.primary)
         primary = self._nodes.get(self._primary_of.get(node.name, ""))
         if node.name in self._manual or primary is None:
             return
-        # The owner of slots stays FAIL for twice the node timeout, even if it replies.
-        since_us = self._world.now_us - 2 * _timeout_us(node) - _SLACK_US
-        if not self._was_flagged(primary, since_us) and self._is_healthy(primary, node):
+        # The owner of slots stays FAIL for twice the node timeout, and then until its next PONG.
+        # A candidate that was paused has not received that.
+        halves = 4 if _uses("fast-detection", node) else 5
+        since_us = self._world.now_us - halves * _timeout_us(node) // 2 - _SLACK_US
+        is_excused = self._was_flagged(primary, since_us) or node.resumed_us > since_us
+        if not is_excused and self._is_healthy(primary, node):
             self._fail(
                 "false-alarm", f"{node.name} requests votes against the healthy {primary.name}"
             )
-        if election is None:
+        if not node.cluster.myself.is_replica:
             return  # it has ended in the same batch: the age of the data is not known any more
         config, age_ms = node.engine.config, node.cluster.server.silence_ms()
         factor, ping_ms = (
@@ -240,16 +243,27 @@ class ClusterChecks:
         node.is_watched = since_us is not None and cluster.myself.is_voter
         if since_us is None or not cluster.myself.is_voter:
             return
-        epoch, slots = self._claims[node.name]
+        winner, epoch, slots = self._claims[node.name]
         if cluster.myself.config_epoch >= epoch or not cluster.myself.slots & slots:
             del self._replaced_us[node.name]  # an operator has given it a new claim
             return
+        if self._is_unannounced(winner, epoch, node):
+            self._replaced_us[node.name] = self._world.now_us
+            return
         self._checks_made["replaced"] += 1
-        spent_us = self._world.now_us - since_us - _output_delay_us(node)
+        spent_us = self._world.now_us - _could_know_us(node, since_us) - _output_delay_us(node)
         is_ready = cluster.is_ok and not node.engine.pause.pauses_writes
         if is_ready and spent_us > _timeout_us(node) * 3 // 2 + _SLACK_US:
             detail = f"{seconds(spent_us)} after another node was elected in its place"
             self._fail("replaced", f"{node.name} accepts writes {detail}")
+
+    def _is_unannounced(self, winner: SimClusterNode, epoch: int, old: SimClusterNode) -> bool:
+        """Return whether a partition has kept the result of an election from all the voters."""
+        voters = (self._nodes.get(self._name_of(each)) for each in old.cluster.voters())
+        views = (each.cluster.nodes.get(winner.cluster.myself.id) for each in voters if each)
+        return self._run.network.route(winner.host, old.host).blocked and not any(
+            view is not None and view.config_epoch >= epoch for view in views
+        )
 
     def _on_win(self, node: SimClusterNode, epoch: int) -> None:
         own_id = node.cluster.myself.id
@@ -267,13 +281,14 @@ class ClusterChecks:
             return
         if not self._has_second_majority(node, epoch):
             self._replaced_us[old.name], old.is_watched = self._world.now_us, True
-            self._claims[old.name] = epoch, node.cluster.myself.slots
+            self._claims[old.name] = node, epoch, node.cluster.myself.slots
         if not is_manual:
             self._checks_made["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
                 self._fail("choice", f"{node.name} was elected despite cluster-replica-no-failover")
             if old.state is ProcessState.DOWN:
-                self._check_moved_keys(old, node)
+                if _uses("open-slots", old, node):
+                    self._check_moved_keys(old, node)
                 self._check_time(old, node)
 
     def _has_second_majority(self, winner: SimClusterNode, epoch: int) -> bool:
@@ -307,6 +322,14 @@ class ClusterChecks:
         spent_us = self._world.now_us - old.ended_us
         # A host without power is noticed only at the next PING, up to half a node timeout later.
         limit_us = timeout_us * (3 if old.end == "power off" else 2) // 2 + _SLACK_US
+        if not _uses("fast-detection", *others):  # the first ping, and those with the reports
+            limit_us += timeout_us
+        if not _uses("fast-election", *others):  # the delay, and the wait after an earlier election
+            limit_us += (1 + (new.cluster.election.rank if new.cluster.election else 0)) * US_PER_S
+            earlier = [at_us for at_us, e in new.decisions if isinstance(e, events.ElectionStarted)]
+            if len(earlier) > 1 and earlier[-2] < old.ended_us:
+                retry_us = earlier[-2] + 4 * max(timeout_us, US_PER_S)
+                limit_us += max(0, retry_us - old.ended_us)
         if spent_us > limit_us:
             detail = f"{seconds(spent_us)} after {old.name} failed (limit: {seconds(limit_us)})"
             self._fail("failover-time", f"{new.name} was elected {detail}")
@@ -374,7 +397,7 @@ class ClusterChecks:
             ("minority", self._in_minority_us, 5, "it was cut off from the majority"),
             ("replaced", self._replaced_us, 3, "another node was elected in its place"),
         ):
-            since_us = since.get(mark.node, mark.time_us)
+            since_us = _could_know_us(node, since.get(mark.node, mark.time_us))
             if mark.time_us > since_us:
                 self._checks_made[kind] += 1
                 if mark.time_us - since_us > timeout_us * factor // 2 + _SLACK_US:
@@ -391,6 +414,10 @@ class ClusterChecks:
         for voter in voters:
             other = self._nodes.get(self._name_of(voter))
             if other is node:
+                reached += 1
+            elif not voter.host and voter.health is Health.OK and not _uses("addresses", node):
+                # Another ID has answered at its address. Redis never flags such a node (NOADDR),
+                # and so keeps counting it toward the majority.
                 reached += 1
             elif other is not None and other.state is ProcessState.UP:
                 ways = network.route(node.host, other.host), network.route(other.host, node.host)
@@ -409,6 +436,15 @@ class ClusterChecks:
 
     def _name_of(self, member: KnownNode) -> str:
         return self._run.node_at(member.host, str(member.port))
+
+
+def _uses(extension: str, *nodes: SimClusterNode) -> bool:
+    return all(extension in node.engine.config.ha_extensions for node in nodes)
+
+
+def _could_know_us(node: SimClusterNode, since_us: int) -> int:
+    """Return since when a node could notice a change; only ``fencing`` covers pauses and starts."""
+    return since_us if _uses("fencing", node) else max(since_us, node.fault_free_us)
 
 
 def _output_delay_us(node: SimClusterNode) -> int:

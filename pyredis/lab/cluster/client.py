@@ -30,6 +30,7 @@ class _Address(NamedTuple):
 class SimClusterClient(SimClient):
     """A client whose keys are in one slot."""
 
+    _REDIRECTIONS = ("MOVED ", "ASK ")
     _owner: _Address | None = None  # of the slot, as far as it knows
     _follows_ask = False  # connected here because of an ASK
     _redirections = 0  # since the last operation that was served

@@ -6,7 +6,8 @@ misses these, or has voted for another shard in that epoch, any replica may win.
 
 The move of a slot is not atomic with a failover or a restart. From such an event during a move
 until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
-The same holds after an operator has assigned the slot to a node without its keys.
+The same holds after an operator has assigned the slot to a node without its keys. Without
+``keep-keys``, a late claim of the source can also make the target delete the keys.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
-from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.model.slots import parse, slot_of
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
 from pyredis.lab.cluster.process import SimClusterNode
@@ -164,6 +165,9 @@ class ClusterFailoverModel(FailoverModel):
         """Return why a client's keys may be on a node that does not own their slot, or None."""
         if deleter is not None and not _has_key(deleter, client):
             node, slot = self._nodes[deleter.name], slot_of(client.ledger)
+            if _has_lost_import(node, slot, self.run.world.now_us):
+                why = f"a late claim took slot {slot} back from {node.name}, which had imported it"
+                return Verdict(Cause.INTERRUPTED_MOVE, why)
             if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
                 return None  # an owner deletes a key only after MIGRATE has sent it
         return self._excuses.get(client.name)
@@ -247,6 +251,19 @@ class ClusterFailoverModel(FailoverModel):
 
 def _owns(node: SimClusterNode, slot: int) -> bool:
     return bool(node.cluster.myself.slots >> slot & 1)
+
+
+def _has_lost_import(node: SimClusterNode, slot: int, now_us: int) -> bool:
+    """Return whether a node without ``keep-keys`` has just lost a slot that it had imported."""
+    has_imported = is_lost = False
+    for time_us, each in node.decisions:
+        if isinstance(each, events.SlotImported):
+            has_imported |= each.slot == slot
+        elif isinstance(each, events.ClaimWon) and time_us == now_us:
+            is_lost |= (
+                each.owner_id == node.cluster.myself.id and parse(each.slots) >> slot & 1 == 1
+            )
+    return has_imported and is_lost and "keep-keys" not in node.engine.config.ha_extensions
 
 
 def _is_open(node: SimClusterNode, slot: int) -> bool:

@@ -12,24 +12,27 @@ all routes work, and the operator sends nothing. ``repair`` waits until the firs
 
 **The bounds**, with T = ``cluster-node-timeout``:
 
-    link       1.5 T + max(1 s, T/4)   a silent link is closed after T, a connection attempt is
-                                       abandoned after T/2, and the next follows after the backoff
-    one-owner  link + T                the next ping comes after T/2; a node that reports the loss
-                                       of all its slots is believed after T/2 more
+    link       1.5 T + max(1 s, T/4)   a silent link is closed T/2 after a ping that is due after
+                                       T/2, or when it is T old; then a new one has to open
+    one-owner  link + T                a ping after T/2, and another for a second UPDATE
     served     link + 2 T + rejoin     a FAIL message may arrive as late as the link; the flag stays
                                        for 2 T; then the rejoin delay (T, from 2 s to 5 s)
     agreement  served + repl-timeout   a replica closes a silent link after repl-timeout, and
                + 1 s + sync delay      reconnects within 1 s; then ``repl-diskless-sync-delay``
 
-At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Two cases add to a bound:
+At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Three cases add to a bound:
 
 - A primary is lost permanently, so an election is needed: 1.5 T to detect it, 2 T for which voters
   refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T).
+- Without ``fast-detection``, FAIL stays until the next regular PONG: T/2.
 - Writes are paused for a planned failover: the limit of that pause.
 
 **What only an operator can fix** is exempt, as in Redis: slots that an operator's command has
 unassigned, slots of an erased primary without an electable replica, and an ASK to a node that has
-lost its IMPORTING mark by a command, a crash or a failover.
+lost its IMPORTING mark by a command, a crash or a failover. Without ``addresses`` no erased primary
+is replaced, and without ``open-slots`` a node ignores who owns a slot that it is importing.
+Without ``keep-keys`` a slot that is being moved can end without an owner: the source wins it back
+with a late claim, and then releases it.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.model.slots import ALL, describe
+from pyredis.cluster.model.slots import ALL, SLOTS, describe, of
 from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
@@ -68,6 +71,8 @@ def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
     if needs_election:
         link_ms += 7 * timeout_ms // 2 + 4 * max(2000, 2 * timeout_ms)
     served_ms = link_ms + 2 * timeout_ms + max(START_MS, min(REJOIN_MAX_MS, timeout_ms))
+    if "fast-detection" not in config.ha_extensions:
+        served_ms += timeout_ms // 2
     sync_ms = 1000 * (config.repl_timeout + 1 + config.repl_diskless_sync_delay)
     return {
         "one-owner": link_ms + timeout_ms,
@@ -132,6 +137,8 @@ class ClusterLiveness:
                 self._imports[node.name, int(args[0])] = node.incarnation
             elif args[1] == b"STABLE":
                 self._imports.pop((node.name, int(args[0])), None)
+            elif args[1] == b"NODE" and "keep-keys" not in node.engine.config.ha_extensions:
+                self._unassigned |= 1 << int(args[0]) % SLOTS
         elif verb == b"FORGET" and args:
             self._forgotten.add(node_id := argv[2].decode("latin-1"))
             self._unassigned |= cluster.nodes[node_id].slots if node_id in cluster.nodes else 0
@@ -217,7 +224,8 @@ class ClusterLiveness:
             primary = node.cluster.myself.primary
             if primary is not None and primary.id not in alive and can_win:
                 electable |= primary.slots
-        return exempt & ~electable
+        is_detected = all("addresses" in n.engine.config.ha_extensions for n in members.values())
+        return exempt & ~electable if is_detected else exempt
 
     def _has_mark(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has not restarted since."""
@@ -265,7 +273,7 @@ class _Survey:
             for node in self._members.values():
                 known = node.cluster.nodes.get(myself.id)
                 believed = 0 if known is None else known.slots & ~self.unclaimed
-                if differing := believed ^ myself.slots:
+                if differing := (believed ^ myself.slots) & ~_ignored_slots(node):
                     return (
                         f"{owner.name} and {node.name} disagree about slots {describe(differing)}"
                     )
@@ -283,7 +291,7 @@ class _Survey:
             is_blocked = self.unclaimed & self._exempt and (
                 node.engine.config.cluster_require_full_coverage or present < majority(len(voters))
             )
-            if not cluster.is_ok and not is_blocked:
+            if not cluster.is_ok and not is_blocked and not _ignored_slots(node):
                 return f"{node.name} is not in the state ok"
             if cluster.myself.is_voter and not is_blocked and _pause_ms(node):
                 return f"{node.name} pauses writes"
@@ -306,6 +314,11 @@ class _Survey:
                 if _role(known) != role and (not role or role in self._members):
                     return f"{node.name} is wrong about the role of {other.name}"
         return ""
+
+
+def _ignored_slots(node: SimClusterNode) -> int:
+    """Return the slots whose owner this node does not keep track of."""
+    return 0 if "open-slots" in node.engine.config.ha_extensions else of(node.cluster.importing)
 
 
 def _role(node: KnownNode) -> str:

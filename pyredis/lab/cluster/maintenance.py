@@ -99,6 +99,10 @@ class Maintenance(ClusterFaults):
         yield self._interrupt(time_us, slot, 4)
         yield from self.inject(self.owners[slot], "kill", time_us + 100 * US_PER_MS, 8000)
 
+    def lose_source_permanently(self, time_us: int) -> Iterator[Step]:
+        """Kill the source of a migration until the final repairs, so that it is replaced."""
+        return (step for step in self.lose_source(time_us) if step.words[0] != "start")
+
     def bump_epoch(self, time_us: int) -> Iterator[Step]:
         """Send CLUSTER BUMPEPOCH to one or two primaries."""
         for node in self.rng.sample(self._primaries(), self.one_of(1, 1, 2)):

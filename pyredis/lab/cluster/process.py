@@ -89,6 +89,9 @@ class ClusterProgram(DataProgram):
             self._bus.received(endpoint, data)
         else:
             super().received(endpoint, data)
+            # The checks must see a write before a packet later in this batch takes its slot away.
+            if (on_batch := self._host_node.on_batch) is not None:
+                on_batch(self._host_node)
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
         """Run an operator's command on this host, after calling the ``on_command`` hook."""

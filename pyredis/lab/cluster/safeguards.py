@@ -10,12 +10,14 @@ of them, which shows what each mechanism is for.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.cluster import configuration
+from pyredis.cluster.extensions.best_copy import BestCopy
+from pyredis.cluster.extensions.fencing import Fencing
+from pyredis.cluster.extensions.open_slots import OpenSlots
 from pyredis.cluster.model.actions import PauseWrites
-from pyredis.cluster.model.events import Ineligibility, Refusal, VoteRefused
-from pyredis.cluster.model.messages import Update
+from pyredis.cluster.model.events import ClaimReason, Ineligibility, Refusal, VoteRefused
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.rules import (
     availability,
@@ -23,16 +25,14 @@ from pyredis.cluster.rules import (
     election,
     epochs,
     health,
-    heartbeats,
     manual_failover,
-    open_slots,
     votes,
 )
 from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
-from pyredis.lab.run.safeguards import Safeguard
+from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.messages import Header, Message
+    from pyredis.cluster.model.messages import Message
     from pyredis.cluster.model.view import Cluster
 
 _write, _why_refused, _why_ineligible = (
@@ -40,7 +40,7 @@ _write, _why_refused, _why_ineligible = (
     votes.why_refused,
     election.why_ineligible,
 )
-_accept, _on_header, _on_update = claims.accept, claims.on_header, claims.on_update
+_why_postponed = BestCopy.why_postponed
 
 
 def omit_last_vote(cluster: Cluster) -> str:
@@ -82,11 +82,11 @@ def no_rejoin_delay(cluster: Cluster) -> int:
     return 0
 
 
-def ignore_suspension(cluster: Cluster, since_ms: int) -> None:
+def ignore_suspension(fencing: Fencing, idle_ms: int) -> None:
     """Ignore a process stall, so that a replaced primary keeps accepting writes."""
 
 
-def equal_ranks(cluster: Cluster) -> int:
+def equal_ranks(cluster: Cluster, rivals: object = None) -> int:
     """Give every replica rank 0, whatever its replication offset."""
     return 0
 
@@ -106,30 +106,14 @@ def ignore_collision(cluster: Cluster, other: KnownNode) -> None:
     """Ignore a config epoch collision, so that two primaries keep equal epochs."""
 
 
-def accept_any_claim(
-    cluster: Cluster, claimant: KnownNode, config_epoch: int, claimed: int
-) -> None:
+def accept_any_claim(config_epoch: int, owner_epoch: int | None, is_released: bool) -> ClaimReason:
     """Accept every slot claim, even one with an older config epoch than the owner's."""
-    _accept(cluster, claimant, 1 << 62, claimed)
+    return ClaimReason.LARGER_EPOCH
 
 
 def send_no_update(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed: int) -> bool:
     """Send no UPDATE, so that a node with an outdated claim is not corrected."""
     return False
-
-
-def accept_replica_claims(cluster: Cluster, sender: KnownNode, header: Header) -> bool:
-    """Treat the slots in a replica's message as its primary's claim, even released ones."""
-    if header.is_replica:
-        claims.on_update(cluster, Update(header.primary_id, header.config_epoch, header.slots))
-    return _on_header(cluster, sender, header)
-
-
-def apply_update_unconfirmed(cluster: Cluster, update: Update) -> None:
-    """Apply an UPDATE and delete keys at once, without the new owner's own claim."""
-    _on_update(cluster, update)
-    if update.node_id in cluster.nodes:
-        claims.confirm(cluster, cluster.nodes[update.node_id])
 
 
 def always_fail_over(successor: ClusterShutdownFailover) -> bool:
@@ -142,8 +126,15 @@ def no_write_pause(duration_ms: int) -> PauseWrites:
     return PauseWrites(0)
 
 
-def inherit_no_open_slots(cluster: Cluster, primary: KnownNode) -> None:
+def inherit_no_open_slots(open_slots: OpenSlots, primary: KnownNode) -> None:
     """Inherit no migrating or importing slots, so that a failover forgets a migration."""
+
+
+def veto_diverged(extension: BestCopy) -> str:
+    """Hold no election on a replica that has stopped at a command of its primary."""
+    server: Any = extension.cluster.server
+    has_diverged = server.node.replication.divergence.is_detected
+    return "it has diverged" if has_diverged else _why_postponed(extension)
 
 
 SAFEGUARDS: Final = (
@@ -185,7 +176,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "suspension",
         "A process that was paused confirms its majority before it serves clients again.",
-        *(heartbeats, "on_stall", ignore_suspension),
+        *(Fencing, "on_resume", ignore_suspension),
     ),
     Safeguard(
         "best-offset",
@@ -210,21 +201,12 @@ SAFEGUARDS: Final = (
     Safeguard(
         "claim-order",
         "The slot claim with the greater config epoch wins, in whatever order claims arrive.",
-        *(claims, "accept", accept_any_claim),
+        *(claims, "judge", accept_any_claim),
     ),
     Safeguard(
         "updates",
         "A node that claims slots it has lost gets an UPDATE that names their owner.",
-        *(claims, "send_updates", send_no_update),
-    ),
-    Safeguard(
-        "first-hand-claims",
-        "Keys are deleted only after the new owner's own claim, because other nodes may be stale.",
-        *(claims, "on_header", accept_replica_claims),
-        also=(
-            (claims, "on_update", apply_update_unconfirmed),
-            (KnownNode, "claimed", property(lambda node: node.slots)),
-        ),
+        *(claims, "send_update", send_no_update),
     ),
     Safeguard(
         "no-shutdown-failover",
@@ -240,6 +222,12 @@ SAFEGUARDS: Final = (
     Safeguard(
         "open-slots",
         "A new primary inherits migrating slots; otherwise it recreates keys that have moved.",
-        *(open_slots, "inherit", inherit_no_open_slots),
+        *(OpenSlots, "on_promotion", inherit_no_open_slots),
     ),
+    Safeguard(
+        "diverged-copy",
+        "A replica that has stopped at a failed command can be elected, or its shard stays down.",
+        *(BestCopy, "why_postponed", veto_diverged),
+    ),
+    BOUNDED_WAIT,
 )

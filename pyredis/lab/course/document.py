@@ -3,7 +3,8 @@
 A document is Markdown: a ``# Title``, a paragraph that summarizes it, and then prose and fenced
 blocks. The blocks ``scenario`` and ``task`` each define an *experiment*, which is a named scenario.
 ``predict`` and ``watch`` refer to the latest experiment, and ``compare`` to two named ones.
-``reading`` lists code and documentation. Any other fenced block is part of the prose.
+``reading`` lists code and documentation, and ``view`` says what the page draws of the experiments
+that follow. Any other fenced block is part of the prose.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal, NoReturn, TypeAlias, TypedDict
 
 _FENCE: Final = re.compile(
-    r"^```(scenario|predict|watch|task|compare|reading)\b([^\n]*)\n(.*?)^``` *$", re.M | re.S
+    r"^```(scenario|predict|watch|task|compare|reading|view)\b([^\n]*)\n(.*?)^``` *$", re.M | re.S
 )
 _HEADER: Final = re.compile(r"([\w-]+)(?: from ([\w-]+))?(?: without ([\w,-]+))?")
 _EXPECTATIONS: Final = ("expect", "eventually", "always")
@@ -29,6 +30,7 @@ class Experiment(TypedDict):
     text: str  # the complete scenario, without expectations
     expectations: list[str]  # the author's claims about the run; they would give answers away
     without: list[str]  # the disabled safeguards
+    view: str  # the words of a ``view`` statement, or ""
 
 
 class Text(TypedDict):
@@ -164,6 +166,7 @@ class _Parser:
         self._name = name
         self._line = 1  # of the block that is being parsed
         self._experiments: dict[str, Experiment] = {}
+        self._view = ""
 
     def parse(self, text: str) -> Document:
         """Parse the whole text. Raises CourseError."""
@@ -186,7 +189,10 @@ class _Parser:
             lines = [line.rstrip() for line in fence[3].splitlines() if line.strip()]
             if any(line.startswith("```") for line in lines):
                 self._fail("this block is not closed")
-            blocks.append(parsers[fence[1]](fence[2].strip(), lines))
+            if fence[1] == "view":
+                self._view = _joined(lines)
+            else:
+                blocks.append(parsers[fence[1]](fence[2].strip(), lines))
         blocks += self._prose(text, at, len(text))
         return {
             "name": self._name,
@@ -245,6 +251,7 @@ class _Parser:
             "text": "\n".join(statements) + "\n",
             "expectations": [line.removeprefix("+ ") for line in lines if _is_expectation(line)],
             "without": without.split(",") if without else [],
+            "view": self._view,
         }
         return name, base
 

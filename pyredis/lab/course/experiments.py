@@ -19,6 +19,7 @@ from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import COUNTERS, DURATIONS, Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS, Runner
+from pyredis.lab.story.counterfactual import Inquiry, finish
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import states_at
 from pyredis.lab.world.world import US_PER_S
@@ -29,7 +30,26 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.story.format import Event, Story
 
+WITHOUT_EXTENSIONS: Final = "set ha-extensions none"
+"""The line that each experiment gets unless it selects extensions itself."""
+
 _EVENT_CONDITION: Final = re.compile(r"(no )?event (.+)")
+_RELATIONS: Final = {
+    "==": "be",
+    "!=": "not be",
+    "in": "be one of",
+    "contains": "contain",
+    "lacks": "lack",
+    "<": "be less than",
+    "<=": "be at most",
+    ">": "be more than",
+    ">=": "be at least",
+}
+_MISSED_GOAL: Final = re.compile(
+    rf"expect (at \S+ )?(.+) ({'|'.join(_RELATIONS)}) (.+?): "
+    r"(?:found|the longest \w+ lasted) '?(.*?)'?",
+    re.S,
+)
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
 _TYPED_NUMBER: Final = re.compile(r"(\d+(?:\.\d+|,\d\d?)?) *(?:s|seconds?|writes?)?")
 _CHOICE_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
@@ -70,26 +90,38 @@ class Attempt(TypedDict):
     story: Story | None  # None if the lines were not run
 
 
-def scenario_text(document: Document, name: str, with_expectations: bool = True) -> str:
-    """Return an experiment as a scenario file. Raises CourseError if there is no such name."""
+def scenario_text(
+    document: Document, name: str, with_expectations: bool = True, added: Sequence[str] = ()
+) -> str:
+    """Return an experiment as a scenario file, with a student's lines ``added``.
+
+    Raises CourseError if there is no such name.
+    """
     experiment = document["experiments"].get(name)
     if experiment is None:
         names = ", ".join(document["experiments"])
         raise CourseError(f"{document['name']} has no scenario {name!r}; choose from {names}")
-    expectations = experiment["expectations"] if with_expectations else []
-    title = f"title {document['title']} ({name})\n"
-    return title + experiment["text"] + "".join(f"{line}\n" for line in expectations)
+    lines = [f"title {document['title']} ({name})", *experiment["text"].splitlines(), *added]
+    if not re.search(r"(?m)^(set|config .*:) +ha-extensions ", experiment["text"]):
+        lines.append(WITHOUT_EXTENSIONS)  # last, since it applies to the servers declared so far
+    lines += experiment["expectations"] if with_expectations else []
+    lines += [f"view {experiment['view']}"] if experiment["view"] else []
+    return "\n".join([*lines, ""])
 
 
-def run_experiment(document: Document, name: str, seed: int = 1) -> Result:
+def run_experiment(
+    document: Document, name: str, seed: int = 1, finds_causes: bool = False
+) -> Result:
     """Run an experiment, and bind the document's captions and questions to the run.
 
-    Raises CourseError.
+    ``finds_causes`` refers to outages and losses, and takes several more runs. Raises CourseError.
     """
     source = scenario_text(document, name)
     scenario, runner = _prepare(document, name, source)
     runs: list[Simulation] = []
-    story = record(scenario, seed, runner, on_end=runs.append).story
+    _, story = recording = record(scenario, seed, runner, on_end=runs.append)
+    if finds_causes:
+        finish(Inquiry(recording, runner).of_harm())
     result: Result = {"story": story, "scenes": [], "unmatched": [], "holds": {}, "values": {}}
     queries = _Queries(f"{document['name']}/{name}", source, runs[0], story)
     for block in document["blocks"]:
@@ -144,13 +176,13 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = 1)
             allowed = " or ".join(f"'{each.replace('*', '...')}'" for each in task["allowed"])
             return _refused(f"in this task a line must begin with {allowed}")
     goal = document["experiments"][task["experiment"]]["expectations"]
-    source = scenario_text(document, task["base"], False) + "\n".join([*lines, *goal, ""])
+    source = scenario_text(document, task["base"], False, lines) + "\n".join([*goal, ""])
     try:
         scenario, runner = _prepare(document, task["experiment"], source)
     except CourseError as error:
         return _refused(str(error).partition(": ")[2])
     outcome, story = record(scenario, seed, runner)
-    problem = "".join(each.text for each in outcome.violations[:1])
+    problem = "".join(_in_words(each.text) for each in outcome.violations[:1])
     if problem:  # an error reply, such as that to a mistyped command, is often the reason
         refusals = [each for each in outcome.remarks if each.startswith("refused at ")]
         problem += "".join(f". A command was {each}" for each in refusals[:1])
@@ -207,6 +239,21 @@ def _quote_line(error: ScenarioError, source: str) -> str:
     if match is None or match[1] is None:
         return str(error).removeprefix(": ")
     return f"in '{source.splitlines()[int(match[1]) - 1]}': {match[2]}"
+
+
+def _in_words(violation: str) -> str:
+    """Return a missed goal as a sentence; any other violation stays as it is."""
+    match = _MISSED_GOAL.fullmatch(violation)
+    if match is None:  # such as "expect served: REASON"
+        return violation.partition(": ")[2] if violation.startswith("expect ") else violation
+    when, what, operator, wanted, found = match.groups("")
+    if node := re.fullmatch(r"(\w+) INFO \w+ (\w+)", what):
+        what = f"{node[2]} of {node[1]}"
+    elif command := re.fullmatch(r"(\w+): (.+)", what):
+        what = f"reply of {command[1]} to {command[2]}"
+    elif what.partition(" ")[0] in (*COUNTERS, "events"):
+        what = "number of " + re.sub(r"(?<=^lost)-|(?<=^full)-|(?<=^partial)-", " ", what)
+    return f"{when}the {what} is {found}, but should {_RELATIONS[operator]} {wanted}"
 
 
 def _refused(problem: str) -> Attempt:

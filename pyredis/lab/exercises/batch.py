@@ -8,17 +8,22 @@ import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pyredis.lab.exercises.grading import Check, Grade, grade, printable, rejected
-from pyredis.lab.exercises.isolation import Limits, isolated
+from pyredis.lab.exercises.grading import grade_in_steps, rejected
+from pyredis.lab.exercises.isolation import Limits, isolated, limited_steps
+from pyredis.lab.exercises.marks import Check, Grade, Sheet, printable
 from pyredis.lab.exercises.model import Exercise, ExerciseError
 from pyredis.lab.exercises.submission import Module, SubmissionError
 from pyredis.lab.simulator import map_seeds
 
 SIZE_MAX: Final = 64 * 1024  # bytes of a submission
-_COLUMNS: Final = "student exercise passed checks_passed checks_total calls message hint".split()
+_SERVERS_CPU_S: Final = 20  # for one run of a client, which normally takes less than a second
+_SERVERS_MEMORY_MB: Final = 1024
+_COLUMNS: Final = """student exercise passed points max_points checks_passed checks_total calls
+    message hint""".split()
 
 
 class Graded(NamedTuple):
@@ -44,6 +49,52 @@ def read_submission(path: Path) -> str:
         raise SubmissionError(f"{path.name} is not saved as UTF-8 text") from None
 
 
+class Submission(NamedTuple):
+    """A student's file, as it was before any submission ran."""
+
+    student: str
+    filename: str
+    text: str = ""
+    problem: str = ""  # why it could not be read
+
+
+def read(path: Path, student: str, folder: Path | None = None) -> Submission:
+    """Read a student's file. Below ``folder``, no symbolic link is followed."""
+    if folder is not None:
+        # It could point to another student's file, or to the secret.
+        places = [each for each in (path, *path.parents) if folder in each.parents]
+        if any(map(Path.is_symlink, places)):
+            return Submission(student, path.name, problem=f"{path.name} is behind a symbolic link")
+    try:
+        return Submission(student, path.name, read_submission(path))
+    except SubmissionError as error:
+        return Submission(student, path.name, problem=str(error))
+
+
+def read_folder(folder: Path, exercise: Exercise) -> tuple[list[Submission], list[Path]]:
+    """Return the submissions in a folder, and the files that are ignored. Raises OSError.
+
+    A submission is STUDENT.py or STUDENT/EXERCISE.py, in upper or lower case.
+    """
+    found: dict[str, Submission] = {}
+    ignored = []
+    wanted = exercise.name + exercise.suffix
+    for path in sorted(folder.iterdir()):
+        if path.name.startswith((".", "__")):
+            ignored.append(path)
+        elif path.is_dir():
+            files = [] if path.is_symlink() else sorted(path.iterdir())
+            file = next((each for each in files if each.name.lower() == wanted.lower()), None)
+            found[path.name] = read(file or path / wanted, path.name, folder)
+            ignored += [each for each in files if each != file]
+        elif path.suffix.lower() == exercise.suffix:
+            student = path.name if path.stem in found else path.stem
+            found[student] = read(path, student, folder)
+        else:
+            ignored.append(path)
+    return list(found.values()), ignored
+
+
 class FileGrader(NamedTuple):
     """The settings for grading files, each in isolation. It can be pickled for worker processes."""
 
@@ -51,68 +102,80 @@ class FileGrader(NamedTuple):
     secret: str = ""
     limits: Limits = Limits()
     explain: bool = True
+    is_personal: bool = False  # parameters are drawn for the student, whatever the file says
 
-    def grade_file(self, path: Path, on_check: Callable[[Check], object] = len) -> Graded:
-        """Grade one file. Raises ExerciseError."""
+    def is_confined(self) -> bool:
+        """Return whether a submission is kept from the files and processes of this system."""
+        if self.exercise.suffix != ".py":  # text is parsed, not executed
+            return True
+        with isolated("", "", limits=Limits()) as module:
+            return module.is_confined
+
+    def grade(self, submission: Submission, on_check: Callable[[Check], object] = len) -> Graded:
+        """Grade one submission. Raises ExerciseError."""
+        if submission.problem:
+            return Graded(rejected(self.exercise, submission.problem), [])
+        if self.exercise.kind == "client":
+            return self._grade_in_worker(submission, on_check)
+        *_, graded = self._steps(submission, on_check)
+        return graded
+
+    def _steps(
+        self, submission: Submission, on_check: Callable[[Check], object] = len
+    ) -> Iterator[Graded]:
+        """Yield the unfinished result after each step, and finally the verdict."""
         warnings: list[str] = []
 
         @contextmanager
-        def load(source: str, filename: str) -> Iterator[Module]:
-            with isolated(source, filename, self.limits) as module:
-                warnings.extend(module.warnings)
+        def load(source: str, filename: str, library: str) -> Iterator[Module]:
+            with isolated(source, filename, library, limits=self.limits) as module:
+                warnings.extend(each for each in module.warnings if each not in warnings)
                 yield module
 
-        try:
-            text = read_submission(path)
-        except SubmissionError as error:
-            return Graded(rejected(self.exercise, str(error)), warnings)
-        verdict = grade(
-            self.exercise,
-            text,
-            path.name,
+        steps = grade_in_steps(
+            self.exercise.for_student(submission.student) if self.is_personal else self.exercise,
+            submission.text,
+            submission.filename,
             secret=self.secret,
             load=load,
             explain=self.explain,
             on_check=on_check,
         )
-        return Graded(verdict, warnings)
+        return (Graded(verdict, warnings) for verdict in steps)
 
-    def submissions(self, folder: Path) -> dict[str, Path]:
-        """Return the files in a folder by student: STUDENT.py, or STUDENT/EXERCISE.py.
+    def _grade_in_worker(
+        self, submission: Submission, on_check: Callable[[Check], object]
+    ) -> Graded:
+        """Grade in a child process with limits, since the servers run a client's own commands."""
+        sheet = Sheet(self.exercise, secret=self.secret)
+        checks, graded = sheet.result["checks"], Graded(sheet.result, [])
+        work = partial(self._steps, submission)
+        limits = Limits(_SERVERS_CPU_S, max(_SERVERS_MEMORY_MB, self.limits.memory_mb))
+        for graded in limited_steps(work, limits):
+            for check in graded.grade["checks"][len(checks) :]:
+                sheet.add(check["message"], check["hint"], check["calls"], check["note"])
+                on_check(check)
+        if graded.grade["message"]:
+            return graded
+        problem = (
+            f"The run was stopped: its commands took more than {_SERVERS_CPU_S} s of CPU time, or "
+            "too much memory. Look for a slow script, a huge value, or very many commands."
+        )
+        return Graded(sheet.close(problem), graded.warnings)
 
-        Raises OSError.
-        """
-        suffix, found = self.exercise.suffix, {}
-        for path in sorted(folder.iterdir()):
-            if path.name.startswith((".", "__")):
-                continue
-            if path.is_dir():
-                found[path.name] = path / (self.exercise.name + suffix)
-            elif path.suffix == suffix:
-                found[path.name if path.stem in found else path.stem] = path
-        return found
-
-    def grade_all(self, paths: list[Path], jobs: int = 1) -> Iterator[Graded]:
-        """Grade files in ``jobs`` processes, and yield the results in order."""
-        return map_seeds(_Batch(self, paths).grade_one, range(len(paths)), jobs)
+    def grade_all(self, submissions: list[Submission], jobs: int = 1) -> Iterator[Graded]:
+        """Grade submissions in ``jobs`` processes, and yield the results in order."""
+        return map_seeds(partial(_grade_one, self, submissions), range(len(submissions)), jobs)
 
 
-class _Batch(NamedTuple):
-    grader: FileGrader
-    paths: list[Path]
-
-    def grade_one(self, number: int) -> Graded:
-        path, exercise = self.paths[number], self.grader.exercise
-        if path.is_symlink() or (path.stem == exercise.name and path.parent.is_symlink()):
-            # It could point to another student's file, or to the secret.
-            return Graded(rejected(exercise, f"{path.name} is behind a symbolic link"), [])
-        try:
-            return self.grader.grade_file(path)
-        except ExerciseError:
-            raise
-        except Exception as error:  # one submission must not end the grading of the others
-            message = f"The grader failed, so check this submission by hand: {error!r}"
-            return Graded(rejected(exercise, message), [])
+def _grade_one(grader: FileGrader, submissions: list[Submission], number: int) -> Graded:
+    try:
+        return grader.grade(submissions[number])
+    except ExerciseError:
+        raise
+    except Exception as error:  # one submission must not end the grading of the others
+        message = f"The grader failed, so check this submission by hand: {error!r}"
+        return Graded(rejected(grader.exercise, message), [message])
 
 
 def as_json(grades: Mapping[str, Grade]) -> str:
@@ -132,7 +195,14 @@ def as_csv(grades: Mapping[str, Grade]) -> str:
     for student, each in grades.items():
         passed = sum(check["passed"] for check in each["checks"])
         calls = sum(check["calls"] for check in each["checks"])
-        numbers = int(each["passed"]), passed, each["total"], calls
+        numbers = (
+            int(each["passed"]),
+            each["points"],
+            each["max_points"],
+            passed,
+            each["total"],
+            calls,
+        )
         names, texts = (student, each["exercise"]), (each["message"], each["hint"])
         writer.writerow([*map(_cell, names), *numbers, *map(_cell, texts)])
     return output.getvalue()

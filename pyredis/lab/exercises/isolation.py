@@ -2,42 +2,51 @@
 
 The simulator and the checks stay in the grader's process. The other process gets the arguments of
 each call and can send back only a return value, so it cannot forge a verdict or a count of calls.
-It starts without environment variables and ``site-packages``, in an empty directory.
+It starts without environment variables and ``site-packages``, in an empty directory. On Linux it
+is also confined: it can compute and read the standard library, and nothing else.
 
-This protects against accidents, not against attacks: the process has the rights of its user.
-docs/lecturers.md says what that means.
+No limit counts real time where the system allows that, so a busy machine fails nobody.
+docs/lecturers.md says what the isolation does not stop.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
+import marshal
 import os
+import pickle
 import queue
 import subprocess
 import sys
 import tempfile
 import threading
-import time
-from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final, NamedTuple, TypeVar
 
 from pyredis.base.system import limits as system_limits
 from pyredis.base.system.processes import spawn
 from pyredis.lab.exercises import submission
 from pyredis.lab.exercises.submission import Answer, SubmissionError
 
-_REPLY_MAX: Final = 1 << 17  # bytes
-_START_S: Final = 60.0  # for the interpreter to start, which is not the submission's time
+T = TypeVar("T")
+
+_REPLY_MAX: Final = 1 << 21  # bytes
 _VARIABLES: Final = ("SYSTEMROOT", "LD_LIBRARY_PATH")  # some interpreters need them to start
-_WALL_FACTOR: Final = 3  # on a busy machine, a second of CPU time takes longer
-_LATENCY_S: Final = 0.025  # not counted for each call: a busy machine is slow to switch processes
+_POLL_S: Final = 0.1
+_ASLEEP_POLLS: Final = 30  # in a row, after which the code is taken to wait forever
+_WALL_FACTOR: Final = 5  # if the state of a process is unknown: real time for each second of CPU
+_WARNINGS: Final = {
+    "confinement": "This system cannot confine a submission: it has all your rights.",
+    "imports": "This kernel lacks Landlock, so a submission can import only the common modules.",
+    "memory": "This system cannot limit the memory of a submission.",
+}
 
 
 class Limits(NamedTuple):
     """What all calls of one submission may use together."""
 
-    cpu_s: int = 4
+    cpu_s: int = 20
     memory_mb: int = 256
 
 
@@ -48,11 +57,13 @@ class IsolatedModule:
         self.names: Sequence[str] = ()
         self.warnings: list[str] = []
         """A sentence for each limit that this system does not enforce."""
+        self.is_confined = False
         self._process = process
         self._filename = filename
         self._limits = limits
+        self._wall_s = _WALL_FACTOR * limits.cpu_s
         self._number = 0  # of the last request
-        self._left_s = _START_S
+        self._polls = 0  # that found no reply, in all requests
         self._failure = ""  # why the process cannot be used any more
         self._requests: queue.SimpleQueue[bytes] = queue.SimpleQueue()
         self._replies: queue.SimpleQueue[bytes] = queue.SimpleQueue()
@@ -60,24 +71,27 @@ class IsolatedModule:
         self._thread = threading.Thread(target=self._exchange, daemon=True)
         self._thread.start()
 
-    def load(self, source: str) -> None:
+    def load(self, source: str, library: str) -> None:
         """Set the limits, and execute the file. Raises SubmissionError."""
         applied = self._request("limit", system_limits.__file__, *self._limits)
-        self._left_s = _WALL_FACTOR * self._limits.cpu_s
-        if "memory" not in applied:
-            self.warnings.append("This system cannot limit the memory of a submission.")
-        if "cpu" not in applied:
+        self.is_confined, self._polls = "confinement" in applied, 0
+        self.warnings += [text for name, text in _WARNINGS.items() if name not in applied]
+        if system_limits.is_asleep(self._process) is None:
             self.warnings.append(
-                f"This system cannot limit CPU time; the limit is {self._left_s} s of real time."
+                f"On this system a submission also fails after {self._wall_s} s of real time."
             )
-        self.names = self._request("load", source, self._filename)
+        self.names = self._request("load", source, self._filename, library)
 
     def call(self, name: str, arguments: tuple[object, ...]) -> Answer:
-        """Call one of the file's functions. Raises SubmissionError."""
-        reply = self._request("call", name, arguments)
-        if len(reply) != len(Answer._fields):
-            raise self._interference()
-        return Answer(*(each[: submission.TEXT_MAX] for each in reply))
+        """Call a function of the file or of its library. Raises SubmissionError."""
+        match self._request("call", name, arguments):
+            case [value, str(output)]:
+                return Answer(value, output[: submission.TEXT_MAX])
+        raise self._interference()
+
+    def call_each(self, name: str, arguments: Sequence[tuple[object, ...]]) -> list[Any]:
+        """Return the results of many calls, up to the first that fails. Raises SubmissionError."""
+        return list(self._request("call_each", name, arguments)[: len(arguments)])
 
     def close(self) -> None:
         """End the process, and those that it has started."""
@@ -96,29 +110,39 @@ class IsolatedModule:
                 self._replies.put(into.readline(_REPLY_MAX))
         self._replies.put(b"")
 
-    def _request(self, *request: object) -> list[str]:
+    def _request(self, *request: object) -> Sequence[Any]:
         if self._failure:
             raise SubmissionError(self._failure)
         self._number += 1
-        start_s = time.monotonic()
-        self._requests.put(ascii((self._number, *request)).encode() + b"\n")
-        try:
-            line = self._replies.get(timeout=max(0.0, self._left_s))
-        except queue.Empty:
-            limit_s = _WALL_FACTOR * self._limits.cpu_s
-            raise self._fail(f"the code did not finish within {limit_s} s") from None
-        self._left_s -= max(0.0, time.monotonic() - start_s - _LATENCY_S)
-        if not line:
+        data = marshal.dumps((self._number, *request))  # type: ignore[arg-type]
+        self._requests.put(len(data).to_bytes(4) + data)
+        if not (line := self._reply()):
             raise self._ended()
         try:
-            number, status, *words = json.loads(line)
+            number, status, value = submission.from_json(json.loads(line))
         except (ValueError, TypeError, RecursionError):
             raise self._interference() from None
-        if number != self._number or not all(isinstance(each, str) for each in words):
-            raise self._interference()
-        if status != "ok":
-            raise SubmissionError("".join(words)[: submission.TEXT_MAX])
-        return list(words)
+        if number == self._number and status == "ok" and isinstance(value, list | tuple):
+            return value
+        if number == self._number and isinstance(value, str):
+            raise SubmissionError(value[: submission.TEXT_MAX])
+        raise self._interference()
+
+    def _reply(self) -> bytes:
+        """Wait for a reply. The kernel ends code that computes for too long, but not code that
+        waits; so this gives up on a process that sleeps, and never on one that waits for a CPU.
+        """
+        asleep = 0
+        while True:
+            with contextlib.suppress(queue.Empty):
+                return self._replies.get(timeout=_POLL_S)
+            self._polls += 1
+            is_asleep = system_limits.is_asleep(self._process)
+            asleep = asleep + 1 if is_asleep else 0
+            if asleep >= _ASLEEP_POLLS:
+                raise self._fail("the code waits for something instead of returning")
+            if is_asleep is None and self._polls * _POLL_S > self._wall_s:
+                raise self._fail(f"the code did not finish within {self._wall_s} s")
 
     def _ended(self) -> SubmissionError:
         self.close()
@@ -135,7 +159,9 @@ class IsolatedModule:
 
 
 @contextlib.contextmanager
-def isolated(source: str, filename: str, limits: Limits) -> Iterator[IsolatedModule]:
+def isolated(
+    source: str, filename: str, library: str = "", *, limits: Limits
+) -> Iterator[IsolatedModule]:
     """Load a student's file in a new process, which ends with the ``with`` block.
 
     Raises SubmissionError if the file cannot be loaded.
@@ -143,14 +169,54 @@ def isolated(source: str, filename: str, limits: Limits) -> Iterator[IsolatedMod
     needed = {name: os.environ[name] for name in _VARIABLES if name in os.environ}
     with tempfile.TemporaryDirectory(prefix="pyredis-grade-", ignore_cleanup_errors=True) as folder:
         process = spawn(
-            [sys.executable, "-I", "-S", "-B", submission.__file__],
+            [sys.executable, "-P", "-S", "-B", submission.__file__],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             cwd=folder,
-            env=needed,
+            env={**needed, "PYTHONHASHSEED": "0"},  # the order of a set must not change a mark
             start_new_session=True,
         )
         with contextlib.closing(IsolatedModule(process, filename, limits)) as module:
-            module.load(source)
+            module.load(source, library)
             yield module
+
+
+def limited_steps(work: Callable[[], Iterator[T]], limits: Limits) -> Iterator[T]:
+    """Yield the items of ``work()`` from a child process, and raise its exceptions.
+
+    This is for the grader's own code, which is trusted and can be pickled. Each item may take the
+    CPU time of ``limits``. If the child exceeds a limit, the items just end.
+    """
+    command = [sys.executable, "-P", "-c", f"from {__name__} import _send_steps; _send_steps()"]
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        # A child that is ended at a limit cannot remove its temporary files.
+        variables = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "TMPDIR": folder}
+        child = spawn(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables)
+        assert child.stdin is not None
+        assert child.stdout is not None
+        with child, contextlib.suppress(EOFError, pickle.UnpicklingError):
+            with child.stdin:
+                pickle.dump((work, limits), child.stdin)
+            while not isinstance(item := pickle.load(child.stdout), Exception):
+                yield item
+            if not isinstance(item, StopIteration | MemoryError):
+                raise item
+
+
+def _send_steps() -> None:
+    """Be the child of ``limited_steps``. The last thing that it sends is an exception."""
+    items = os.fdopen(os.dup(1), "wb")
+    os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # nothing that is printed may be unpickled
+    with contextlib.suppress(KeyboardInterrupt, BrokenPipeError), items:  # the parent ends, too
+        work, limits = pickle.load(sys.stdin.buffer)
+        system_limits.limit_memory(limits.memory_mb)
+        steps, item = work(), None
+        while not isinstance(item, Exception):
+            try:
+                with system_limits.ended_after(limits.cpu_s):
+                    item = next(steps)
+            except Exception as error:
+                item = error
+            items.write(pickle.dumps(item))
+            items.flush()

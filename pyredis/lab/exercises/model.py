@@ -1,32 +1,25 @@
-"""Exercises: their file format, the catalog, and the files that a student starts from.
+"""Exercises: their file format, their checks and points, and the files that a student starts from.
 
 An exercise is one TOML file, and contains no code. Its name is that of the file. The dataclasses
-here define the keys; docs/lecturers.md describes them with examples.
+here define the keys; docs/own-exercises.md describes them with examples.
 """
 
 from __future__ import annotations
 
 import ast
-import dataclasses
-import os
-import tomllib
+import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, ClassVar, Final, TypeVar, get_args, get_origin, get_type_hints
+from string import Template
+from typing import Any, ClassVar, Final, NamedTuple
 
 from pyredis.lab.exercises.rules import RULES, comparable
 from pyredis.lab.run.validation import check_config
-from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS
-
-T = TypeVar("T")
-
-CATALOG: Final = Path(__file__).parent / "catalog"
-COURSE_VARIABLE: Final = "PYREDIS_COURSE"
-"""The environment variable that names a folder with more exercises, in ``exercises/``."""
 
 _ACTIONS: Final = {
     "kill": "`kill NODE` ends a process at once. Its host resets its connections.",
@@ -53,6 +46,19 @@ def checked_scenario(text: str, source: str) -> Scenario:
 def parse_condition(scenario: str, condition: str) -> tuple[str, ...]:
     """Parse a condition about the scenario with this text. Raises ScenarioError."""
     return parse_scenario(f"{scenario}\nexpect {condition}", condition).expectations[-1].words
+
+
+def derived_seed(*words: str) -> int:
+    """Return a seed of 32 bits that depends on all words, and does not reveal them."""
+    return int.from_bytes(hashlib.sha256("\0".join(words).encode("utf-8", "replace")).digest()[:4])
+
+
+class Planned(NamedTuple):
+    """A check that the grader will make."""
+
+    name: str
+    seed: int  # 0 if it is no single run
+    points: float
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -82,12 +88,20 @@ class Exercise:
         """Return the task with its scenario and rules as Markdown, without title and commands."""
         return "\n\n".join([self.task.strip(), *self._details()])
 
+    def for_student(self, student: str) -> Exercise:
+        """Return the exercise with the parameters that are drawn for a student, if it has any."""
+        return self
+
     def template(self) -> str:
         """Return the file that a student fills in."""
         raise NotImplementedError
 
     def validate(self) -> None:
         """Check what the types do not. Raises ExerciseError or ScenarioError."""
+        raise NotImplementedError
+
+    def plan(self, secret: str) -> list[Planned]:
+        """Return the checks, in their order. ``secret`` determines the random seeds."""
         raise NotImplementedError
 
     def _details(self) -> Iterator[str]:
@@ -104,6 +118,7 @@ class Case:
     hint: str  # for any other failure
     seeds: tuple[int, ...] = (1,)
     random: int = 0  # instead of ``seeds``: this many, derived from the secret
+    points: float = 1  # for each seed
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -117,19 +132,30 @@ class CaseExercise(Exercise):
         """Return the whole scenario of a case."""
         return f"{self.setup.strip()}\n{case.scenario.strip()}\n".lstrip()
 
+    def runs(self, secret: str) -> list[tuple[Case, int]]:
+        """Return each case with each of its seeds: first the aimed cases, then the random ones."""
+        aimed = [(case, seed) for case in self.case if not case.random for seed in case.seeds]
+        return aimed + [
+            (case, derived_seed(secret, self.name, case.name, str(number)))
+            for case in self.case
+            for number in range(case.random)
+        ]
+
+    def plan(self, secret: str) -> list[Planned]:
+        """Return a check for each run."""
+        return [Planned(case.name, seed, case.points) for case, seed in self.runs(secret)]
+
     def validate(self) -> None:
         """Check the scenarios. Raises ExerciseError or ScenarioError."""
-        _require(bool(self.case), "at least one [[case]] is needed")
+        require(bool(self.case), "at least one [[case]] is needed")
         for case in self.case:
-            _require(
-                case.random > 0 or (not case.random and bool(case.seeds)), "a case has no seed"
-            )
+            require(case.random > 0 or (not case.random and bool(case.seeds)), "a case has no seed")
             checked_scenario(self.text_of(case), f"the case {case.name!r}")
 
 
 @dataclass(frozen=True, kw_only=True)
 class Boundary:
-    """A claim about direct calls of the function, for arguments that runs rarely produce."""
+    """A claim about direct calls of the function, with a hint for those who get it wrong."""
 
     claim: str  # ``CALL == LITERAL``, or ``CALL < CALL`` for sort keys; it is parsed, not executed
     hint: str
@@ -148,7 +174,9 @@ class Boundary:
             match ast.parse(self.claim.strip(), mode="eval").body:
                 case ast.Compare(ast.Call() as left, [ast.Eq()], [right]):
                     return bool(value(left) == value(right))
-                case ast.Compare(ast.Call() as left, [ast.Lt()], [ast.Call() as right]):
+                case ast.Compare(ast.Call() as left, [ast.Lt()], [ast.Call() as right]) if (
+                    function == "sort_key"
+                ):
                     return comparable(value(left)) < comparable(value(right))
         raise ExerciseError(
             f"the claim {self.claim!r} must be CALL == VALUE, or CALL < CALL for sort keys, where "
@@ -165,7 +193,22 @@ class Write(CaseExercise):
 
     function: str  # a key of ``RULES``
     variant: bool = False  # the built-in rule is not a solution
-    boundary: tuple[Boundary, ...] = ()  # checked after all scenarios
+    results: str = ""  # the file that specifies a variant; see ``specification.py``
+    boundary: tuple[Boundary, ...] = ()
+    points: float = -1  # for the direct calls; by default, as many as for all runs together
+
+    @property
+    def is_specified(self) -> bool:
+        """Whether the right result is known for all small arguments."""
+        return bool(self.results) or not self.variant
+
+    def plan(self, secret: str) -> list[Planned]:
+        """Return a check for the direct calls of the function, and one for each run."""
+        runs = super().plan(secret)
+        points = self.points if self.points >= 0 else sum(each.points for each in runs)
+        if self.is_specified:
+            return [Planned("all small arguments", 0, points), *runs]
+        return [Planned("boundary cases", 0, points), *runs] if self.boundary else runs
 
     def template(self) -> str:
         """Return the function without a body."""
@@ -174,9 +217,10 @@ class Write(CaseExercise):
 
     def validate(self) -> None:
         """Check the function and the scenarios. Raises ExerciseError or ScenarioError."""
-        _require(self.function in RULES, f"function must be one of {', '.join(RULES)}")
+        require(self.function in RULES, f"function must be one of {', '.join(RULES)}")
+        require(Path(self.results).parent == Path(), "results must name a file in the same folder")
         for each in self.boundary:
-            each.holds(self.function, lambda *_: () if self.function == "sort_key" else 0)
+            each.holds(self.function, lambda *_: 0)
         super().validate()
 
     def _details(self) -> Iterator[str]:
@@ -203,12 +247,12 @@ class Configure(CaseExercise):
         """Check the scenarios and the settings. Raises ExerciseError or ScenarioError."""
         super().validate()
         for each in self.settings:
-            _require(len(each.split(" ")) == 2, f"the setting {each!r} must be 'NAME VALUE'")
+            require(len(each.split(" ")) == 2, f"the setting {each!r} must be 'NAME VALUE'")
             checked_scenario(f"{self.text_of(self.case[0])}set {each}", f"the setting {each!r}")
 
     def _details(self) -> Iterator[str]:
         yield "The deployment, to which your settings are applied:"
-        yield _indented(self.setup)
+        yield indented(self.setup)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -228,13 +272,19 @@ class Attack(Exercise):
     scenario: str
     without: tuple[str, ...] = ()  # disabled safeguards
     actions: tuple[str, ...]  # that a submission may use
-    faults: int = 3  # how many steps it may have
+    faults: int = 3  # how many steps it may have; one on a set of nodes counts for each of them
+    nodes: int = 0  # how many different nodes they may name; 0 for any number
     after: int = 0  # the earliest time of a step, in seconds
     violation: str = ""  # the check that must fail, or
     goal: str = ""  # the condition that must hold at the end
     seeds: tuple[int, ...] = (1,)  # the attack must succeed with one of them
     milestone: tuple[Milestone, ...] = ()
     hint: str  # for an attack that has reached all milestones
+    points: float = 1
+
+    def plan(self, secret: str) -> list[Planned]:
+        """Return the only check."""
+        return [Planned("the attack", 0, self.points)]
 
     def template(self) -> str:
         """Return comments that explain the format."""
@@ -247,9 +297,9 @@ class Attack(Exercise):
         """Check the scenario, safeguards and conditions. Raises ExerciseError or ScenarioError."""
         kind = KINDS[checked_scenario(self.scenario, "scenario").kind]
         for name in self.without:
-            _require(any(name == each.name for each in kind.safeguards), f"no safeguard {name!r}")
-        _require(bool(self.violation) != bool(self.goal), "either violation or goal is needed")
-        _require(bool(self.seeds), "at least one seed is needed")
+            require(any(name == each.name for each in kind.safeguards), f"no safeguard {name!r}")
+        require(bool(self.violation) != bool(self.goal), "either violation or goal is needed")
+        require(bool(self.seeds), "at least one seed is needed")
         if self.violation:
             parse_condition(self.scenario, f"checks of {self.violation} > 0")
         for condition in filter(None, [self.goal, *(each.condition for each in self.milestone)]):
@@ -257,10 +307,11 @@ class Attack(Exercise):
 
     def _details(self) -> Iterator[str]:
         yield "Your steps are added to this scenario:"
-        yield _indented(self.scenario)
+        yield indented(self.scenario)
         yield (
             f"You may use at most {self.faults} steps such as `at {self.after}s kill NODE`, none "
-            f"before {self.after} s.\nThe actions are:"
+            f"before {self.after} s.\nA step such as `kill {{x,y}}` counts once for each node. "
+            "The actions are:"
         )
         yield "\n".join(f"- {_ACTIONS.get(each, f'`{each}`')}" for each in self.actions)
 
@@ -277,6 +328,15 @@ class Question:
     choices: tuple[str, ...] = ()
     hint: str  # for a wrong answer
     too_high: str = ""  # instead of ``hint``, for a number that is too high
+    points: float = 1
+
+
+@dataclass(frozen=True, kw_only=True)
+class Parameter:
+    """A text that replaces ``$name`` or ``${name}`` in a scenario, and differs between students."""
+
+    name: str
+    values: tuple[str, ...]  # the first is for a student without a name
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -286,11 +346,31 @@ class Predict(Exercise):
     kind = "predict"
 
     scenario: str
+    parameter: tuple[Parameter, ...] = ()
     question: tuple[Question, ...]
+    student: str = ""  # for whom the parameters are drawn
+
+    def for_student(self, student: str) -> Predict:
+        """Return the exercise with the parameters of a student. Case and spacing do not count."""
+        return replace(self, student=" ".join(student.lower().split())) if self.parameter else self
+
+    def drawn_scenario(self, **fixed: str) -> str:
+        """Return the scenario with the student's parameters, except for the ``fixed`` ones."""
+        values = {}
+        for each in self.parameter:
+            number = derived_seed(self.student, self.name, each.name) if self.student else 0
+            values[each.name] = each.values[number % len(each.values)]
+        return Template(self.scenario).safe_substitute(values | fixed) if values else self.scenario
+
+    def plan(self, secret: str) -> list[Planned]:
+        """Return a check for each question."""
+        return [Planned(each.name, 0, each.points) for each in self.question]
 
     def template(self) -> str:
         """Return the questions, each with a line for its answer."""
         parts = [f"# {self.title}\n# Replace the question mark after each name by your answer."]
+        if self.student:
+            parts.append(f"student {self.student}")
         for each in self.question:
             note = f" (within {each.tolerance:g})" if each.tolerance else ""
             note += f" ({', '.join(each.choices)})" if each.choices else ""
@@ -299,97 +379,26 @@ class Predict(Exercise):
 
     def validate(self) -> None:
         """Check the scenario and the measures. Raises ExerciseError or ScenarioError."""
-        checked_scenario(self.scenario, "scenario")
-        _require(bool(self.question), "at least one [[question]] is needed")
+        require(all(each.values for each in self.parameter), "a parameter has no values")
+        checked_scenario(self.drawn_scenario(), "scenario")
+        for name, value in ((each.name, value) for each in self.parameter for value in each.values):
+            parse_scenario(self.drawn_scenario(**{name: value}), f"scenario with {name} {value}")
+        require(bool(self.question), "at least one [[question]] is needed")
         for each in self.question:
             for rest in [f"== {choice}" for choice in each.choices] or [f">= 1{each.unit}"]:
-                parse_condition(self.scenario, f"{each.measure} {rest}")
+                parse_condition(self.drawn_scenario(), f"{each.measure} {rest}")
 
     def _details(self) -> Iterator[str]:
-        yield _indented(self.scenario)
+        yield indented(self.drawn_scenario())
         yield "\n".join(f"- {each.text}" for each in self.question)
 
 
-def _indented(text: str) -> str:
+def indented(text: str) -> str:
+    """Return a text as a code block of Markdown."""
     return "\n".join(f"    {line}".rstrip() for line in text.strip().splitlines())
 
 
-def _require(condition: bool, problem: str) -> None:
+def require(condition: bool, problem: str) -> None:
+    """Raise ExerciseError unless a condition holds."""
     if not condition:
         raise ExerciseError(problem)
-
-
-# Files
-
-_KINDS: Final[dict[str, type[Exercise]]] = {
-    each.kind: each for each in (Predict, Attack, Configure, Write)
-}
-
-
-def parse_exercise(text: str, name: str) -> Exercise:
-    """Parse the text of an exercise file, without its scenarios. Raises ExerciseError."""
-    try:
-        table = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise ExerciseError(str(error)) from None
-    kind = str(table.pop("kind", ""))
-    _require(kind in _KINDS, f"kind must be one of {', '.join(_KINDS)}")
-    return _build(_KINDS[kind], {**table, "name": name})
-
-
-def _build(cls: type[T], table: dict[str, Any]) -> T:
-    """Create a dataclass from a TOML table, checking its keys and their types."""
-    hints = get_type_hints(cls)
-    fields = {each.name: each for each in dataclasses.fields(cls)}  # type: ignore[arg-type]
-    for key in table:
-        _require(key in fields, f"unknown key {key!r}; expected one of {', '.join(fields)}")
-    for key, field in fields.items():
-        _require(key in table or field.default is not dataclasses.MISSING, f"{key} is missing")
-    return cls(**{key: _convert(key, value, hints[key]) for key, value in table.items()})
-
-
-def _convert(key: str, value: Any, kind: Any) -> Any:
-    if get_origin(kind) is tuple:
-        _require(isinstance(value, list), f"{key} must be a list")
-        return tuple(_convert(key, each, get_args(kind)[0]) for each in value)
-    if dataclasses.is_dataclass(kind):
-        _require(isinstance(value, dict), f"{key} must be written as [[{key}]]")
-        return _build(kind, value)  # type: ignore[arg-type]
-    is_right = type(value) is kind or (kind is float and type(value) is int)
-    _require(is_right, f"{key} must be of the type {kind.__name__}")
-    return value
-
-
-def _paths() -> dict[str, Path]:
-    """Return the files of all exercises by name. A course's own replace built-in ones."""
-    folders = [CATALOG]
-    if course := os.environ.get(COURSE_VARIABLE):
-        _require(Path(course).is_dir(), f"{COURSE_VARIABLE}: {course} is not a folder")
-        folders.append(Path(course, "exercises"))
-    return {path.stem: path for folder in folders for path in sorted(folder.glob("*.toml"))}
-
-
-def _read(path: Path, validates: bool) -> Exercise:
-    try:
-        exercise = parse_exercise(path.read_text("utf-8-sig"), path.stem)
-        if validates:
-            exercise.validate()
-    except OSError as error:
-        raise ExerciseError(f"cannot read {path}: {error.strerror}") from None
-    except (ExerciseError, ScenarioError, UnicodeDecodeError) as error:
-        raise ExerciseError(f"{path}: {error}") from None
-    return exercise
-
-
-def all_exercises() -> list[Exercise]:
-    """Return all exercises, in the order of their lessons. Raises ExerciseError."""
-    found = [_read(path, validates=False) for path in _paths().values()]
-    return sorted(found, key=lambda each: (each.lesson, list(_KINDS).index(each.kind), each.name))
-
-
-def find_exercise(name: str) -> Exercise:
-    """Return the exercise with this name, or in this ``.toml`` file. Raises ExerciseError."""
-    path = Path(name) if name.endswith(".toml") else _paths().get(name)
-    if path is None:
-        raise ExerciseError(f"unknown exercise {name!r} ('pyredis lab exercises' lists them)")
-    return _read(path, validates=True)

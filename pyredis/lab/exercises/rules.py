@@ -8,7 +8,6 @@ keep the built-in rules, so a wrong function cannot excuse itself.
 
 from __future__ import annotations
 
-import ast
 import math
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
@@ -16,17 +15,19 @@ from contextlib import AbstractContextManager
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from pyredis.base.defects import Defects
 from pyredis.cluster.model.events import ClaimReason
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import SLOTS
 from pyredis.cluster.rules import claims, health, redirects
-from pyredis.cluster.server import admission, commands, keys, routes, service, status
+from pyredis.cluster.server import admission, commands, keys, routes, service
 from pyredis.lab.exercises.submission import Module, SubmissionError
+from pyredis.lab.nodes import node as simulated
 from pyredis.lab.run.safeguards import Patch, patched
 from pyredis.protocol.resp import Error
 from pyredis.replication.history import History
 from pyredis.replication.history import Refusal as ResyncRefusal
-from pyredis.sentinel.model.votes import Refusal, Vote, why_refused
+from pyredis.sentinel.model.votes import Refusal, Vote
 from pyredis.sentinel.rules import election, selection
 
 if TYPE_CHECKING:
@@ -39,10 +40,10 @@ if TYPE_CHECKING:
 Function = Callable[..., Any]
 
 _CACHED_CALLS: Final = 50_000
+_CALLS_AT_ONCE: Final = 500
 _RECENT_CALLS: Final = 3
 _ROUTES: Final = ("SERVE", "ASK", "MOVED", "TRYAGAIN")
 _REDIRECTIONS: Final = tuple(word.encode() for word in _ROUTES[1:])
-_SHARED_CRITERIA: Final = 5  # of ``selection.sort_key``: those that Redis does not have
 
 
 class Rule(NamedTuple):
@@ -99,10 +100,23 @@ class Replacement:
     def installed(self) -> AbstractContextManager[None]:
         """Make all servers in this process call the functions, within a ``with`` block.
 
-        The servers' code then raises SubmissionError if a function fails.
+        The servers' code then raises SubmissionError if a function fails. It relies on the rules,
+        so it may also break after a wrong decision. That is not reported as a bug of the server.
         """
         functions = ((rule, partial(self.call, rule.name)) for rule in self.rules)
-        return patched([patch for rule, function in functions for patch in rule.patches(function)])
+        patches = [patch for rule, function in functions for patch in rule.patches(function)]
+        log = Defects.log
+
+        def log_defect(defects: Defects, summary: str, *details: str) -> None:
+            log(defects, *([self.breakdown()] if "BUG REPORT" in summary else [summary, *details]))
+
+        in_simulator = simulated, "traceback_lines", lambda hidden: [self.breakdown()]
+        return patched([*patches, (Defects, "log", log_defect), in_simulator])
+
+    def breakdown(self) -> str:
+        """Return a sentence for a server that cannot go on with the functions' decisions."""
+        last = f" The last one: {self.recent[-1]}" if self.recent else ""
+        return f"The server cannot carry out the decisions of your function.{last}"
 
     def call(self, name: str, *arguments: object) -> Any:
         """Call a function for a server, and return its result. Raises SubmissionError."""
@@ -113,27 +127,48 @@ class Replacement:
         self.recent.append(text)
         return value
 
+    def call_each(self, name: str, arguments: Sequence[tuple[object, ...]]) -> list[Any]:
+        """Return a function's result for each tuple of arguments. Raises SubmissionError."""
+        self.calls[name] += len(arguments)
+        results: list[Any] = []
+        while len(results) < len(arguments):
+            part = arguments[len(results) : len(results) + _CALLS_AT_ONCE]
+            values = self._module.call_each(name, part)
+            results += [_validated(name, *each) for each in zip(part, values, strict=False)]
+            if len(values) < len(part):  # repeat the failed call, for its message
+                results.append(self._ask(name, *part[len(values)])[0])
+        return results
+
     def _ask_module(self, name: str, *arguments: object) -> tuple[Any, str]:
         """Call a function, and return its validated result and a description of the call."""
-        rule = RULES[name]
-        pairs = zip(rule.parameters, arguments, strict=True)
-        call = f"{name}({', '.join(f'{key}={value!r}' for key, value in pairs)})"
         try:
-            text, output = self._module.call(name, arguments)
+            value, output = self._module.call(name, arguments)
         except SubmissionError as error:
-            raise SubmissionError(f"{error} (in the call {call})") from None
+            raise SubmissionError(f"{error} (in the call {_call(name, arguments)})") from None
         self._on_output(output)
-        try:
-            value = ast.literal_eval(text)
-        except (ValueError, TypeError, SyntaxError, RecursionError, MemoryError):
-            value = None
-        if not rule.is_valid(value):
-            advice = " Is a return statement missing?" if text == "None" else ""
-            raise SubmissionError(
-                f"{call} returned {text[:80]}, but must return {rule.expected}.{advice}"
-            )
         printed = f" and printed {output.strip()!r}" if output.strip() else ""
-        return value, f"{call} returned {text}{printed}"
+        return _validated(name, arguments, value), show_call(name, arguments, value) + printed
+
+
+def _call(name: str, arguments: Sequence[object]) -> str:
+    pairs = zip(RULES[name].parameters, arguments, strict=True)
+    return f"{name}({', '.join(f'{key}={value!r}' for key, value in pairs)})"
+
+
+def show_call(name: str, arguments: Sequence[object], value: object) -> str:
+    """Return a call and its result in words."""
+    return f"{_call(name, arguments)} returned {repr(value)[:200]}"
+
+
+def _validated(name: str, arguments: Sequence[object], value: Any) -> Any:
+    """Return a result in the rule's type: 1 is True, and 3.0 is 3. Raises SubmissionError."""
+    rule = RULES[name]
+    if not rule.is_valid(value):
+        advice = " Is a return statement missing?" if value is None else ""
+        raise SubmissionError(
+            f"{show_call(name, arguments, value)}, but must return {rule.expected}.{advice}"
+        )
+    return {"bool": bool, "int": int}.get(rule.returns, lambda same: same)(value)
 
 
 def defined_rules(module: Module, filename: str) -> list[Rule]:
@@ -174,34 +209,37 @@ def _votes_needed(function: Function) -> Sequence[Patch]:
 
 
 def _vote(function: Function) -> Sequence[Patch]:
-    def adapter(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> Refusal | None:
-        if function(epoch, last.epoch, known_epoch, is_leading):
+    built_in = election.why_refused
+
+    def adapter(last: Vote, current_epoch: int, epoch: int) -> Refusal | None:
+        if function(epoch, last.epoch, current_epoch):
             return None
-        return why_refused(last, known_epoch, epoch, is_leading) or Refusal.ALREADY_VOTED
+        return built_in(last, current_epoch, epoch) or Refusal.ALREADY_VOTED
 
     return [(election, "why_refused", adapter)]
 
 
 def _replica_choice(function: Function) -> Sequence[Patch]:
-    built_in = selection.sort_key
-
-    def adapter(group: Group, replica: Node) -> tuple[object, ...]:
-        rating = selection.rate(group, replica)
-        key = function(replica.host, rating.priority, rating.offset, rating.run_id)
-        return (*built_in(group, replica)[:_SHARED_CRITERIA], *comparable(key))
+    def adapter(replica: Node) -> tuple[object, ...]:
+        report = replica.report
+        key = function(replica.host, report.priority, report.replica_offset, replica.run_id)
+        return comparable(key)
 
     return [(selection, "sort_key", adapter)]
 
 
-def comparable(key: Iterable[object]) -> tuple[tuple[bool, Any], ...]:
+def comparable(key: object) -> tuple[object, ...]:
     """Return a sort key in a form that can be compared even if another has text for a number."""
-    return tuple((isinstance(each, str), each) for each in key)
+    if isinstance(key, tuple | list):
+        return 3, *map(comparable, key)
+    return 1 if isinstance(key, str) else 2 if isinstance(key, bytes) else 0, key
 
 
 def _is_sort_key(value: object) -> bool:
-    return isinstance(value, tuple | list) and all(
-        isinstance(each, int | str) or (isinstance(each, float) and math.isfinite(each))
-        for each in value
+    if isinstance(value, tuple | list):
+        return all(map(_is_sort_key, value))
+    return (
+        not math.isnan(value) if isinstance(value, float) else isinstance(value, int | str | bytes)
     )
 
 
@@ -211,7 +249,7 @@ def _no_fast_path() -> Patch:
 
 
 def _key_slot(function: Function) -> Sequence[Patch]:
-    users = admission, commands, keys, redirects, routes, service, status
+    users = admission, commands, keys, redirects, routes, service
     return [*((module, "slot_of", function) for module in users), _no_fast_path()]
 
 
@@ -265,7 +303,7 @@ def _claim(function: Function) -> Sequence[Patch]:
     return [(claims, "judge", adapter)]
 
 
-_BOOLEAN: Final = "bool", "True or False", lambda value: type(value) is bool
+_BOOLEAN: Final = "bool", "True or False", lambda value: value in (False, True)
 
 RULES: Final = {
     rule.name: rule
@@ -298,7 +336,7 @@ RULES: Final = {
             },
             "int",
             "an integer from 1 to 1000",
-            lambda value: type(value) is int and 1 <= value <= 1000,
+            lambda value: value in range(1, 1001),
             _votes_needed,
         ),
         Rule(
@@ -307,8 +345,10 @@ RULES: Final = {
             {
                 "epoch": ("int", "The epoch of the candidate's election."),
                 "voted_epoch": ("int", "The epoch of this Sentinel's last vote, or 0."),
-                "known_epoch": ("int", "The greater of voted_epoch and its config epoch."),
-                "is_leading": ("bool", "Whether it is carrying out a failover as the leader."),
+                "known_epoch": (
+                    "int",
+                    "The greatest epoch that it has heard of, this one included.",
+                ),
             },
             *_BOOLEAN,
             _vote,
@@ -333,7 +373,7 @@ RULES: Final = {
             {"key": ("bytes", "The key: any bytes. It can be empty.")},
             "int",
             f"an integer from 0 to {SLOTS - 1}",
-            lambda value: type(value) is int and 0 <= value < SLOTS,
+            lambda value: value in range(SLOTS),
             _key_slot,
         ),
         Rule(

@@ -30,6 +30,9 @@ class _FatalReplacement(Replacement):
         except SubmissionError as error:
             _abort(error)
 
+    def breakdown(self) -> NoReturn:
+        _abort(SubmissionError(super().breakdown()))
+
 
 def _abort(error: SubmissionError) -> NoReturn:
     print(error, file=sys.stderr, flush=True)

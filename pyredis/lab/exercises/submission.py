@@ -1,6 +1,6 @@
 """Loading and calling a student's Python file, with a plain message for each way it can fail.
 
-A function gets plain values and its result is passed on as text (``repr``), so the same interface
+A function gets plain values, and its result is converted to a plain value, so the same interface
 works within one process (``LocalModule``) and between two (``isolation.py``). Run as a script, this
 module is the other process. It therefore imports only the standard library.
 """
@@ -10,16 +10,23 @@ from __future__ import annotations
 import ast
 import io
 import json
+import marshal
 import os
+import random
 import runpy
 import sys
 import types
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple, Protocol
+from contextlib import suppress
+from enum import Enum
+from typing import Any, Final, NamedTuple, Protocol
 
 STEPS_MAX: Final = 1_000_000  # iterations and function calls in one call, or during loading
 OUTPUT_MAX: Final = 100_000  # characters printed in that time
-TEXT_MAX: Final = 1000  # characters of a result, a message or printed output that are kept
+TEXT_MAX: Final = 1000  # characters of a message or of printed output that are kept
+VALUE_MAX: Final = 100_000  # items and characters of a result
+_DEPTH_MAX: Final = 20  # of the containers in a result
+_LIBRARY_NAME: Final = "lab"
 _MODULE_NAME: Final = "submission"
 _COUNTER_NAME: Final = "<count step>"  # not an identifier, so no name in the file can hide it
 
@@ -34,7 +41,7 @@ class SubmissionError(BaseException):
 class Answer(NamedTuple):
     """The result of one call."""
 
-    value: str  # the ``repr`` of the returned value
+    value: Any  # None, bool, int, float, str, bytes, or a tuple, list or dict of such values
     output: str  # the end of what the function printed
 
 
@@ -45,7 +52,16 @@ class Module(Protocol):
     """The functions that it defines."""
 
     def call(self, name: str, arguments: tuple[object, ...]) -> Answer:
-        """Call one of its functions. Raises SubmissionError."""
+        """Call one of its functions, or as ``lab.NAME`` one of its library's.
+
+        Raises SubmissionError.
+        """
+
+    def call_each(self, name: str, arguments: Sequence[tuple[object, ...]]) -> list[Any]:
+        """Return the results of many calls, up to the first that fails.
+
+        Raises SubmissionError if no further call is possible.
+        """
 
 
 class _LimitReached(BaseException):
@@ -59,6 +75,67 @@ class _Output(io.StringIO):
         return super().write(text)
 
 
+def _plain(result: object) -> Any:
+    """Return a result by value, in built-in types only. Raises _LimitReached if it has none."""
+    size = 0
+
+    def convert(value: Any, depth: int) -> Any:
+        nonlocal size
+        size += 1 + (len(value) if isinstance(value, str | bytes | bytearray) else 0)
+        is_huge = isinstance(value, int) and value.bit_length() > 4096
+        if size > VALUE_MAX or depth > _DEPTH_MAX or is_huge:
+            raise _LimitReached("returned a value that is too large")
+        if value is None or type(value) in (bool, int, float, str, bytes):
+            return value
+        if isinstance(value, Enum):
+            return convert(value.value, depth + 1)
+        if isinstance(value, str):
+            return "".join(value)
+        if isinstance(value, bytes | bytearray):
+            return bytes(value)
+        if isinstance(value, tuple | list):
+            items = [convert(each, depth + 1) for each in value]
+            return tuple(items) if isinstance(value, tuple) else items
+        if isinstance(value, dict):
+            return dict(convert(pair, depth) for pair in value.items())
+        if fields := getattr(value, "__dataclass_fields__", None):  # they compare like tuples
+            return convert(tuple(getattr(value, n) for n in fields if fields[n].compare), depth)
+        if hasattr(value, "as_integer_ratio"):  # a Fraction, a Decimal, or a subclass of a number
+            return convert(int(value) if value % 1 == 0 else float(value), depth + 1)
+        raise _LimitReached(f"returned an object of the type {type(value).__name__}, not a value")
+
+    return convert(result, 0)
+
+
+def to_json(value: Any) -> Any:
+    """Return a plain value in JSON's types. The others become objects with one key, the type."""
+    if isinstance(value, bytes):
+        return {"bytes": value.hex()}
+    if isinstance(value, dict):
+        return {"dict": to_json(list(value.items()))}
+    if isinstance(value, tuple):
+        return {"tuple": to_json(list(value))}
+    return list(map(to_json, value)) if isinstance(value, list) else value
+
+
+def from_json(value: Any, depth: int = 0) -> Any:
+    """Undo ``to_json``. Raises ValueError or TypeError for a value that it cannot have returned."""
+    match value:
+        case _ if depth > 4 * _DEPTH_MAX:
+            raise ValueError("too deep")
+        case list():
+            return [from_json(each, depth + 1) for each in value]
+        case {"bytes": digits}:
+            return bytes.fromhex(digits)
+        case {"dict": list(pairs)}:
+            return dict(from_json(pairs, depth))
+        case {"tuple": list(items)}:
+            return tuple(from_json(items, depth))
+        case dict():
+            raise ValueError("unknown type")
+    return value
+
+
 def _with_counting(tree: ast.Module) -> ast.Module:
     """Insert a call of the step counter into every loop, comprehension and function.
 
@@ -70,8 +147,10 @@ def _with_counting(tree: ast.Module) -> ast.Module:
         return ast.copy_location(ast.Call(ast.Name(_COUNTER_NAME, ast.Load()), [], []), place)
 
     for node in list(ast.walk(tree)):
-        if isinstance(node, ast.While | ast.For | ast.FunctionDef):
-            at = int(isinstance(node, ast.FunctionDef) and ast.get_docstring(node) is not None)
+        if isinstance(node, ast.While | ast.For | ast.AsyncFor):
+            node.body.insert(0, ast.copy_location(ast.Expr(counter(node)), node))
+        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            at = int(ast.get_docstring(node) is not None)
             node.body.insert(at, ast.copy_location(ast.Expr(counter(node)), node))
         elif isinstance(node, ast.comprehension):
             node.ifs.insert(0, counter(node.iter))
@@ -84,29 +163,57 @@ class LocalModule:
     Endless loops are found by counting steps, which needs no clock and no signal.
     """
 
-    def __init__(self, source: str, filename: str) -> None:
-        """Execute ``source``; ``filename`` names it in messages. Raises SubmissionError."""
+    def __init__(self, source: str, filename: str, library: str = "") -> None:
+        """Execute ``source``; ``filename`` names it in messages. Raises SubmissionError.
+
+        ``library`` is the source of the module ``lab``, which the file can import. It is given the
+        function ``fresh_submission()``, which executes the file again and returns its new globals.
+        """
         self._filename = filename
         self._steps = 0
         try:
             tree = _with_counting(ast.parse(source, filename))
-            code = compile(tree, filename, "exec", dont_inherit=True)
+            self._code = compile(tree, filename, "exec", dont_inherit=True)
         except SyntaxError as error:
             place = f"{filename}, line {error.lineno}" if error.lineno else filename
             raise SubmissionError(f"{place}: syntax error: {error.msg}") from None
         except (ValueError, RecursionError, MemoryError):
             raise SubmissionError(f"{filename} is not valid Python source code") from None
-        module = sys.modules[_MODULE_NAME] = types.ModuleType(_MODULE_NAME)  # for dataclasses
-        self._namespace = vars(module)
-        self._namespace[_COUNTER_NAME] = self._count_step
-        self._run(lambda: exec(code, self._namespace))
+        self._modules: dict[str, types.ModuleType] = {}
+        self._library: dict[str, Any] = {}
+        if library:
+            self._library = self._new_module(_LIBRARY_NAME, {"fresh_submission": self._execute})
+            exec(compile(library, f"<{_LIBRARY_NAME}>", "exec", dont_inherit=True), self._library)
+        self._namespace: dict[str, Any] = {}
+        self._run(lambda: setattr(self, "_namespace", self._execute()))
         self.names: Sequence[str] = [
-            name for name, value in self._namespace.items() if callable(value)
+            name for name, value in self._namespace.items() if callable(value) and type(name) is str
         ]
 
     def call(self, name: str, arguments: tuple[object, ...]) -> Answer:
-        """Call one of the file's functions. Raises SubmissionError."""
-        return self._run(lambda: self._namespace[name](*arguments))
+        """Call a function of the file or of its library. Raises SubmissionError."""
+        prefix, _, name = name.rpartition(".")
+        namespace = self._library if prefix == _LIBRARY_NAME else self._namespace
+        return self._run(lambda: namespace[name](*arguments))
+
+    def call_each(self, name: str, arguments: Sequence[tuple[object, ...]]) -> list[Any]:
+        """Return the results of many calls, up to the first that fails."""
+        results = []
+        with suppress(SubmissionError):
+            for each in arguments:
+                results.append(self.call(name, each).value)
+        return results
+
+    def _execute(self) -> dict[str, Any]:
+        namespace = self._new_module(_MODULE_NAME, {_COUNTER_NAME: self._count_step})
+        exec(self._code, namespace)
+        return namespace
+
+    def _new_module(self, name: str, names: dict[str, Any]) -> dict[str, Any]:
+        """Create a module with these globals, and return all of them. Dataclasses look it up."""
+        module = self._modules[name] = sys.modules[name] = types.ModuleType(name)
+        vars(module).update(names)
+        return vars(module)
 
     def _count_step(self) -> bool:
         self._steps += 1
@@ -116,10 +223,11 @@ class LocalModule:
 
     def _run(self, action: Callable[[], object]) -> Answer:
         self._steps, output = 0, _Output()
+        sys.modules.update(self._modules)  # several files can be loaded at once
         streams = sys.stdin, sys.stdout, sys.stderr
         sys.stdin, sys.stdout, sys.stderr = io.StringIO(), output, output
         try:
-            return Answer(repr(action())[:TEXT_MAX], output.getvalue()[-TEXT_MAX:])
+            return Answer(_plain(action()), output.getvalue()[-TEXT_MAX:])
         except KeyboardInterrupt:
             raise
         except BaseException as error:
@@ -146,23 +254,22 @@ class LocalModule:
 
 
 def _serve() -> None:
-    """Answer the requests of ``isolation.py``: Python literals in, lines of JSON out."""
+    """Answer the requests of ``isolation.py``: marshaled tuples in, lines of JSON out."""
     requests, replies = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
     for descriptor in (0, 1):  # keep the student's own input and output out of the protocol
         os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-    for line in requests:
-        number, verb, *arguments = ast.literal_eval(line.decode())
+    random.seed(0)
+    while size := int.from_bytes(requests.read(4)):
+        number, verb, *arguments = marshal.loads(requests.read(size))
         try:
             if verb == "limit":
-                path, *values = (
-                    arguments  # of pyredis/base/system/limits.py, which cannot be imported
-                )
-                reply = ["ok", *runpy.run_path(path)["limit_self"](*values)]
+                path, *values = arguments  # of base/system/limits.py, which cannot be imported
+                reply = ["ok", runpy.run_path(path)["limit_self"](*values)]
             elif verb == "load":
                 module = LocalModule(*arguments)
-                reply = ["ok", *module.names]
+                reply = ["ok", module.names]
             else:
-                reply = ["ok", *module.call(*arguments)]
+                reply = ["ok", to_json(getattr(module, verb)(*arguments))]
         except SubmissionError as error:
             reply = ["error", str(error)]
         replies.write(json.dumps([number, *reply]).encode() + b"\n")

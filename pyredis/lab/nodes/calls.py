@@ -43,7 +43,10 @@ class BlockingCall:
 
     def _wait_round_trip(self) -> None:
         """Suspend the caller for one network round trip."""
-        self._caller.hold(sum(way.delay_us(way.draw(), 0) for way in self._ways))
+        duration_us = sum(way.delay_us(way.draw(), 0) for way in self._ways)
+        self._caller.hold(duration_us)
+        if any(way.is_faulty for way in self._ways):  # it answers nobody meanwhile
+            self._caller.record_fault(duration_us)
 
     def send(self, data: bytes) -> None:
         """Run RESP requests on the target at once, and queue the replies for ``read_line``."""

@@ -223,6 +223,7 @@ class EngineProgram:
         while session.out:
             data = b"".join(session.out) if len(session.out) > 1 else session.out[0]
             session.out.clear()
+            session.sent_bytes += len(data)
             if type(wire) is Endpoint:
                 wire.send(data)
                 if wire.unsent_bytes:

@@ -24,10 +24,12 @@ COMMANDS_MAX: Final = 500_000
 class ScriptLimit:
     """A limit on the work that the scripts of one server do at one instant of virtual time."""
 
-    def __init__(self, engine: Engine, report: Callable[[str], None]) -> None:
+    def __init__(self, engine: Engine, report: Callable[[str], None], divisor: int = 1) -> None:
         """``report`` is called with a sentence for the user when the limit is exceeded."""
         self._engine = engine
         self._report = report
+        self._instructions_max = INSTRUCTIONS_MAX // divisor
+        self._commands_max = COMMANDS_MAX // divisor
         self._instant_ns = -1
         self._instructions = 0
         self._commands_before = 0
@@ -40,10 +42,10 @@ class ScriptLimit:
             self._instant_ns, self._commands_before = now_ns, commands
             self._instructions, self._is_exceeded = 0, False
         self._instructions += HOOK_INTERVAL
-        if self._instructions > INSTRUCTIONS_MAX:
-            self._exceed(f"{INSTRUCTIONS_MAX:,} instructions")
-        elif commands - self._commands_before > COMMANDS_MAX:
-            self._exceed(f"{COMMANDS_MAX:,} commands")
+        if self._instructions > self._instructions_max:
+            self._exceed(f"{self._instructions_max:,} instructions")
+        elif commands - self._commands_before > self._commands_max:
+            self._exceed(f"{self._commands_max:,} commands")
         return self._is_exceeded
 
     def _exceed(self, work: str) -> None:

@@ -49,6 +49,7 @@ class SimDataNode(SimNode):
         self.on_ready: Callable[[SimDataNode], None] | None = None  # the data are loaded
         self.on_end: Callable[[SimDataNode], None] | None = None  # the process ends
         self.on_endless_script: Callable[[str], None] = lambda text: None
+        self.script_divisor = 1  # of the work that ``ScriptLimit`` allows
         self.full_syncs = self.partial_syncs = 0  # granted, by earlier incarnations
         self.saved_all = False  # the last exit was a shutdown that saved all data
         self.server: DataProgram
@@ -99,7 +100,9 @@ class DataProgram(EngineProgram):
         self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real host
         self.engine.on_data_replaced.append(self._on_copy)
         limit = ScriptLimit(
-            self.engine, lambda text: node.on_endless_script(f"{node.name}: {text}")
+            self.engine,
+            lambda text: node.on_endless_script(f"{node.name}: {text}"),
+            node.script_divisor,
         )
         self.parts.scripting.is_endless = limit.is_exceeded
 

@@ -24,6 +24,7 @@ A scenario puts each server behind a *proxy* instead, which works for Redis too,
     cluster.py     the nodes' views, for the procedures of a cluster's operator
     ledgers.py     finds lost writes
     world.py       the scenario's clock
+    permissions.py the directives and commands that a scenario may use
     run.py         the steps and the conditions, each at its time
     story.py       the story of such a run
 """

@@ -24,7 +24,7 @@ from pyredis.lab.real.hub import Directory, Hub, probed
 from pyredis.lab.real.routes import Routes
 from pyredis.local import Member, Node, State
 from pyredis.local.process import START_S
-from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.blocking import Target, tls_context
 from pyredis.protocol.client.replies import NO_ANSWER, Push, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
 
@@ -45,6 +45,7 @@ class Group(ABC):
         end. ``clients`` are the names of the network's other hosts.
         """
         self._watchdog = Watchdog(home)
+        self.process_group = self._watchdog.process_group  # its members end with the program
         self._folder = keep or home
         self._runner = asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
         self._clients = clients
@@ -65,7 +66,7 @@ class Group(ABC):
         if has_probe:
             node = node._replace(program=probed(node.name))
             self.probed.add(node.name)
-        options = {"process_group": self._watchdog.process_group, "env": self.hub.environment}
+        options = {"process_group": self.process_group, "env": self.hub.environment}
         self.processes[node.name] = process = make(node, self._folder / node.name, **options)
         process.command += ["--sentinel"] if node.is_sentinel else []
         self.hub.names.addresses[self.ip_and_port(node.name).replace(" ", ":")] = node.name
@@ -242,9 +243,11 @@ class DirectConnection:
     async def _open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if self._streams is None or self._streams[0].at_eof() or self._streams[1].is_closing():
             self.close()
-            self._streams = await asyncio.open_connection(self._target.host, self._target.port)
-            if password := self._target.password:
-                self._streams[1].write(encode_command([b"AUTH", encode(password)]))
+            target = self._target
+            tls = tls_context(target) if target.tls else None
+            self._streams = await asyncio.open_connection(target.host, target.port, ssl=tls)
+            if target.password:
+                self._streams[1].write(encode_command([*map(encode, target.auth_command)]))
                 await self._streams[0].readline()
             self._replies = ReplyReader()
         return self._streams

@@ -62,11 +62,10 @@ class RealNetwork:
                 proxy.close()
 
     def power_on(self, name: str) -> None:
-        """Restore a host's power if it was off, and reset its old connections."""
+        """Restore a host's power. Its old connections end at their next retransmission."""
         if name in self.unpowered:
             self.unpowered.remove(name)
             self.refuse(name)
-            self.cut(name)
 
     def transit_us(self, source: str, target: str, size: int) -> int:
         """Return the time that ``size`` bytes need on a route, as the ``settings`` have it."""

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _CHUNK_BYTES: Final = 1 << 16
 _SEGMENT_BYTES: Final = 536
 _FIRST_RETRY_S: Final = 0.2
+_FIRST_SYN_RETRY_S: Final = 1.0
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
@@ -101,8 +102,8 @@ class ProxyLink:
         proxy.limit(upstream)
         upstream.bind((address, 0))
         try:
-            await self._transit(source, target, 0)
-            await self._transit(target, source, 0)
+            await self._transit(source, target, 0, _FIRST_SYN_RETRY_S)
+            await self._transit(target, source, 0, _FIRST_SYN_RETRY_S)
             await self._network.loop.sock_connect(
                 upstream, (proxy.host.private_address, proxy.port)
             )
@@ -153,10 +154,12 @@ class ProxyLink:
             elif not await deliver(data):
                 return
 
-    async def _transit(self, source: str, target: str, size: int) -> None:
+    async def _transit(
+        self, source: str, target: str, size: int, retry_s: float = _FIRST_RETRY_S
+    ) -> None:
         """Wait while ``size`` bytes cross a route, without its added delay. Raises TimeoutError."""
         network = self._network
-        retry_s, left_s = _FIRST_RETRY_S, network.settings.give_up_us / US_PER_S
+        left_s = network.settings.give_up_us / US_PER_S
         while (source, target) in network.routes.blocked or not network.unpowered.isdisjoint(
             self.ends
         ):

@@ -1,8 +1,8 @@
 """The story of real processes, built from reports while they run. This module does no I/O.
 
-It has the format of a simulation's story, with these differences. It contains no messages, so the
-cause of a decision is inferred: the decision of another node that it answers, or else the node's
-previous one. The cause of a lost write is only what a client can see. ``trace`` is empty.
+It has the format of a simulation's story, with these differences. Its only messages are error
+replies, so a decision follows the decision of another node that it answers, or else the node's
+previous one. Of a lost write it tells only what a client can see. ``trace`` is empty.
 """
 
 from __future__ import annotations
@@ -16,9 +16,10 @@ from pyredis.lab.clients.outages import Gap
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.format import Node
 from pyredis.lab.story.journal import EventLog
+from pyredis.lab.story.messages import REFUSALS
 from pyredis.lab.story.phases import SHORTEST_US, describe_outage, failover_phases
-from pyredis.lab.story.summary import summarize
-from pyredis.lab.story.wording import counted, duration
+from pyredis.lab.story.summary import group_losses, summarize
+from pyredis.lab.story.wording import duration
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from pyredis.lab.clients.client import Load
     from pyredis.lab.real.hub import Report
     from pyredis.lab.story.decisions import DecisionRecord
-    from pyredis.lab.story.format import Event, Loss, Outage, Story, Writes
+    from pyredis.lab.story.format import Event, Outage, Story, Writes
     from pyredis.lab.story.views import Answer
 
 _ANSWERS: Final = {
@@ -40,6 +41,7 @@ _ANSWERS: Final = {
 }
 """For a decision that reacts to a message: the sender's decision."""
 _SENDERS: Final = ("candidate", "candidate_id", "voter", "voter_id", "sender_id", "claimant_id")
+_SERIES_US: Final = 1000 * US_PER_MS  # equal errors that are closer form one series
 _SAMPLES_MAX: Final = 3000  # state changes; beyond that, old samples of offsets are thinned out
 
 
@@ -87,6 +89,7 @@ class LiveRecorder(StoryBuilder):
         self.clients: dict[str, ClientHistory] = {}
         self._title, self._kind, self._nodes = title, kind, list(nodes)
         self._samples_max = _SAMPLES_MAX
+        self._refused_us: dict[tuple[str, str, str], int] = {}  # by client, server and error code
 
     def advance(self, reports: Iterable[Report], until_us: int) -> list[Event]:
         """Apply reports, advance the time, and return the new events."""
@@ -109,6 +112,7 @@ class LiveRecorder(StoryBuilder):
         why        those of ``views.Answer``
         load       load: the client's parameters, or None when it stops
         ack        number, server
+        refusal    server, error: an error reply to a client
         lost       numbers: all acknowledged writes that the primary ``server`` lacks
         """
         if kind == "fault":
@@ -123,6 +127,8 @@ class LiveRecorder(StoryBuilder):
             self._add_decision(name, cast("DecisionRecord", data), self._answered(name, data))
         elif kind == "why":
             self._add_answer(name, cast("Answer", data))
+        elif kind == "refusal":
+            self._on_refusal(name, **data)
         elif kind == "load":
             self._on_load(name, data["load"])
         elif kind == "ack":
@@ -164,6 +170,16 @@ class LiveRecorder(StoryBuilder):
             client.outages += self._outage(client, client.gap(self.now_us))
             client.due_us = None
 
+    def _on_refusal(self, client: str, server: str, error: str) -> None:
+        """Record an error that is due to a server's state, unless it continues a series."""
+        code = error.partition(" ")[0]
+        last_us = self._refused_us.get((client, server, code))
+        self._refused_us[client, server, code] = self.now_us
+        if code in REFUSALS and (last_us is None or self.now_us - last_us > _SERIES_US):
+            keys = {"to": client, "arrived": self.now_us, "name": code, "fields": {"error": error}}
+            text = f"{server} replied to {client}: {error}"
+            self._journal.add("message", server, text, None, True, **keys)
+
     def _on_ack(self, client: ClientHistory, number: int, server: str) -> None:
         now_us, last = self.now_us, client.streaks[-1] if client.streaks else None
         client.outages += self._outage(client, client.gap(now_us, server))
@@ -180,9 +196,7 @@ class LiveRecorder(StoryBuilder):
     def _outage(self, client: ClientHistory, gap: Gap | None) -> list[Outage]:
         if gap is None:
             return []
-        name, blocked = client.load.name, self._states.get("", {}).get("blocked", ())
-        is_cut_off = [name, gap.before] in blocked or [gap.before, name] in blocked
-        return [describe_outage(client.load, gap, self.events, is_cut_off, is_over=False)]
+        return [describe_outage(client.load, gap, self.events, self._changes, is_over=False)]
 
     def _lost_writes(self) -> Iterator[tuple[str, Writes]]:
         """Yield the cause and the description of each group of lost writes."""
@@ -256,12 +270,6 @@ class LiveRecorder(StoryBuilder):
             for each in clients
             for outage in (*each.outages, *self._outage(each, each.gap(self.now_us)))
         ]
-        losses: dict[str, Loss] = {}
-        for cause, writes in self._lost_writes():
-            loss = losses.setdefault(cause, {"cause": cause, "count": 0, "text": "", "writes": []})
-            loss["count"] += writes["count"]
-            loss["writes"].append(writes)
-            loss["text"] = f"{counted(loss['count'], 'write')} ({cause}): {writes['why']}"
         steps = (
             f"at {each['time'] // US_PER_MS}ms {each['action']}" for each in self._causes.steps
         )
@@ -270,7 +278,7 @@ class LiveRecorder(StoryBuilder):
         story["scenario"] = "\n".join([f"# {self._title}", *steps])
         story["nodes"] = [*self._nodes, *(Node(name=name, type="client") for name in self.clients)]
         story["outages"] = sorted(outages, key=lambda outage: outage["from"])
-        story["losses"] = [*losses.values()]
+        story["losses"] = group_losses(self._lost_writes())
         acknowledged = sum(each.acknowledged for each in clients)
         story["summary"] = summarize(story, acknowledged, 0, self.now_us + 1)
         return story

@@ -7,7 +7,9 @@ result.
 
 A scenario's times assume that servers need no CPU time. So the scenario's clock is stopped
 (``world.py``) while a server starts, and while the lab waits for a condition that is late. The
-grace period ``--patience`` limits that wait, and the result says how late each condition was.
+grace period ``--patience`` limits that wait, and the result says how late each condition was. A
+stop shortens the outage in which it falls, so with ``Setup.keeps_time`` the clock runs during that
+wait, until the scenario's next step or deadline.
 """
 
 from __future__ import annotations
@@ -76,7 +78,7 @@ _STOPPING_ACTIONS: Final = ("kill", "power-off", "stop", "restart", "pause")
 _PROGRESS_S: Final = 5.0
 _HANDSHAKE_S: Final = 10.0
 _OPERATION_S: Final = 10.0
-_NO_PRIMARY: Final = "cannot check the writes of {}: no primary is reachable"
+NO_PRIMARY: Final = "cannot check the writes of {}: no primary is reachable"
 
 
 class SimulationOnlyError(Exception):
@@ -91,6 +93,7 @@ class Setup:
     keep: Path | None = None  # the directory in which to keep the servers' files
     patience_s: float = 0.0
     on_progress: Callable[[str], None] | None = None  # called with a status every few seconds
+    keeps_time: bool = False  # the clock and the clients go on while a condition is late
 
 
 def check_possible(scenario: Scenario) -> None:
@@ -132,9 +135,11 @@ class RealRun(Servers):
         super().__init__(scenario, seed, setup.keep, self._note)
         self.world = RealWorld(self.loop, seed)
         self.clients: list[SimClient] = []
+        self.stops: list[tuple[int, int]] = []  # for late conditions: the time and the length
         self._setup = setup
         self._trace = trace
         self._outcome = Outcome(seed, scenario)
+        self.history = self._outcome.history
         self._operator = Operator(self, self._on_failure)
         self._replies: dict[str, Reply] = {}
         first = (step.words for step in scenario.steps if not step.time_us)
@@ -160,7 +165,8 @@ class RealRun(Servers):
                 for words in self.scenario.network:
                     self.network.settings.set(words)
                 for name in self.scenario.servers:
-                    self.add_server(name, self._setup.programs.get(name), has_probes)
+                    program = self._setup.programs.get(name)
+                    self.add_server(name, program, has_probes and not program)
                 self._show_progress()
                 self.start(self._absent)
                 self._start_clients()
@@ -194,20 +200,21 @@ class RealRun(Servers):
             if why := self._await(lambda: disagreement(self, members), START_S):
                 raise StartError(f"the cluster did not form: {why}")
         elif self.scenario.sentinels and stage == 1:
-            # Redis' Sentinel looks for new replicas only every ten seconds.
+            # A Sentinel looks for new replicas only every ten seconds.
             self._await(self._unconnected, _HANDSHAKE_S)
 
     def _unconnected(self) -> str:
-        states = {name: self.info(name, "replication") for name in self.replicas}
-        return " ".join(
-            name for name, state in states.items() if state.get("master_link_status") == "down"
-        )
+        """Return "" once the primaries list all replicas, whose syncs may be yet to come."""
+        states = (self.info(name, "replication") for name in self.scenario.nodes)
+        listed = sum(int(state.get("connected_slaves", 0)) for state in states)
+        return "unconnected" if listed < sum(map(self.is_up, self.scenario.replicas)) else ""
 
     def _start_clients(self) -> None:
         world, network = cast(World, self.world), cast(SimNetwork, self.network)
         for load in self.scenario.loads:
             make = KINDS[self.kind].client if load.uses_discovery else SimClient
-            self.clients.append(make(world, network, self._trace, load, PORT, self))
+            self.clients.append(make(world, network, self._trace, load, PORT, self, self.history))
+            self.clients[-1].on_error = partial(self._note, "refused", load.name)
 
     # Time
 
@@ -218,13 +225,14 @@ class RealRun(Servers):
         steps: dict[int, list[Step]] = {at: [] for at in itertools.chain([end_us], *spans)}
         for step in self.scenario.steps:
             steps.setdefault(step.time_us, []).append(step)
-        for time_us in sorted(steps):
+        times = sorted(steps)
+        for time_us, next_us in zip(times, [*times[1:], 0], strict=True):
             coming = (at for at in steps if at >= time_us and steps[at])
             self.world.next_step_us = min(coming, default=NEVER_US)
             if not self._advance_to(time_us):
                 break
             self._run_steps(steps[time_us])
-            self._check(time_us)
+            self._check(time_us, next_us)
         self.world.next_step_us = NEVER_US
         last, self._undecided = self._undecided, []
         while last and self._outcome.succeeded:
@@ -332,8 +340,11 @@ class RealRun(Servers):
 
     # Conditions
 
-    def _check(self, time_us: int) -> None:
-        """Evaluate the undecided expectations whose start time has been reached."""
+    def _check(self, time_us: int, next_us: int = 0) -> None:
+        """Evaluate the undecided expectations whose start time has been reached.
+
+        ``next_us`` is the time of the scenario's next step or deadline, if that is known.
+        """
         for each in list(self._undecided):
             if each.time_us is None or each.time_us > time_us or not self._outcome.succeeded:
                 continue
@@ -343,7 +354,7 @@ class RealRun(Servers):
                     self._fail(each, reason)
                     is_decided = True
             elif is_decided:
-                self._decide(each)
+                self._decide(each, next_us)
             else:
                 is_decided = not self._failure_reason(each)
             if is_decided:
@@ -352,20 +363,29 @@ class RealRun(Servers):
     def _failure_reason(self, each: Expectation) -> str:
         return check_condition(each.words, self)
 
-    def _decide(self, each: Expectation) -> None:
+    def _decide(self, each: Expectation, next_us: int = 0) -> None:
         """Record whether an expectation has passed or failed, at its deadline plus a
-        grace period.
+        grace period. The clock may run until ``next_us`` meanwhile.
         """
         due_s, reason = self.loop.time(), self._failure_reason(each)
         if not reason:
             return
-        with self.world.stopped():
-            patience_s = self._setup.patience_s
-            if not patience_s or self._await(partial(self._failure_reason, each), patience_s):
-                self._fail(each, reason)
-            elif self._outcome.succeeded:
-                late_s = self.loop.time() - due_s
-                self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
+        patience_s, current = self._setup.patience_s, partial(self._failure_reason, each)
+        running_s = min(patience_s, (next_us - self.world.now_us) / US_PER_S)
+        if not self._setup.keeps_time or running_s <= 0:
+            running_s = 0
+        else:
+            self.world.next_step_us = next_us
+        if not running_s or self._await(current, running_s):
+            with self.world.stopped():
+                stopped_s = self.loop.time()
+                if patience_s == running_s or self._await(current, patience_s - running_s):
+                    self._fail(each, reason)
+                length_us = round((self.loop.time() - stopped_s) * US_PER_S)
+                self.stops.append((self.world.now_us, length_us))
+        if self._outcome.succeeded:
+            late_s = self.loop.time() - due_s
+            self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
 
     def count(self, what: str, name: str = "") -> int | str:
         """Return the counter ``what``, or a string that explains why there is nothing to count."""
@@ -378,7 +398,7 @@ class RealRun(Servers):
         for client in clients:
             lost = lost_writes(self, client)
             if lost is None:
-                return _NO_PRIMARY.format(client.name)
+                return NO_PRIMARY.format(client.name)
             for each in lost:
                 total += (each.confirmed or 0) if what == "lost-confirmed" else len(each.numbers)
         return total if any(client.acknowledged for client in clients) else NOTHING_ACKED
@@ -442,7 +462,7 @@ class RealRun(Servers):
             found = lost_writes(self, client)
             lost += found or []
             if found is None:
-                outcome.remarks.append(_NO_PRIMARY.format(client.name))
+                outcome.remarks.append(NO_PRIMARY.format(client.name))
         outcome.lost = lost
         outcome.counters = {
             **self.count_syncs(self.scenario.nodes),

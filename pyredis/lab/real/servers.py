@@ -21,8 +21,9 @@ from pyredis.local import PYREDIS, Member, Node
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import Reply, Status, text
 
-_REPLICA_DIRECTIVES: Final = ("replicaof", "slaveof")
 _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
+_AS_REDIS: Final = ("ha-extensions none", "startup-guard no")
+"""Lines that ask for what Redis does anyway, and with which it would not start."""
 
 
 class Servers(Group):
@@ -36,9 +37,6 @@ class Servers(Group):
         super().__init__(scenario.kind, [load.name for load in scenario.loads], home, keep)
         self.scenario = scenario
         self.network = RealNetwork(self.loop, RealAddresses(scenario), seed, note)
-        self.replicas = [name for shard in scenario.shards for name in shard[1:]] + [
-            each.node for each in scenario.config if each.text.split()[0] in _REPLICA_DIRECTIVES
-        ]
         self._seed = seed
         self._last_info: dict[str, dict[str, str]] = {}  # of each process, by its run ID
 
@@ -53,14 +51,15 @@ class Servers(Group):
     def add_server(self, name: str, program: Sequence[str] | None, has_probe: bool) -> None:
         """Write the files of a server, which runs ``program`` or else pyredis. Raises OSError."""
         scenario, is_sentinel = self.scenario, name in self.scenario.sentinels
+        is_redis = Path((program or PYREDIS)[0]).name.startswith(("redis-", "valkey-"))
         node = Node(
             tuple(program or PYREDIS),
             PORT,
             self.network.host(name).private_address,
-            tuple(self._directives(name)),
+            tuple(each for each in self._directives(name) if not (is_redis and each in _AS_REDIS)),
             name=name,
             is_sentinel=is_sentinel,
-            stage=2 if is_sentinel else int(name in self.replicas),  # so no start causes a failover
+            stage=2 if is_sentinel else int(name in scenario.replicas),  # no start is a failure
             # Redis 7.0 takes a shard ID for a host name.
             nodes_conf=initial_nodes_conf(
                 scenario.shards, name, self._seed, self.ip_and_port, with_shard_ids=not program
@@ -94,6 +93,9 @@ class Servers(Group):
 
     def _on_ready(self, process: Member) -> None:
         super()._on_ready(process)
+        if self.scenario.is_cluster and process.name not in self.probed:  # its log has only IDs
+            node_id = text(self.ask(process.name, ["CLUSTER", "MYID"]))
+            self.hub.names.ids = self.hub.names.ids | {node_id: process.name}
         self.network.listen(process.name, (PORT, BUS_PORT) if self.scenario.is_cluster else (PORT,))
 
     # Faults

@@ -11,7 +11,7 @@ A run can also be driven in parts, and be given more steps meanwhile:
 
     run.start()
     run.advance(5 * US_PER_S)
-    run.apply("kill a")
+    run.apply("kill n1")
     outcome = run.finish()
 """
 
@@ -30,7 +30,8 @@ from pyredis.lab.clients.client import TIMEOUT_US, SimClient
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
-from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
+from pyredis.lab.run.kinds import REPLICATION, Checks, DeploymentKind
+from pyredis.lab.run.never_worse import NeverWorse
 from pyredis.lab.run.operator import SimOperator
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
@@ -68,6 +69,7 @@ _ACTS_ON: Final = {
     "erase": (ProcessState.DOWN,),
 }
 """The states of a process in which an action has an effect."""
+_REPLICAS_WAIT_US: Final = 500 * US_PER_MS
 _DEFAULT_SYNC_US: Final = 100
 _EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive while a process exits
 
@@ -94,10 +96,12 @@ class Simulation:
         seed: int,
         trace: Trace | None = None,
         kind: DeploymentKind = REPLICATION,
+        is_twin: bool = False,
     ) -> None:
         """Build the network, nodes, clients and checkers.
 
         ``kind`` must be the scenario's kind, which ``Runner`` looks up. Raises ValueError if not.
+        A twin is a repetition for the check in ``never_worse.py``, and lacks that check.
         """
         self.scenario = draw_faults(scenario, seed)
         self.trace = trace or Trace()
@@ -108,6 +112,7 @@ class Simulation:
         self._step_callbacks: list[Callable[[Step], None]] = []
         self._kind = kind
         self._outcome = Outcome(seed, self.scenario)
+        self.history = self._outcome.history
         if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
             self._outcome.remarks.append(
                 "no random fault occurred: the period of 'faults' is too short"
@@ -130,7 +135,7 @@ class Simulation:
         for load in scenario.loads:
             make = kind.client if load.uses_discovery else SimClient
             self.clients[load.name] = make(
-                self.world, self.network, self.trace, load, PORT, self.checkers
+                self.world, self.network, self.trace, load, PORT, self.checkers, self.history
             )
         for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
             node = kind.make_sentinel(self, name, number, directives(scenario, name))
@@ -141,6 +146,13 @@ class Simulation:
             self.world, self.servers, self._on_operator_command, self.remark
         )
         self.kind_checks = kind.attach_checks(self)
+        self._checks: list[Checks] = [self.kind_checks]
+        if kind.name != REPLICATION.name and not is_twin:
+            self._checks.append(NeverWorse(self, kind, self._twin))
+
+    def _twin(self) -> Simulation:
+        scenario = replace(self.scenario, faults=())  # they are among the steps by now
+        return Simulation(scenario, self.world.seed, kind=self._kind, is_twin=True)
 
     def run(self) -> Outcome:
         """Run the scenario to its end, or to the first violation."""
@@ -151,8 +163,9 @@ class Simulation:
     def start(self) -> None:
         """Boot the servers, and schedule the steps, checks and expectations. Call it once."""
         scenario, world = self.scenario, self.world
-        for node in self.servers.values():
+        for node in self.nodes.values():
             node.boot()
+        self._boot_sentinels_when_ready()
         self._schedule_step = world.reserve_order()
         for step in scenario.steps:
             self._schedule_step(step.time_us, self._run_step, step)
@@ -170,6 +183,25 @@ class Simulation:
             else:
                 world.at(each.time_us, self._wait_for, each, each.time_us + each.within_us)
 
+    def _boot_sentinels_when_ready(self) -> None:
+        """Boot the Sentinels once the primaries list their replicas, as ``--real`` does.
+
+        A Sentinel that started before its primary's replicas would find them ten seconds later.
+        """
+        if not self.scenario.sentinels:
+            return
+        listed = sum(len(node.parts.replication.primary.replicas) for node in self.nodes.values())
+        if listed < len(self.scenario.replicas) and self.world.now_us < _REPLICAS_WAIT_US:
+            self.world.after(US_PER_MS, self._boot_sentinels_when_ready)
+        else:
+            self.boot_sentinels()
+
+    def boot_sentinels(self) -> None:
+        """Boot the Sentinels that are still waiting for their first start."""
+        for name in self.scenario.sentinels:
+            if not self.servers[name].incarnation:
+                self.servers[name].boot()
+
     @portable_sizes()
     def advance(self, until_us: int) -> None:
         """Run until this time, the end of the scenario or a violation. The run can continue."""
@@ -181,7 +213,7 @@ class Simulation:
         self.advance(self.scenario.end_us if next_us is None else next_us)
 
     def apply(self, action: str) -> Step:
-        """Add an action, such as ``kill a``, to ``scenario``, and return its step.
+        """Add an action, such as ``kill n1``, to ``scenario``, and return its step.
 
         The step is due in the next microsecond. Running the extended scenario from the start gives
         the same trace. Raises ScenarioError.
@@ -247,7 +279,8 @@ class Simulation:
         )
         complete = outcome.succeeded
         checkers.finish(complete, self.scenario.exempt_from_final_checks())
-        self.kind_checks.finish(complete)
+        for checks in self._checks:
+            checks.finish(complete)
         findings = checkers.findings
         outcome.lost = [lost for found in findings.values() for lost in found.lost]
         for lost in outcome.lost:
@@ -258,7 +291,7 @@ class Simulation:
                 f"{client}; they are on {where}"
                 for where, count in found.unavailable.items()
             )
-            if found.unavailable and not self._has_primary(self.clients[client]):
+            if found.unavailable and not self.has_primary(self.clients[client]):
                 outcome.remarks.append(self._outage(self.clients[client], bool(found.lost)))
             if found.split:
                 outcome.remarks.append(
@@ -276,7 +309,8 @@ class Simulation:
             "events": self.trace.count,
         }
 
-    def _has_primary(self, client: SimClient) -> bool:
+    def has_primary(self, client: SimClient) -> bool:
+        """Return whether a running primary is responsible for a client's writes."""
         copies = self.checkers.loss_checker.copies.of.values()
         primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
         return any(self._failover_model.serves(node, client) for node in primaries)
@@ -295,6 +329,8 @@ class Simulation:
 
     def _run_step(self, step: Step) -> None:
         """Carry out a step of the scenario."""
+        if len(step.words) > 1 and step.words[1].partition("/")[0] not in self.nodes:
+            self.boot_sentinels()  # the step may need them
         words = resolve_target(self, step.words)
         if not words:
             if step.line:
@@ -439,7 +475,7 @@ class Simulation:
             self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
 
     def _arguments(self, argv: Iterable[str]) -> list[str]:
-        """Expand the placeholders in a command; ``{a}`` becomes two arguments, host and port."""
+        """Expand the placeholders in a command; ``{n1}`` becomes two arguments, host and port."""
         found: list[str] = []
         for arg in argv:
             words = self.resolve(arg)
@@ -607,7 +643,7 @@ class Simulation:
 
     def unsettled(self) -> str:
         """Describe what the liveness checks are still waiting for; return "" if nothing."""
-        return self.kind_checks.unsettled()
+        return next(filter(None, (checks.unsettled() for checks in self._checks)), "")
 
     def monitors(self) -> list[str]:
         """Return the names of all Sentinels or, without Sentinels, of all data nodes."""

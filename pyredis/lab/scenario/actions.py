@@ -1,4 +1,4 @@
-"""The parser of actions, such as ``kill a`` or ``b: REPLICAOF a``; the README lists them.
+"""The parser of actions, such as ``kill n1`` or ``n2: REPLICAOF n1``; the README lists them.
 
 Each function returns the words of a ``Step``, with names validated and times in microseconds.
 """
@@ -68,8 +68,10 @@ def _action(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
         if not words.accept("to"):  # a shell takes the arrow for a redirection
             words.require("->")
         others = _side(scope, words)
+        if verb == "hold":  # a one-way partition that remembers how it was written
+            return "block", ",".join(ones), ",".join(others), verb
         lag = (str(words.positive_time()),) if verb == "delay" else ()
-        return "block" if verb == "hold" else verb, ",".join(ones), ",".join(others), *lag
+        return verb, ",".join(ones), ",".join(others), *lag
     if verb == "heal":
         return ("heal",)
     if verb == "cut":

@@ -5,6 +5,7 @@ Each function returns the words of an ``Expectation``. ``expect.py`` evaluates t
 
 from __future__ import annotations
 
+from pyredis.lab.history.verdicts import GUARANTEES
 from pyredis.lab.scenario.groups import GROUP_CONDITIONS
 from pyredis.lab.scenario.model import (
     CHECKS,
@@ -30,6 +31,13 @@ def parse_condition(scope: Scope, words: Words) -> tuple[str, ...]:
         if len(set(nodes)) < 2:
             scope.fail("at least two different nodes", " ".join(nodes))
         return (first, *nodes)
+    if first in GUARANTEES:
+        return (first,)
+    if first == "not":
+        expected = "one of " + ", ".join(GUARANTEES)
+        if (guarantee := words.next(expected)) not in GUARANTEES:
+            scope.fail(expected, guarantee)
+        return first, guarantee
     if first in ("up", "down"):
         return first, scope.server(words.next("a node"))
     if first == "settled" or (scope.is_cluster and first in ("agree", "served")):
@@ -65,7 +73,7 @@ def parse_condition(scope: Scope, words: Words) -> tuple[str, ...]:
         return ("info", first, section, name, *_comparison(scope, words.rest()))
     scope.fail(
         "a condition (equal, offsets, up, down, reply, log, NODE INFO, NODE: COMMAND, events, "
-        + ", ".join((*GROUP_CONDITIONS, *COUNTERS, *DURATIONS))
+        + ", ".join((*GROUP_CONDITIONS, *COUNTERS, *DURATIONS, *GUARANTEES))
         + ")",
         first,
     )

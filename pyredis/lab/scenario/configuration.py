@@ -23,7 +23,7 @@ ADDRESS_COMMANDS: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
 
 
 def resolve(text: str, scenario: Scenario) -> str:
-    """Replace placeholders such as ``{a}``, ``{a.host}`` and ``{a.ip}`` with node addresses."""
+    """Replace placeholders such as ``{n1}``, ``{n1.host}`` and ``{n1.ip}`` with node addresses."""
     if "{" not in text:
         return text
     hosts = (*scenario.nodes, *(load.name for load in scenario.loads), *scenario.sentinels)

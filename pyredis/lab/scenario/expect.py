@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Protocol
 
+from pyredis.lab.history.operations import History
+from pyredis.lab.history.verdicts import GUARANTEES
 from pyredis.lab.scenario import shards
 from pyredis.lab.scenario.groups import GroupQueries, count_events, describe, disagreement
 from pyredis.lab.scenario.model import DURATIONS
@@ -20,6 +22,8 @@ from pyredis.protocol.client.replies import NO_ANSWER, Failure, Reply, show, tex
 
 class RunQueries(GroupQueries, Protocol):
     """The full interface that conditions need from a simulated or real run."""
+
+    history: History
 
     def log(self, node: str) -> list[str]:
         """Return all lines that a node has logged."""
@@ -64,6 +68,8 @@ def check_condition(words: tuple[str, ...], run: RunQueries) -> str:
         if run.is_up(args[0]) == (kind == "up"):
             return ""
         return f"{args[0]} is {'down' if kind == 'up' else 'up'}"
+    if words[-1] in GUARANTEES and kind in ("not", words[-1]):
+        return _check_history(run.history, words[-1], is_wanted=kind != "not")
     if kind == "log":
         return _check_log(run.log(args[0]), *args)
     if kind == "command":
@@ -126,6 +132,21 @@ def compare(found: str, operator: str, value: str) -> str:
         except ValueError:
             return f"found {show(found)!r}, which cannot be compared with {value}"
     return "" if holds else f"found {show(found)!r}"
+
+
+def _check_history(history: History, guarantee: str, is_wanted: bool) -> str:
+    """Return "" if the history so far has a guarantee, or lacks it, as wanted; else the reason."""
+    answered = [op for op in history.operations if op.status in ("ok", "fail")]
+    if not answered:
+        return "no recorded operation has had a reply"
+    if guarantee != "linearizable" and all(op.f != "read" for op in answered):
+        return "no recorded read has had a reply"
+    verdict = GUARANTEES[guarantee](history.operations)
+    if verdict.holds is is_wanted:
+        return ""
+    if verdict.holds:
+        return f"it holds for all {len(history.operations)} operations"
+    return "; ".join((verdict.text, *(line.strip() for line in verdict.lines()[1:])))
 
 
 def _all_equal(what: str, found: list[tuple[str, str]]) -> str:

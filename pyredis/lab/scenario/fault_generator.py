@@ -7,19 +7,49 @@ module has the faults that apply to any host. ``pyredis/lab/sentinel/campaign.py
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from pyredis.lab.scenario.model import Step
-from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.config import ha_extensions
+from pyredis.lab.scenario.model import NodeDirective, Step
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 _REPAIR: Final = {
     **dict.fromkeys(("kill", "power-off", "stop", "cut-write"), "start"),
     "pause": "resume",
     "fill-disk": "free-disk",
 }
+_FAILING_SCRIPT: Final = (
+    "redis.set_repl(redis.REPL_AOF) redis.call('SET', '{key}1', 1) redis.set_repl(redis.REPL_ALL) "
+    "redis.call('RENAME', '{key}1', '{key}2') redis.call('DEL', '{key}2')"
+)
+"""Its RENAME fails on a replica, which lacks the key. It leaves the data as it was."""
 _WRITE_STEPS: Final = 6  # disk operations in one rewrite of a configuration file
+
+
+class Extensions(NamedTuple):
+    """The values of ``ha-extensions`` and ``ha-data-wait`` on all servers of a random scenario."""
+
+    names: frozenset[str]
+    wait_ms: int
+
+    @classmethod
+    def draw(cls, seed: int, own: Sequence[str]) -> Extensions:
+        """Choose all, none, or some of replication's extensions and of a deployment's ``own``.
+
+        The choice has its own random numbers, so that a new extension changes no other choice.
+        """
+        rng = World(seed).stream("extensions")
+        share, wait_ms = rng.randrange(5), (-1, -1, -1, 0, 2000)[rng.randrange(5)]
+        some = frozenset(name for name in (*ha_extensions.REPLICATION, *own) if rng.randrange(2))
+        return cls((ha_extensions.ALL, ha_extensions.ALL, frozenset(), some, some)[share], wait_ms)
+
+    def directives(self, servers: Iterable[str]) -> Iterator[NodeDirective]:
+        """Yield the lines for the configuration files of these servers."""
+        for server in servers:
+            yield NodeDirective(server, f"ha-extensions {ha_extensions.show(self.names)}")
+            yield NodeDirective(server, f"ha-data-wait {self.wait_ms}")
 
 
 class FaultGenerator:
@@ -77,6 +107,27 @@ class FaultGenerator:
         if all(sides):
             yield Step(time_us, ("partition", *map(",".join, sides)))
             yield Step(self.until(time_us, 3000, 8000), ("heal",))
+
+    def diverge(self, primary: str, time_us: int, tag: str = "tag") -> Iterator[Step]:
+        """Yield a write that fails on all replicas, whose full syncs are then postponed.
+
+        In a cluster, the hash ``tag`` must belong to the primary.
+        """
+        script = _FAILING_SCRIPT.replace("{key}", f"{{{tag}}}")
+        yield self.postpone_syncs(primary, time_us)
+        yield Step(time_us, ("command", primary, "", "EVAL", script, "0"))
+
+    def postpone_syncs(self, primary: str, time_us: int) -> Step:
+        """Return the step after which a primary begins a full sync as late as by default."""
+        return Step(
+            time_us, ("command", primary, "", "CONFIG", "SET", "repl-diskless-sync-delay", "5")
+        )
+
+    def restart_empty(self, node: str, time_us: int) -> Iterator[Step]:
+        """Yield a crash of a server, and its immediate start with an empty disk."""
+        yield from (
+            Step(time_us + n, (verb, node)) for n, verb in enumerate(("kill", "erase", "start"))
+        )
 
     def repairs(self) -> Iterator[Step]:
         """Yield the steps that end all faults. Starts are repeated, as a shutdown may take time."""

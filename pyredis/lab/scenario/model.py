@@ -28,6 +28,8 @@ CLIENT_COUNTERS: Final = (
     "lost-confirmed",
     "database-queries",
     "locks",
+    "answered",
+    "unanswered",
 )
 """Counters that exist for each client."""
 COUNTERS: Final = ("full-syncs", "partial-syncs", *CLIENT_COUNTERS, "double-locks", "checks")
@@ -54,12 +56,12 @@ CHECKS: Final = (
 """The kinds of checks that are made in every run: see ``checkers.py``."""
 GROUP_CHECKS: Final = (
     *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
-    *("candidacy", "majority", "failover-time", "liveness", "agreement"),
+    *("candidacy", "majority", "failover-time", "liveness", "agreement", "never-worse"),
 )
 """The additional checks in runs with Sentinels: see ``pyredis/lab/sentinel/checks.py``."""
 CLUSTER_CHECKS: Final = (
     *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
-    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair"),
+    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair", "never-worse"),
 )
 """The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
 
@@ -74,7 +76,8 @@ class Step:
 
     A command is ``("command", node, label, argument, ...)``. A partition is ``("block", sources,
     targets)`` for one direction and ``("partition", ones, others)`` for both, with comma-separated
-    names. Times are in microseconds. ``primary of slot 7`` is one name, until the step runs.
+    names; "hold" follows if that was the action. Times are in microseconds. ``primary of slot 7``
+    is one name, until the step runs.
     """
 
     time_us: int
@@ -134,6 +137,7 @@ class Scenario:
     end_us: int = 0
     is_cluster: bool = False  # the servers are nodes of a cluster
     shards: tuple[tuple[str, ...], ...] = ()  # the cluster's initial shards
+    view: tuple[str, ...] = ()  # what its page draws; it has no effect on the run
 
     @property
     def kind(self) -> str:
@@ -146,6 +150,12 @@ class Scenario:
     def servers(self) -> tuple[str, ...]:
         """The names of all data nodes and Sentinels."""
         return self.nodes + self.sentinels
+
+    @property
+    def replicas(self) -> set[str]:
+        """The names of the data nodes that start as replicas."""
+        lines = (each for each in self.config if each.text.startswith(("replicaof ", "slaveof ")))
+        return {name for shard in self.shards for name in shard[1:]} | {each.node for each in lines}
 
     def directives(self, node: str) -> list[str]:
         """Return the scenario's configuration lines for a node."""

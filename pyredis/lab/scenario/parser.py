@@ -14,6 +14,7 @@ from typing import Final
 
 from pyredis.lab.clients.cache import CacheSettings
 from pyredis.lab.clients.client import NEVER_US, Load
+from pyredis.lab.clients.recording import FUNCTIONS, Calls
 from pyredis.lab.clients.workload import CLUSTER_MIX, CORE_MIX, DEFAULT_MIX, FAMILIES, MODULE_MIX
 from pyredis.lab.scenario.actions import parse_actions, parse_network
 from pyredis.lab.scenario.conditions import parse_condition
@@ -45,13 +46,19 @@ GROUP_OPTIONS: Final = {
 """Options of ``monitor``, and the directives of Sentinel that they stand for."""
 _CLIENT_SETTINGS: Final = ("rate", "client-timeout", "client-retry")  # Redis has a ``timeout``
 _LOAD_OPTIONS: Final = (
-    "rate, from, until, mix, wait, busy, timeout, retry, lifetime, password, cache, lock"
+    "rate, from, until, mix, wait, busy, timeout, retry, lifetime, password, cache, lock, "
+    "register, counter, as, resend"
 )
 _DEFAULT_TAIL_US: Final = 10 * US_PER_S  # without ``end``, the time after the last step
 _STEPS_MAX: Final = 100_000
 _SHARD_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 _SHARD_MAX: Final = 50
 _RATE_MAX: Final = 10_000
+_CONTROL: Final = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f]")
+VIEW_PARTS: Final = (
+    "streams backlog disk keys commands votes epochs timers priorities slots".split()
+)
+"""What the stage of a page can show besides roles, links and faults."""
 
 
 def parse_scenario(text: str, source: str = "scenario") -> Scenario:
@@ -71,6 +78,7 @@ class _Parser(Scope):
         self.faults: list[RandomFaults] = []
         self.expectations: list[Expectation] = []
         self.end_us: int | None = None
+        self.view: list[str] = []
 
     def parse(self, text: str) -> Scenario:
         """Parse all lines and return the scenario. Raises ScenarioError."""
@@ -92,8 +100,11 @@ class _Parser(Scope):
             "eventually": self._eventually,
             "always": self._always,
             "end": self._end,
+            "view": self._view,
         }
         for self.line, line in enumerate(text.split("\n"), 1):
+            if _CONTROL.search(line.removesuffix("\r")):
+                self.fail("no control characters, which could hide text on a terminal")
             found = split_words(line)
             if found is None:
                 self.fail("closed quotes, with spaces around each quoted string")
@@ -124,6 +135,7 @@ class _Parser(Scope):
             self.end_us or self._last_us() + _DEFAULT_TAIL_US,
             self.is_cluster,
             tuple(self.shards),
+            tuple(self.view),
         )
 
     def _last_us(self) -> int:
@@ -157,6 +169,12 @@ class _Parser(Scope):
         if self.title is not None:
             self.fail("only one title")
         self.title = " ".join(words.rest())
+
+    def _view(self, words: Words) -> None:
+        for part in (words.next("a part of the picture"), *words.rest()):
+            if part not in VIEW_PARTS:
+                self.fail("one of " + ", ".join(VIEW_PARTS), part)
+            self.view.append(part)
 
     def _nodes(self, words: Words) -> None:
         while words.left:
@@ -248,7 +266,10 @@ class _Parser(Scope):
             value = ["cluster-node-timeout", self._option_value(name, words)]
             self._config(Words(["*:", *value], self.fail))
         else:
-            self._config(Words(["*:", name, *words.rest()], self.fail))
+            directive = [name, *words.rest()]
+            self._config(Words(["*:", *directive], self.fail))
+            if name.startswith("ha-") and self.sentinels:  # one value serves a whole group
+                self._config(Words(["sentinels:", *directive], self.fail))
 
     def _set_groups(self, option: str, value: str) -> None:
         """Set an option of ``monitor`` on each Sentinel, for each group that it monitors."""
@@ -263,7 +284,7 @@ class _Parser(Scope):
                     self.config.append(NodeDirective(each.node, text, self.line))
 
     def _config(self, words: Words) -> None:
-        """Parse ``config HOSTS: DIRECTIVE``. Placeholders such as ``{a}`` are kept as they are."""
+        """Parse ``config HOSTS: DIRECTIVE``. Placeholders such as ``{n1}`` are kept as they are."""
         words.split_colon()
         name = words.next("a node, {nodes} or *")
         aliases = {"*": self.known_nodes(), "sentinels": self.sentinels}
@@ -320,12 +341,13 @@ class _Parser(Scope):
                 self.fail(f"'{what}' at most once", what)
             given.append(what)
             load = self._with_option(load, what, words)
-        if load.cache is not None and load.lock_us:
-            self.fail("either 'cache' or 'lock'")
-        if load.cache is not None or load.lock_us:
-            if "mix" in given and load.mix:
-                self.fail(f"either '{'lock' if load.lock_us else 'cache'}' or 'mix'")
+        if works := [each for each in ("cache", "lock", *FUNCTIONS) if each in given]:
+            works += ["mix"] if "mix" in given and load.mix else []
+            if len(works) > 1:
+                self.fail(f"either '{works[0]}' or '{works[1]}'")
             load = load._replace(mix=())
+        if load.calls is None and (load.process or load.resends):
+            self.fail(f"'register' or 'counter' with '{'as' if load.process else 'resend'}'")
         if load.end_us < load.start_us:
             self.fail("an end that is not before the start")
         self.loads.append(load)
@@ -365,6 +387,18 @@ class _Parser(Scope):
             return load._replace(cache=self._cache(words))
         if what == "lock":
             return load._replace(lock_us=words.positive_time())
+        if what in FUNCTIONS:
+            expected = "some of " + ",".join(FUNCTIONS[what])
+            functions = tuple(words.next(expected).split(","))
+            if not set(functions) <= set(FUNCTIONS[what]):
+                self.fail(expected, ",".join(functions))
+            return load._replace(calls=Calls(what, functions))
+        if what == "as":
+            name = words.next("the name of a client")
+            self.counted.append((name, self.line))
+            return load._replace(process=name)
+        if what == "resend":
+            return load._replace(resends=True)
         if what == "lifetime":
             return load._replace(lifetime_us=words.positive_time())
         if what == "password":

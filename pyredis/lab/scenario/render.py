@@ -43,6 +43,8 @@ def render(scenario: Scenario) -> str:
         )
     lines += map(show_expectation, scenario.expectations)
     lines.append(f"end {show_time(scenario.end_us)}")
+    if scenario.view:
+        lines.append(" ".join(("view", *scenario.view)))
     return "\n".join(lines) + "\n"
 
 
@@ -63,7 +65,7 @@ def show_action(words: tuple[str, ...]) -> str:
     if verb == "partition":
         return f"partition {{{args[0]}}} from {{{args[1]}}}"
     if verb == "block":
-        return f"partition {{{args[0]}}} -> {{{args[1]}}}"
+        return f"{'hold' if args[2:] else 'partition'} {{{args[0]}}} -> {{{args[1]}}}"
     if verb == "release":
         return f"release {{{args[0]}}} -> {{{args[1]}}}"
     if verb == "delay":
@@ -147,6 +149,10 @@ def _shown_load(load: Load) -> str:
         parts += ["warm"] if is_warm else []
     if load.lock_us:
         parts.append(f"lock {show_time(load.lock_us)}")
+    if load.calls is not None:
+        parts.append(f"{load.calls.key} {','.join(load.calls.functions)}")
+        parts += [f"as {load.process}"] if load.process else []
+        parts += ["resend"] if load.resends else []
     if load.lifetime_us < NEVER_US:
         parts.append(f"lifetime {show_time(load.lifetime_us)}")
     if load.password:

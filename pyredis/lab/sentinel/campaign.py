@@ -11,6 +11,9 @@ A run has up to four phases:
 3. **A manual failover that fails.**
 4. **The final loss**: the current primaries fail and stay down.
 
+Every fifth seed has another course, **a poor choice**: a healthy group loses its primary, and what
+is left to promote is empty, diverged or stale, or the Sentinels cannot save their votes.
+
 The run lasts until the liveness checks (``liveness.py``) have a verdict. The scenario does not help
 the group recover: it never sends REPLICAOF after the start, and never restarts a primary after the
 final loss.
@@ -22,15 +25,19 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final
 
+from pyredis.config import ha_extensions
+from pyredis.lab.scenario.fault_generator import Extensions
 from pyredis.lab.scenario.model import Expectation, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.sentinel.deployment import NAMED, Deployment, command
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 _START_US: Final = 3 * US_PER_S  # discovery is complete by then
+_DISCOVERED_US: Final = 10 * US_PER_S  # the second INFO also shows the replicas that came late
 _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
 _LAG_US: Final = 500 * US_PER_MS  # several writes of a client
 _SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
+_SHORT_TIMEOUT_MS: Final = 8000
 _NO_FAILOVER: Final = ("events", "+switch-master", "==", "0")
 _ACL: Final = ("ACL", "SETUSER", "default")
 _OBSTACLES: Final = {
@@ -61,30 +68,34 @@ class _ScenarioGenerator(Deployment):
 
     def scenario(self, seed: int) -> Scenario:
         """Generate all phases and return the scenario."""
-        is_single = len(self.groups) == 1
-        steps = list(self.initial_steps())
-        if self.chance(1, 2):
-            steps += self._maintenance()
-        has_crises = self.chance(3 if is_single else 1, 4)
-        if has_crises:
-            steps += self._crises()
-        if not has_crises or self.chance(1, 2):
-            self.end_us += self._ms(1100, 4000)
-            if self.chance(1, 3):
-                steps += self._failing_manual_failover(self.end_us)
-            steps += self._final_loss(self.end_us)
+        extensions = Extensions.draw(seed, ha_extensions.SENTINEL)
+        if "quick-retry" not in extensions.names:  # or a split vote would cost six minutes
+            self.timeout_ms = min(self.timeout_ms, _SHORT_TIMEOUT_MS)
+        steps = [*self.initial_steps(), *(self._phases() if seed % 5 else self._poor_choice())]
         scenario = Scenario(
             source=f"group, seed {seed}",
             title=f"group {seed}",
             nodes=self.data_nodes,
             sentinels=self.sentinels,
-            config=tuple(self.config()),
+            config=(*self.config(), *extensions.directives(self.servers)),
             network=tuple(self.network()),
             loads=tuple(self.loads(self.end_us + US_PER_S)),
             expectations=tuple(self.expectations),
             end_us=self.end_us + 2 * US_PER_S,
         )
         return with_steps(scenario, steps)
+
+    def _phases(self) -> Iterator[Step]:
+        if self.chance(1, 2):
+            yield from self._maintenance()
+        has_crises = self.chance(3 if len(self.groups) == 1 else 1, 4)
+        if has_crises:
+            yield from self._crises()
+        if not has_crises or self.chance(1, 2):
+            self.end_us += self._ms(1100, 4000)
+            if self.chance(1, 3):
+                yield from self._failing_manual_failover(self.end_us)
+            yield from self._final_loss(self.end_us)
 
     def _ms(self, low: int, high: int) -> int:
         """Return a random duration from ``low`` to ``high`` milliseconds, in microseconds."""
@@ -351,3 +362,32 @@ class _ScenarioGenerator(Deployment):
                 yield Step(self.end_us + 1, ("start", sentinel))
         elif spare and self.chance(1, 5):
             yield Step(time_us + self._ms(0, 2 * self.down_after_ms), (how, self.sentinels[-1]))
+
+    # A poor choice
+
+    def _poor_choice(self) -> Iterator[Step]:
+        """Fail the primary when no good failover is possible. It may return, early or late."""
+        time_us = _DISCOVERED_US + self._ms(2000, 4000)
+        last, *others = self._some(self.nodes[1:], len(self.nodes) - 1)
+        hardship = self.one_of("diverged", "diverged", "empty", "empty", "syncing", "disks")
+        if hardship == "diverged":
+            if others and self.chance(1, 2):  # the others have no error, but miss more writes
+                yield Step(
+                    time_us - self._ms(1200, 2000), ("block", self.primary, ",".join(others))
+                )
+                yield Step(time_us + 1, ("heal",))
+            yield from self.diverge(self.primary, time_us - self._ms(100, 1000))
+        elif hardship == "empty":  # the hosts of the others are gone for good
+            yield from (Step(time_us - self._ms(0, 2000), ("power-off", node)) for node in others)
+            yield from self.restart_empty(last, time_us + self._ms(1, 200))
+        elif hardship == "syncing":
+            yield self.postpone_syncs(self.primary, time_us - 2 * US_PER_S)
+            yield from self.restart_empty(last, time_us - self._ms(100, 1500))
+        else:
+            full = self._some(self.sentinels, len(self.sentinels) - self.majority + 1)
+            yield from (Step(time_us - US_PER_S, ("fill-disk", sentinel)) for sentinel in full)
+        yield Step(time_us, (self.one_of("kill", "power-off"), self.primary))
+        self.end_us = time_us + self.down_after_ms * US_PER_MS
+        if self.chance(1, 3):
+            self.end_us += self._ms(0, 5 * self.down_after_ms)
+            yield Step(self.end_us, ("start", self.primary))

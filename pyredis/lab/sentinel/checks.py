@@ -1,8 +1,10 @@
 """The invariants that are checked in every simulated run with Sentinels.
 
-    vote           A Sentinel votes at most once per group and epoch, even across restarts.
-    candidacy      A vote goes to a Sentinel that is a candidate for that group in that epoch.
-    leader         An epoch has at most one leader.
+    vote           A Sentinel votes at most once per group and epoch, even across restarts
+                   unless its disk has failed.
+    candidacy      A vote goes to a Sentinel that is a candidate for that group by that epoch.
+    leader         An epoch has at most one leader, unless an operator has forced a failover
+                   without the extension ``lossless-switch``.
     majority       A leader has the votes of a majority of the Sentinels that it has discovered,
                    unless an operator has forced the failover.
     config-epoch   A Sentinel's config epoch never decreases, and an epoch has one primary.
@@ -26,7 +28,7 @@ from pyredis.base.quorum import majority
 from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.scenario.model import GROUP_CHECKS
-from pyredis.lab.sentinel.liveness import SLACK_US, GroupLiveness, serves
+from pyredis.lab.sentinel.liveness import SLACK_US, GroupLiveness, extensions_of, serves
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.model.events import (
@@ -66,12 +68,14 @@ class GroupChecks:
         self._liveness = GroupLiveness(run, self._faults, self._sentinels)
         self._read: dict[str, int] = {}  # by Sentinel: the number of events processed
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
-        self._candidacies: dict[str, dict[int, str]] = {}  # by Sentinel ID and epoch: the group
+        self._names: dict[str, str] = {}  # by Sentinel ID
+        self._candidacies: dict[str, dict[str, int]] = {}  # by Sentinel ID and group: first epoch
         self._owners: dict[str, str] = {}  # by host: its server, also after a new address
         self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
         self._voters: dict[tuple[str, int, str], set[str]] = {}  # by group, epoch and candidate ID
         self._known: dict[tuple[str, int, str], int] = {}  # most peers, by process and group
         self._modes: dict[tuple[str, str], Mode] = {}  # of the last attempt, by Sentinel and group
+        self._unelected: set[tuple[str, int]] = set()  # groups and epochs that had no vote
         self._minority_leader = ""  # describes the first leader that had too few votes
         self._primaries: dict[tuple[str, int], str] = {}  # by group and config epoch
         self._epochs: dict[tuple[str, str], int] = {}  # config epochs, by Sentinel and group
@@ -92,8 +96,8 @@ class GroupChecks:
             if isinstance(event, VoteGranted):
                 vote = event.group, event.epoch, event.candidate
                 self._voters.setdefault(vote, set()).add(node.name)
-                if event.candidate == sentinel.settings.my_id:
-                    candidacies[event.epoch] = event.group
+            elif isinstance(event, ElectionStarted):
+                candidacies.setdefault(event.group, event.epoch)
             if isinstance(event, GroupEvent) and event.group in sentinel.groups:
                 self._liveness.on_event(node, event)
                 self._on_event(node, sentinel.groups[event.group], event)
@@ -126,6 +130,7 @@ class GroupChecks:
 
     def _check_vote(self, node: SimSentinelNode, group: Group) -> None:
         leader, epoch = group.vote
+        self._names[node.sentinel.settings.my_id] = node.name
         if not leader:
             return  # no vote yet, or one loaded from the file, which has no candidate ID
         key = node.sentinel.settings.my_id, group.name, epoch
@@ -133,17 +138,24 @@ class GroupChecks:
             self._checks_made["vote"] += 1
             self._check_candidacy(node, group)
         given = self._votes.setdefault(key, leader)
+        if node.sentinel.shared.save_error:  # as in Redis, a restart may forget this vote
+            del self._votes[key]
         if given != leader:
-            self._fail("vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {leader}")
+            votes = f"for {self._named(given)}, then for {self._named(leader)}"
+            self._fail("vote", f"{node.name} votes twice in epoch {epoch}: {votes}")
+
+    def _named(self, sentinel_id: str) -> str:
+        """Return the name of the Sentinel with an ID, or the beginning of an unknown ID."""
+        return self._names.get(sentinel_id, sentinel_id[:8])
 
     def _check_candidacy(self, node: SimSentinelNode, group: Group) -> None:
-        """Check that a vote is in its candidate's epoch; in any other it would not be counted."""
+        """Check that a vote goes to a candidate, whose attempt follows the current epoch."""
         leader, epoch = group.vote
         if leader in self._candidacies:  # else a client has asked for the vote
             self._checks_made["candidacy"] += 1
-            if self._candidacies[leader].get(epoch) != group.name:
-                detail = f"{leader[:8]}, which is not a candidate for {group.name} in epoch {epoch}"
-                self._fail("candidacy", f"{node.name} votes for {detail}")
+            if self._candidacies[leader].get(group.name, epoch + 1) > epoch:
+                detail = f"which is not a candidate for {group.name} in epoch {epoch}"
+                self._fail("candidacy", f"{node.name} votes for {self._named(leader)}, {detail}")
 
     def _check_config(self, node: SimSentinelNode, group: Group) -> None:
         epoch, key = group.config_epoch, (node.sentinel.settings.my_id, group.name)
@@ -156,15 +168,27 @@ class GroupChecks:
         if epoch:
             name = self._name_of(group)
             first = self._primaries.setdefault((group.name, epoch), name)
-            if first != name:
+            if first != name and not self._is_contested(group, epoch):
                 self._fail("config-epoch", f"epoch {epoch} has two primaries, {first} and {name}")
 
     def _on_leader(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         self._checks_made["leader"] += 1
         first = self._leaders.setdefault((group.name, epoch), node.name)
-        if first != node.name:
+        is_forced = self._modes.get((node.name, group.name)) is Mode.FORCED
+        if is_forced and "lossless-switch" not in extensions_of(group):
+            self._unelected.add((group.name, epoch))
+        if first != node.name and not self._is_contested(group, epoch):
             self._fail("leader", f"epoch {epoch} has two leaders, {first} and {node.name}")
         self._attempts.pop(group.name, None)
+
+    def _is_contested(self, group: Group, epoch: int) -> bool:
+        """Return whether an epoch with two leaders is one that an operator took without votes.
+
+        Nothing decides between its two primaries, so the group is not required to recover.
+        """
+        if is_unelected := (group.name, epoch) in self._unelected:
+            self._liveness.excuse(group.name)
+        return is_unelected
 
     def _check_majority(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         """Count the votes that a leader has really been granted, whatever it has counted itself.
@@ -271,7 +295,7 @@ class GroupChecks:
 
     def _name_of(self, group: Group) -> str:
         """Return the name of the simulated node that a Sentinel considers the primary."""
-        host, port = group.primary.host, str(group.primary.port)
+        host, port = group.announced_primary.host, str(group.announced_primary.port)
         name = self._run.node_at(host, port)
         if name in self._run.nodes:
             self._owners[host] = name

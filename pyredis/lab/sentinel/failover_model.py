@@ -21,6 +21,7 @@ from pyredis.sentinel.model.events import (
     MarkedSdown,
     Member,
     ReplicaAdded,
+    ReplicaPromoted,
     ReplicaSelected,
     Role,
 )
@@ -51,6 +52,10 @@ class SentinelFailoverModel(FailoverModel):
     run: Simulation
     is_automatic = True
 
+    def __init__(self, run: Simulation) -> None:
+        super().__init__(run)
+        self._used: set[_Selection] = set()  # those that have explained a promotion
+
     def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
         """Return how ``node``, which has just been promoted, was chosen."""
         plain = super().election(node, old, since_us)
@@ -66,10 +71,28 @@ class SentinelFailoverModel(FailoverModel):
 
         This covers a server that was already a primary when a Sentinel selected it.
         """
-        selection = self._selection(node, since_us + 1)
+        selection = self._selection(node, since_us + 1) or self._promoted_by_restart(node)
         return None if selection is None else self._election(node, selection)
 
+    def _promoted_by_restart(self, node: SimDataNode) -> _Selection | None:
+        """Return the selection whose leader took a restart of ``node`` for its promotion, or None.
+
+        Redis' leader waits for the primary role in INFO, which a target also reports if it restarts
+        without ``replicaof`` in its file. Only ``quick-retry`` notices that it is another process.
+        """
+        selection = self._selection(node, 0)
+        if selection is None or selection in self._used or node.incarnation == 1:
+            return None
+        leader = selection.sentinel
+        is_mistaken = "quick-retry" not in leader.sentinel.settings.ha_extensions and any(
+            isinstance(event, ReplicaPromoted) and self._name_of(event.replica) == node.name
+            for time_us, event in leader.decisions
+            if time_us >= max(selection.time_us, node.booted_us)
+        )
+        return selection if is_mistaken else None
+
     def _election(self, node: SimDataNode, selection: _Selection) -> ElectionRecord:
+        self._used.add(selection)
         name, group = selection.sentinel.name, selection.group.upper()
         order = next(
             (
@@ -107,6 +130,7 @@ class SentinelFailoverModel(FailoverModel):
             outranked=frozenset(
                 each.name for each in candidates if each.engine.config.replica_priority > priority
             ),
+            ignores_data="best-copy" not in selection.sentinel.sentinel.settings.ha_extensions,
         )
 
     def _suspected_us(self, selection: _Selection) -> int:

@@ -24,10 +24,11 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
 A second primary is demoted after an INFO period and four hello periods (18 s), concurrently.
 
 Only TILT postpones the start of a bound, and only on a Sentinel that the scenario has stalled or
-whose clock it has changed. No bound allows for the backoff of twice ``failover-timeout`` that
-Redis has, because these Sentinels wait only while a leader's failover runs (``election.py``).
-With the default timeout such a wait (360 s) exceeds the liveness bound (41.5 s + down-after) by
-far; with a timeout of a few seconds it still exceeds the bound of ``failover-time``.
+whose clock it has changed.
+
+**Extensions** change the bounds. ``best-copy`` adds ``ha-data-wait`` to the last two. Without
+``quick-retry``, any attempt may fail and cost twice ``failover-timeout``; the bounds then allow for
+two such attempts. ``failover-time`` applies only with ``fast-failover`` and ``quick-retry``.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import text
+from pyredis.replication.copies import wait_limit_ms
 from pyredis.sentinel.model.events import (
     GroupEvent,
     GroupReset,
@@ -48,7 +50,7 @@ from pyredis.sentinel.model.events import (
     PrimarySwitched,
     ReplicaPromoted,
 )
-from pyredis.sentinel.rules.election import votes_needed
+from pyredis.sentinel.rules.election import DESYNC_MS, votes_needed
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.fault_history import FaultHistory
@@ -62,6 +64,7 @@ if TYPE_CHECKING:
 SLACK_US: Final = 1500 * US_PER_MS
 _PERIOD_US: Final = US_PER_S  # interval of the periodic check
 _LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers rounding
+_PROMPT: Final = frozenset(("fast-failover", "quick-retry"))
 _STALLING: Final = ("pause", "clock", "drift", "slow-disk")
 
 
@@ -70,7 +73,9 @@ class _Record:
     """The history that the liveness checks keep for one group."""
 
     name: str
+    is_excused: bool = False  # two primaries have the same config epoch
     tilt_us: int = 0  # the end of the last justified TILT
+    blind_us: int = 0  # the same, but only of a Sentinel that did not see the primary as SDOWN
     watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: start of monitoring
     seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
     primary: SimDataNode | None = None  # the primary when the group was last healthy
@@ -132,6 +137,10 @@ class GroupLiveness:
         if is_new or isinstance(event, GroupReset):
             record.seen.pop(node.sentinel.settings.my_id, None)
 
+    def excuse(self, name: str) -> None:
+        """Do not require a group to recover."""
+        self._record(name).is_excused = True
+
     def _record(self, name: str) -> _Record:
         if name not in self._records:
             self._records[name] = _Record(name)
@@ -159,6 +168,8 @@ class GroupLiveness:
             seen[my_id].update((each.name, each.host.address) for each in self._known(group))
             if node.name in self._stalled and node.sentinel.shared.in_tilt:
                 record.tilt_us = self._world.now_us + _PERIOD_US
+                if not group.primary.is_down:
+                    record.blind_us = record.tilt_us
         record.seen = seen
 
     # failover-time
@@ -209,6 +220,7 @@ class GroupLiveness:
             or self._last_fault_us(others, 2 * view.down_after_us) > healthy_us
             or max(each.last_command_us for each in others) >= healthy_us
             or record.tilt_us > failed_us
+            or not all(extensions_of(each) >= _PROMPT for each in view.groups.values())
         ):
             return
         self._run.checkers.checks_made["failover-time"] += 1
@@ -268,7 +280,7 @@ class GroupLiveness:
 
         The missing data nodes must have been down since ``since_us``.
         """
-        if not view.groups or not view.has_majority:
+        if not view.groups or not view.has_majority or view.record.is_excused:
             return False
         missing = [
             each for each in self._members(view.record, view.groups) if each not in view.nodes
@@ -285,28 +297,18 @@ class GroupLiveness:
         ]
         if primary in view.nodes:
             return primary.engine.role == "master" or bool(replicas)
-        # A Sentinel promotes no replica that lost its primary long before the Sentinel did.
+        if all("best-copy" in extensions_of(each) for each in view.groups.values()):
+            return bool(replicas)
+        # The plain rules promote no replica that lost its primary long before the Sentinel did.
         lost_us = min(view.record.watched_us[node.name] for node in view.groups)
         lost_us = max(lost_us, since_us if primary is None else primary.fault_free_us)
+        # They count from SDOWN, as Redis does, and TILT postpones that by up to 30 seconds.
+        lost_us = max(lost_us, view.record.blind_us)
         oldest_us = lost_us - _LINK_DOWN_FACTOR * view.down_after_us
         current_us = [self._was_current_us(each) for each in replicas]
         if len(current_us) == len(view.nodes) and max(current_us, default=0) < 0:
-            return self._are_proven_dead(view, missing, since_us)
+            return bool(replicas)  # all have restarted empty
         return any(each >= max(0, oldest_us) for each in current_us)
-
-    def _are_proven_dead(self, view: _View, missing: list[SimDataNode], since_us: int) -> bool:
-        """Return whether all missing servers refuse connections, so an empty one may be
-        promoted.
-        """
-        return all(
-            len(self._known(group)) == len(group.nodes())  # else an address belongs to no host
-            and all(
-                each.host.powered
-                and self._run.network.is_fault_free(node.name, each.name, since_us)
-                for each in missing
-            )
-            for node, group in view.groups.items()
-        )
 
     def _was_current_us(self, node: SimDataNode) -> int:
         """Return when a server last replicated, by its INFO; negative if it restarted empty."""
@@ -416,7 +418,7 @@ class GroupLiveness:
         return self._run.nodes.get(self._name_of(latest))
 
     def _name_of(self, group: Group) -> str:
-        return self._run.node_at(group.primary.host, str(group.primary.port))
+        return self._run.node_at(group.announced_primary.host, str(group.announced_primary.port))
 
 
 def _failover_limit_us(view: _View) -> int:
@@ -431,9 +433,18 @@ def _bound_us(check: str, group: Group) -> int:
     settings, periods = group.settings, group.shared.periods
     bound_ms = 3 * periods.info_ms + settings.down_after_ms
     bound_ms += min(periods.election_ms, settings.failover_timeout_ms)
+    if "best-copy" in extensions_of(group):
+        bound_ms += wait_limit_ms(group.shared.settings.ha_data_wait, settings.down_after_ms)
+    if "quick-retry" not in extensions_of(group):
+        bound_ms += 2 * (2 * settings.failover_timeout_ms + DESYNC_MS)
     if check == "agreement":
         bound_ms += settings.failover_timeout_ms
     return bound_ms * US_PER_MS + SLACK_US
+
+
+def extensions_of(group: Group) -> frozenset[str]:
+    """Return the value of ``ha-extensions`` on the Sentinel that has this view of a group."""
+    return group.shared.settings.ha_extensions
 
 
 def serves(node: SimDataNode) -> bool:

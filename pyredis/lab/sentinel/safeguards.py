@@ -12,34 +12,29 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.quorum import majority
-from pyredis.lab.run.safeguards import Safeguard
-from pyredis.sentinel import configuration
+from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
+from pyredis.sentinel import configuration, toolkit
+from pyredis.sentinel.extensions import best_copy, fast_failover, quick_retry
+from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
-from pyredis.sentinel.model.votes import Refusal, Vote, why_refused
-from pyredis.sentinel.rules import (
-    detection,
-    election,
-    failover,
-    hello,
-    monitoring,
-    reconfigure,
-    selection,
-)
+from pyredis.sentinel.model.votes import Refusal, Vote
+from pyredis.sentinel.rules import detection, election, hello, reconfigure, selection
 from pyredis.sentinel.rules.tilt import Tilt
 
 if TYPE_CHECKING:
     from pyredis.sentinel.machine import Sentinel
     from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.model.info import Report
     from pyredis.sentinel.model.instances import Node
     from pyredis.sentinel.model.messages import Hello
 
-_write, _check_odown, _why_ineligible = (
+_write, _check_odown, _why_refused, _why_ineligible = (
     configuration.write,
     detection.check_odown,
+    election.why_refused,
     selection.why_ineligible,
 )
+_vote = election.vote
 
 
 def without_votes(sentinel: Sentinel) -> list[tuple[str, str]]:
@@ -52,9 +47,9 @@ def without_config_epoch(sentinel: Sentinel) -> list[tuple[str, str]]:
     return [line for line in _write(sentinel) if line[0] != "sentinel config-epoch"]
 
 
-def grant_repeatedly(last: Vote, known_epoch: int, epoch: int, is_leading: bool) -> Refusal | None:
+def grant_repeatedly(last: Vote, current_epoch: int, epoch: int) -> Refusal | None:
     """Ignore the previous vote, so that a Sentinel can vote twice in one epoch."""
-    return why_refused(Vote(), known_epoch, epoch, is_leading)
+    return _why_refused(Vote(), current_epoch, epoch)
 
 
 def quorum_only(group: Group) -> int:
@@ -70,34 +65,24 @@ def majority_of_reachable(group: Group) -> int:
 
 def reuse_epoch(group: Group) -> int:
     """Reuse the current epoch for every failover attempt after the first."""
-    return 1 if group.shared.current_epoch == 0 else 0
+    return max(1, group.shared.current_epoch)
 
 
-def shared_epoch(group: Group) -> int:
-    """Request and grant votes in the current epoch, which other groups' elections advance."""
-    return group.shared.current_epoch
-
-
-def never_idle(group: Group, reply: object) -> bool:
-    """Keep waiting for a candidate that has given up, so a lost election stalls its group."""
-    return False
-
-
-def restart_as_promotion(group: Group, node: Node, new: Report, has_restarted: bool) -> bool:
+def restart_as_promotion(group: Group, node: Node) -> bool:
     """Treat a replica that restarts as a primary as if it had been promoted."""
-    return new.is_primary and group.primary.is_down and node.info_ms is not None
+    return node.report.is_primary
 
 
-def no_election_delay(group: Group, now_ms: int) -> None:
+def no_election_delay(rank: int) -> int:
     """Skip the election delay, so that all Sentinels become candidates at once."""
-    group.schedule.start_ms = now_ms
+    return 0
 
 
-def odown_without_quorum(group: Group, now_ms: int) -> int:
+def odown_without_quorum(group: Group, now_ms: int) -> None:
     """Declare ODOWN on this Sentinel's own SDOWN, as if the quorum were 1."""
     quorum, group.settings.quorum = group.settings.quorum, 1
     try:
-        return _check_odown(group, now_ms)
+        _check_odown(group, now_ms)
     finally:
         group.settings.quorum = quorum
 
@@ -107,21 +92,18 @@ def never_tilt(tilt: Tilt, now_ms: int, wall_ms: int, due_ms: int | None) -> boo
     return False
 
 
-def by_priority_only(group: Group, replica: Node) -> tuple[int, str]:
+def by_priority_only(replica: Node) -> tuple[int, str]:
     """Rank replicas by priority and run ID only, ignoring how much data they have."""
     return replica.report.priority, replica.run_id
 
 
-def accept_stale_info(group: Group, now_ms: int, since_ms: int) -> bool:
+def accept_stale_info(group: Group, now_ms: int, from_ms: int) -> None:
     """Select a replica without waiting for a fresh INFO."""
-    return True
 
 
-def allow_priority_0(
-    group: Group, now_ms: int, replica: Node, is_forced: bool = False
-) -> Ineligibility | None:
+def allow_priority_0(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
     """Treat a replica with priority 0 as eligible for promotion."""
-    reason = _why_ineligible(group, now_ms, replica, is_forced)
+    reason = _why_ineligible(group, now_ms, replica)
     return None if reason is Ineligibility.PRIORITY_ZERO else reason
 
 
@@ -143,6 +125,22 @@ def never_sane(group: Group, now_ms: int) -> bool:
 def compare_address_text(instance: Instance, host: str, port: int, run_id: str = "") -> bool:
     """Recognize a server only by the name that it was added with, or by its IP address."""
     return port == instance.port and host.lower() in (instance.host.lower(), instance.ip)
+
+
+def veto_diverged(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
+    """With any extension, treat a replica that has diverged like one with priority 0."""
+    if group.shared.settings.ha_extensions and replica.report.has_diverged:
+        return Ineligibility.PRIORITY_ZERO
+    return _why_ineligible(group, now_ms, replica)
+
+
+def veto_unsaved(group: Group, now_ms: int, epoch: int, candidate: str) -> Vote:
+    """With any extension, give no vote in an epoch that has not been saved."""
+    is_saved = epoch <= group.shared.current_epoch and not group.shared.save_error
+    epochs.advance(group, epoch)
+    if group.shared.settings.ha_extensions and not is_saved:
+        return Vote("", 0)
+    return _vote(group, now_ms, epoch, candidate)
 
 
 SAFEGUARDS: Final = (
@@ -169,23 +167,18 @@ SAFEGUARDS: Final = (
     Safeguard(
         "new-epoch",
         "Each attempt has an epoch of its own, so that its votes are not mixed up with older ones.",
-        *(election, "epoch_step", reuse_epoch),
-    ),
-    Safeguard(
-        "own-epoch",
-        "An election keeps its epoch, or the elections of other groups invalidate its votes.",
-        *(election, "election_epoch", shared_epoch),
-        also=((election, "is_idle", never_idle),),
+        *(election, "new_epoch", reuse_epoch),
     ),
     Safeguard(
         "restart-is-no-promotion",
         "A replica that restarts as a primary was not promoted, and may be empty.",
-        *(monitoring, "is_promotion", restart_as_promotion),
+        *(best_copy, "has_taken_over", restart_as_promotion),
     ),
     Safeguard(
         "turns",
         "Candidates start one after the other, or each votes for itself and the vote is split.",
-        *(election, "set_election_delay", no_election_delay),
+        *(fast_failover, "turn_ms", no_election_delay),
+        also=((toolkit, "TURN_MS", 1), (quick_retry, "SPLITS_MAX", 0)),  # nor a random delay
     ),
     Safeguard(
         "quorum",
@@ -201,11 +194,12 @@ SAFEGUARDS: Final = (
         "best-offset",
         "The replica with the most data is promoted, or acknowledged writes are lost.",
         *(selection, "sort_key", by_priority_only),
+        also=((best_copy, "useful_offset", lambda group, node: 0),),
     ),
     Safeguard(
         "fresh-info",
         "Replica selection waits for fresh offsets; old ones do not show which replica is ahead.",
-        *(failover, "has_fresh_info", accept_stale_info),
+        *(toolkit, "await_offsets", accept_stale_info),
     ),
     Safeguard(
         "never-promote",
@@ -237,4 +231,15 @@ SAFEGUARDS: Final = (
         "A former primary is made a replica of the new one, or it keeps accepting writes.",
         *(reconfigure, "primary_looks_sane", never_sane),
     ),
+    Safeguard(
+        "diverged-copy",
+        "A replica that has stopped at a failed command can be promoted, or its group stays down.",
+        *(selection, "why_ineligible", veto_diverged),
+    ),
+    Safeguard(
+        "unsaved-vote",
+        "A Sentinel whose disk is full still votes, or such disks prevent every failover.",
+        *(election, "vote", veto_unsaved),
+    ),
+    BOUNDED_WAIT,
 )

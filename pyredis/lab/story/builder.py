@@ -28,7 +28,7 @@ _DURATION: Final = re.compile(r"-?[\d.]+ m?s\b")
 
 
 class StoryBuilder:
-    """The base class of recorders: it collects events and states, and infers missing causes."""
+    """The base class of recorders: it collects events and states, and links the events."""
 
     def __init__(self, journal: EventLog) -> None:
         self._journal = journal
@@ -84,11 +84,15 @@ class StoryBuilder:
 
     def _add_decision(self, name: str, record: DecisionRecord, triggers: Sequence[int]) -> Event:
         """Record a decision. ``triggers`` are the IDs of its possible causes, the nearest first."""
-        rule, numbers, origin = record["rule"], record["numbers"], Origin(*record["origin"])
+        rule, numbers = record["rule"], record["numbers"]
         is_major = rule in MAJOR and numbers.get("reason") != "ELECTED"  # ElectionWon says that
-        file, function = source_file(origin.path), origin.function
-        self._sources.setdefault(f"{file}:{function}", source_at(origin.path, origin.first_line))
-        keys = {"rule": rule, "numbers": numbers, "file": file, "line": origin.line}
+        file, line, function = "", 0, ""
+        if "origin" in record:
+            origin = Origin(*record["origin"])
+            file, line, function = source_file(origin.path), origin.line, origin.function
+            source = source_at(origin.path, origin.first_line)
+            self._sources.setdefault(f"{file}:{function}", source)
+        keys = {"rule": rule, "numbers": numbers, "file": file, "line": line}
         text, view = f"{name} {record['text']}", self._states[name]
         event = self._journal.add("decision", name, text, None, is_major, **keys, function=function)
         if rule in SUSPICIONS:
@@ -119,8 +123,6 @@ class StoryBuilder:
         changed = {key: new for key, new in state.items() if key not in known or known[key] != new}
         if changed:
             known |= changed
-            if not name:
-                self._causes.on_network(changed)
             change = cast("State", changed)
             self._changes.append({"time": self._journal.now_us, "node": name, "set": change})
         return changed

@@ -14,7 +14,7 @@ from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.rules import election as replica
 from pyredis.cluster.server.explain import Wait
 from pyredis.lab.story.decisions import source_at, source_file
-from pyredis.sentinel.rules import detection, election, failover
+from pyredis.sentinel.rules import detection, election, failover, timer
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.server.explain import Requirement
 
@@ -25,63 +25,40 @@ _Row = tuple[Enum, str, Callable[..., Any], str]  # its sentence, its rule, and 
 
 _SENTINEL: Final[tuple[_Row, ...]] = (
     (Requirement.NO_TILT, "it is not in TILT mode", Tilt.check, "> trigger_ms"),
-    (Requirement.SDOWN, "it sees the primary as down", detection.check_sdown, "at_ms > now_ms"),
+    (Requirement.SDOWN, "it sees the primary as down", detection.check_sdown, "now_ms >= at_ms"),
     (Requirement.QUORUM, "a quorum agrees (ODOWN)", detection.check_odown, ">= quorum"),
-    (Requirement.VOTERS, "enough Sentinels can vote", election.start_failover, "< votes_needed"),
-    (
-        Requirement.REPLICA,
-        "no attempt has failed for lack of a replica",
-        election.start_failover,
-        "waits_for_replica",
-    ),
     (
         Requirement.TURN,
-        "it waits for no other leader and no retry",
-        election.start_failover,
-        "wait_end_ms > now_ms",
+        "it has made or voted for no recent attempt",
+        election.start_if_needed,
+        "now_ms < next_attempt_ms",
     ),
-    (Requirement.DELAY, "its election delay is over", election.start_failover, "start_ms > now_ms"),
-    (Requirement.VOTES, "it has won the election", failover.wait_start, "is_open"),
-    (Requirement.SELECTION, "it has selected a replica", failover.select_slave, "awaits_info"),
-    (Requirement.PROMOTION, "that replica is a primary", failover.wait_promotion, "_promoted("),
+    (Requirement.NO_HOLD, "no extension delays the start", timer.tick, ".hold("),
+    (Requirement.VOTES, "it has won the election", failover.wait_start, "tally.winner"),
+    (Requirement.SELECTION, "it has selected a replica", failover.select_slave, "if selected"),
+    (Requirement.PROMOTION, "that replica is a primary", failover.wait_promotion, "is_primary"),
     (
         Requirement.RECONFIGURATION,
         "the other replicas follow it",
         failover.reconf_slaves,
-        "not remaining",
+        "not (remaining",
     ),
 )
+_eligible: Final = replica.why_ineligible
 _CLUSTER: Final[tuple[_Row, ...]] = (
-    (Ineligibility.NOT_A_REPLICA, "it is a replica", replica.why_unable, "is_replica"),
-    (Ineligibility.PRIMARY_UNKNOWN, "it knows its primary", replica.why_unable, "primary is None"),
-    (Ineligibility.NO_MAJORITY, "it reaches most voters", replica.why_unable, "has_majority"),
-    (Ineligibility.LOADING, "it has loaded its data", replica.why_unable, "is_loading"),
-    (Ineligibility.DIVERGED, "no replicated command has failed", replica.why_unable, "diverged"),
-    (
-        Ineligibility.PRIMARY_NOT_FAILED,
-        "its primary is FAIL",
-        replica.why_ineligible,
-        "Health.FAIL",
-    ),
-    (Ineligibility.STALE_VIEW, "it was not just stalled", replica.why_ineligible, "is_stale"),
-    (
-        Ineligibility.PRIMARY_WITHOUT_SLOTS,
-        "its primary has slots",
-        replica.why_ineligible,
-        "claimed",
-    ),
-    (
-        Ineligibility.NO_FAILOVER,
-        "it is allowed to fail over",
-        replica.why_ineligible,
-        "no_failover",
-    ),
-    (Ineligibility.DATA_TOO_OLD, "its data is recent", replica.why_ineligible, "> max_age_ms"),
-    (Wait.DELAY, "its election delay is over", replica.run, "delay_end_ms"),
-    (Wait.VOTES, "most voters have voted for it", replica.campaign, ">= needed"),
+    (Ineligibility.NOT_A_REPLICA, "it is a replica", _eligible, "is_replica"),
+    (Ineligibility.PRIMARY_UNKNOWN, "it knows its primary", _eligible, "primary is None"),
+    (Ineligibility.LOADING, "it has loaded its data", _eligible, "is_loading"),
+    (Ineligibility.PRIMARY_WITHOUT_SLOTS, "its primary has slots", _eligible, "primary.slots"),
+    (Ineligibility.PRIMARY_NOT_FAILED, "its primary is FAIL", _eligible, "Health.FAIL"),
+    (Ineligibility.NO_FAILOVER, "it is allowed to fail over", _eligible, "no_failover"),
+    (Ineligibility.DATA_TOO_OLD, "its data is recent", _eligible, "> max_age_ms"),
+    (Ineligibility.POSTPONED, "it waits for no better copy", _eligible, "why_postponed"),
+    (Wait.DELAY, "its election delay is over", replica.run, "start_ms <="),
+    (Wait.VOTES, "most voters have voted for it", replica.count_votes, ">= needed"),
 )
 _ROWS: Final = {"sentinels": _SENTINEL, "cluster": _CLUSTER}
-_SKIPPED_IF_MANUAL: Final = {each[0] for each in (*_SENTINEL[1:7], *_CLUSTER[5:11])}
+_SKIPPED_IF_MANUAL: Final = {each[0] for each in (*_SENTINEL[1:5], *_CLUSTER[4:7], _CLUSTER[8])}
 
 
 @cache

@@ -10,7 +10,7 @@ from enum import Enum
 from functools import cache
 from pathlib import PurePath
 from string import Formatter
-from typing import TYPE_CHECKING, Any, Final, TypedDict
+from typing import TYPE_CHECKING, Any, Final, NotRequired, TypedDict
 
 from pyredis.cluster.model import events as cluster
 from pyredis.lab.story.wording import duration, listed
@@ -74,13 +74,13 @@ TEMPLATES: Final[dict[type[Decision], str]] = {
         "won the election in epoch {epoch} with the votes of {voter_ids:list}, "
         "and replaced {primary_id}"
     ),
-    cluster.ElectionCanceled: "canceled the election: {reason:words}",
     cluster.VoteGranted: "voted for {candidate_id} in epoch {epoch}",
     cluster.VoteRefused: "refused to vote for {candidate_id} in epoch {epoch}: {reason:words}",
     cluster.ClaimWon: (
         "assigned slots {slots} to {claimant_id} (config epoch {config_epoch}): {reason:words}"
     ),
     cluster.ClaimLost: "rejected the claim of {claimant_id} to slots {slots}: {reason:words}",
+    cluster.SlotImported: "finished importing slot {slot} from {source_id}",
     cluster.EpochCollisionResolved: (
         "took config epoch {new_epoch}, because {other_id} also had {old_epoch}"
     ),
@@ -162,7 +162,7 @@ class DecisionRecord(TypedDict):
     rule: str  # the name of its class
     text: str  # a sentence without its subject
     numbers: dict[str, Any]
-    origin: Sequence[Any]  # the fields of an ``Origin``
+    origin: NotRequired[Sequence[Any]]  # the fields of an ``Origin``; a log has none
 
 
 def to_record(decision: Decision, names: Names) -> DecisionRecord:

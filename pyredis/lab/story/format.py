@@ -20,6 +20,8 @@ from typing import (
     is_typeddict,
 )
 
+from pyredis.lab.history.picture import Picture
+
 VERSION: Final = 1
 MARKER: Final = "pyredis-story"
 """The key that identifies a story. Its value is the version."""
@@ -36,6 +38,13 @@ class Node(TypedDict):
     type: str  # "data", "sentinel" or "client"
 
 
+class Because(TypedDict):
+    """The steps that caused something, as found by experiment (``counterfactual.py``)."""
+
+    steps: list[list[int]]  # event IDs: each list is needed, and any one step of a list suffices
+    text: str  # such as "because of 'kill n1'" or "by chance"
+
+
 class Event(TypedDict):
     """An event of a run. ``EVENT_KEYS`` lists the types, and the optional keys that each has."""
 
@@ -44,7 +53,8 @@ class Event(TypedDict):
     type: str
     node: str  # "" if it concerns no single node
     text: str  # one sentence
-    cause: int | None  # the ID of an earlier event
+    cause: int | None  # the ID of the event that it follows in the protocol (``inference.py``)
+    because: NotRequired[Because]  # of a major decision or a sync, if that was tested
     major: bool  # whether summaries list it: a step, suspicion, election, sync and so on
     action: NotRequired[str]  # a step of the scenario, in its syntax
     line: NotRequired[int]  # in ``file``; for a fault, in the scenario (0 if it is random)
@@ -53,7 +63,7 @@ class Event(TypedDict):
     reply: NotRequired[str]  # to a step's command that has a label
     rule: NotRequired[str]  # a decision's class name, such as "VoteGranted"
     numbers: NotRequired[dict[str, Any]]  # the decision's fields
-    file: NotRequired[str]
+    file: NotRequired[str]  # "" if the decision is known from a log, as those of Redis are
     function: NotRequired[str]
     to: NotRequired[str]
     arrived: NotRequired[int | None]  # None if the message was never delivered
@@ -94,6 +104,33 @@ class Deadline(TypedDict):
     at: int
 
 
+class Reports(TypedDict):
+    """How many nodes are known to suspect a node, and how many must for ODOWN or FAIL."""
+
+    about: str
+    count: int
+    needed: int
+
+
+class Ballot(TypedDict):
+    """The votes for a candidate that it knows of."""
+
+    epoch: int
+    voters: list[str]
+    needed: int
+
+
+class Acks(TypedDict):
+    """Successive writes of a client that one server acknowledged under one replication ID."""
+
+    client: str
+    node: str
+    replid: str
+    numbers: list[int]
+    times: list[int]
+    offsets: list[int]  # of the server, after each write
+
+
 class State(TypedDict, total=False):
     """A node's state and its view of other nodes. Each kind of node has only some of the keys."""
 
@@ -104,6 +141,17 @@ class State(TypedDict, total=False):
     # Data nodes
     offset: int  # the replication offset; sampled every 100 ms at most on an idle node
     link: bool  # whether a replica's link is up
+    priority: int  # its replica-priority
+    replid: str  # the first digits of its replication ID
+    fork: list[Any] | None  # its previous replication ID, and the last offset that it shares
+    # Data nodes in the simulator (``data.py``)
+    backlog: int | None  # the offset of the first byte in the backlog
+    writes: dict[str, list[list[int]]]  # by client: the ranges of write numbers that it has
+    key_count: int  # in database 0
+    keys: list[list[str]]  # a few of them: the name, and the value if it is a short string
+    synced: int | None  # with an AOF: the offset up to which that is fsynced
+    unsaved: int | None  # without one: the changes since the last snapshot
+    snapshots: bool  # whether it has save points
     # Sentinels and cluster nodes
     epoch: int
     config_epoch: int
@@ -112,6 +160,8 @@ class State(TypedDict, total=False):
     failed: list[str]  # ODOWN or FAIL
     phase: str  # of its election or failover, "tilt", or ""
     deadline: Deadline | None  # the timer that expires next
+    reports: Reports | None
+    ballot: Ballot | None
     # Sentinels
     groups: dict[str, str]  # each group's primary; the other keys describe the first group
     # Cluster nodes
@@ -147,7 +197,9 @@ Outage = TypedDict(
         "from": int,
         "until": int,
         "ended": bool,  # False if the client was never served again
-        "cause": int | None,  # the event ID of a fault
+        "servers": NotRequired[list[str]],  # that served the client before and after it, or ""
+        "cause": int | None,  # the last step in ``because``
+        "because": NotRequired[Because],
         "text": str,
         "phases": list[Phase],  # they cover the outage without gaps
     },
@@ -168,12 +220,13 @@ Writes = TypedDict(
 
 
 class Loss(TypedDict):
-    """The acknowledged writes that were lost for one cause (``checks/losses.py``)."""
+    """The acknowledged writes that were lost in one way, and its kind (``checks/losses.py``)."""
 
     cause: str
     count: int
     text: str
     writes: list[Writes]
+    because: NotRequired[Because]
 
 
 class Unavailable(TypedDict):
@@ -219,11 +272,14 @@ class Story(TypedDict):
     events: list[Event]
     heartbeats: list[Heartbeats]
     states: list[StateChange]
+    acks: NotRequired[list[Acks]]  # only in the simulator
     outages: list[Outage]
     losses: list[Loss]
     unavailable: list[Unavailable]
     conditions: list[Condition]  # in the order of the checks
     sources: dict[str, Source]  # by "file:function"
+    unmeasured: NotRequired[bool]  # the clients are a student's: outages and losses are unknown
+    history: NotRequired[Picture]  # if clients have recorded operations
 
 
 def dumps(story: Story) -> str:
@@ -287,3 +343,7 @@ def _check_references(story: Story) -> None:
         ids = (outage["cause"], *(phase["event"] for phase in outage["phases"]))
         if any(each is not None and not 0 <= each < len(events) for each in ids):
             raise StoryError(f"damaged story: outages[{at}] refers to an unknown event")
+    effects: list[Any] = [*events, *story["outages"], *story["losses"]]
+    groups = (ids for each in effects if "because" in each for ids in each["because"]["steps"])
+    if any(not 0 <= each < len(events) for ids in groups for each in ids):
+        raise StoryError("damaged story: a cause is an unknown event")

@@ -29,7 +29,7 @@ _GET_MASTER_ADDR: Final = "SENTINEL get-master-addr-by-name"
 _ROLE_COMMANDS: Final = ("SLAVEOF", "REPLICAOF", "FAILOVER")
 HELLO_CHANNEL: Final = b"__sentinel__:hello"
 _HELLO_FIELDS: Final = 8
-_REFUSALS: Final = (
+REFUSALS: Final = (
     *("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "READONLY", "MASTERDOWN", "LOADING"),
     *("NOREPLICAS", "MISCONF", "BUSY", "NOAUTH", "DENIED", "OOM", "NOMASTERLINK"),
 )
@@ -115,7 +115,7 @@ class MessageRecorder:
 
     def on_served(self, server: str, client: str) -> None:
         """Note an acknowledged write, so that the next error reply is recorded as an event."""
-        for kind in _REFUSALS:
+        for kind in REFUSALS:
             self._last.pop((server, client, kind), None)
 
     def _add(self, stream: _Stream, content: Content, request: int | None = None) -> int | None:
@@ -215,7 +215,7 @@ class MessageRecorder:
         """Decode the reply to a request of the type ``name``."""
         if isinstance(reply, Failure):
             kind, error = reply.partition(" ")[0], self._journal.named(reply)
-            if kind in _REFUSALS or name in (*_ROLE_COMMANDS, "PSYNC"):
+            if kind in REFUSALS or name in (*_ROLE_COMMANDS, "PSYNC"):
                 is_major = to in self._clients
                 return Content(kind, f"replied to {to}: {error}", {"error": error}, kind, is_major)
         elif name == _IS_MASTER_DOWN and isinstance(reply, list):

@@ -5,45 +5,40 @@
     agree       until enough nodes agree (ODOWN, FAIL)
     elect       until a leader or a replica has won an election
     promote     until the leader sees its replica as the primary (Sentinel only)
-    wait        until a step of the scenario ends the outage, or else until the client stops
+    wait        until a step without which the outage would go on, or else until its end
     reconnect   until the client's next write is acknowledged
 
-An outage has only the phases that took place in it.
+An outage has only the phases that took place in it. The text of a phase names what stood in the
+way, as far as the story has a record of it: a blocked route, a stopped server, an error reply, or a
+node's reply to SENTINEL WHY or CLUSTER WHY.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.outages import Gap, outages
-from pyredis.lab.story.inference import is_disruptive
-from pyredis.lab.story.wording import duration, listed
-from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.lab.story.wording import after, duration, listed, quoted
+from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import Load, SimClient
-    from pyredis.lab.story.format import Event, Outage, Phase, StateChange
+    from pyredis.lab.story.format import Because, Event, Outage, Phase, StateChange
 
 SHORTEST_US: Final = 200 * US_PER_MS
 """A story leaves out shorter outages, such as those of a redirection or a reconnection."""
-_LASTING: Final = ("partition ", "delay ", "pause ", "fill-disk ", "slow-disk ")
-_REPAIRS: Final = ("heal", "release", "start", "resume", "free-disk", "repair-resolver")
+_SETBACKS: Final = ("FailoverAborted", "ElectionLost", "ElectionTimedOut")
+_UNNEEDED: Final = ("SDOWN", "NOT_A_REPLICA", "PRIMARY_NOT_FAILED")  # a node sees no need to act
 
 
 def find_outages(
     clients: Iterable[SimClient], events: Sequence[Event], states: list[StateChange], end_us: int
 ) -> list[Outage]:
     """Return the outages of these clients, in the order of their starts."""
-    relevant = [each for each in events if each["type"] != "message" or "error" in each["fields"]]
     found = [
-        describe_outage(
-            client.load,
-            gap,
-            [each for each in relevant if each["time"] <= gap.end_us],
-            _is_cut_off(client.name, gap, states),
-        )
+        describe_outage(client.load, gap, events, states)
         for client in clients
         for gap in outages(client, end_us)
         if gap.end_us - gap.start_us >= SHORTEST_US
@@ -51,119 +46,82 @@ def find_outages(
     return sorted(found, key=lambda outage: outage["from"])
 
 
-def _is_cut_off(client: str, gap: Gap, states: list[StateChange]) -> bool:
-    """Return whether a partition separates a client from its last server when an outage ends."""
-    blocked: list[list[str]] = []
-    for change in states:
-        if change["time"] < gap.end_us:
-            blocked = change["set"].get("blocked", blocked)
-    return [client, gap.before] in blocked or [gap.before, client] in blocked
+def gap_of(outage: Outage) -> Gap:
+    """Return the gap that an outage describes."""
+    return Gap(outage["from"], outage["until"], *outage["servers"])
 
 
 def describe_outage(
-    load: Load, gap: Gap, events: list[Event], is_cut_off: bool, is_over: bool = True
+    load: Load,
+    gap: Gap,
+    events: Sequence[Event],
+    states: Sequence[StateChange],
+    because: Because | None = None,
+    ended_by: Sequence[int] | None = None,
+    is_over: bool = True,
 ) -> Outage:
-    """Describe an outage. ``events`` are those up to its end; ``is_over`` refers to the run."""
-    fault = _causing_fault(load, gap, events)
-    since_us = gap.start_us if fault is None else min(gap.start_us, fault["time"])
-    events = [each for each in events if load.group in ("", _group(each) or load.group)]
-    recent = [each for each in events if each["time"] >= since_us]
+    """Describe an outage; ``is_over`` refers to the run.
+
+    ``because`` and ``ended_by``, the steps that its end needed, are the results of experiments.
+    Without them, the text only says which steps came before.
+    """
+    past = [
+        each
+        for each in events
+        if each["time"] <= gap.end_us and load.group in ("", _group(each) or load.group)
+    ]
+    recent = [each for each in past if each["time"] >= gap.start_us]
     ends = list(failover_phases(gap, recent)) if load.finds_primary else []
-    steps = [each for each in recent if each is not fault and _may_repair(each)]
-    is_replaced = any(event.get("rule") in ("ReplicaPromoted", "ElectionWon") for _, event in ends)
-    if gap.after and steps and not is_replaced:
-        named = (each for each in steps[::-1] if gap.after in each["nodes"] or not each["nodes"])
-        ends.append(("wait", next(named, steps[-1])))
+    ends += (("wait", events[each]) for each in ended_by or ())
+    ends.sort(key=lambda end: end[1]["id"])
 
     phases: list[Phase] = []
     start_us = gap.start_us
-    for name, event in sorted(ends, key=lambda end: end[1]["id"]):
-        if event["time"] >= start_us:
-            text = _phase_text(name, event, events)
-            phases.append(_phase(name, start_us, event["time"], text, event["id"]))
-            start_us = event["time"]
-    if gap.after:
-        text = f"until {gap.after} acknowledged a write of {load.name}"
-    else:
-        text = f"{load.name} is cut off from {gap.before}; " if is_cut_off else ""
-        text += _why_unended(load, events, is_replaced)
-    since_us = start_us - load.interval_us  # the first refusal may be of the command before a write
-    refusals = [each for each in events if each.get("to") == load.name and each["time"] >= since_us]
-    if refusals:
-        errors = listed(f"{each['name']} from {each['node']}" for each in refusals)
-        text += f"; {load.name} got {errors}"
-    name = "reconnect" if gap.after and phases else "wait"
-    phases.append(_phase(name, start_us, gap.end_us, text, None))
+    for name, event in (*ends, ("reconnect" if gap.after and ends else "wait", None)):
+        end_us = gap.end_us if event is None else event["time"]
+        if event is not None:
+            until = f"until {quoted(event) if name == 'wait' else event['text']}"
+        else:
+            until = gap.after and f"until {gap.after} acknowledged a write of {load.name}"
+        if until and ended_by is None:
+            until += after(each for each in recent if start_us < each["time"] < end_us)
+        known = [each for each in past if each["time"] < end_us]
+        obstacles = _Obstacles(load, gap, known, states, start_us, end_us).of_phase(name)
+        # Without the comma, "until" would read as a part of a node's reason.
+        comma = "," if obstacles and ": " in obstacles[-1] else ""
+        text = f"{comma} ".join(filter(None, ("; ".join(obstacles), until)))
+        last = None if event is None else event["id"]
+        phases.append(
+            {"name": name, "from": start_us, "until": end_us, "text": text, "event": last}
+        )
+        start_us = end_us
 
     length = duration(gap.end_us - gap.start_us)
     text = f"{load.name} had no service for {length} from {seconds(gap.start_us)}"
-    text += "" if fault is None else f", after '{fault['action']}'"
+    if because is None:
+        text += after(each for each in past if each["time"] <= gap.start_us + load.interval_us)
+    else:
+        text += f", {because['text']}"
     if not gap.after:
         text += ", and was never served again" if is_over else ", and has not been served since"
-    return {
+    outage: Outage = {
         "client": load.name,
         "from": gap.start_us,
         "until": gap.end_us,
         "ended": bool(gap.after),
-        "cause": None if fault is None else fault["id"],
+        "servers": [gap.before, gap.after],
+        "cause": None,
         "text": text,
         "phases": phases,
     }
-
-
-def _phase(name: str, start_us: int, end_us: int, text: str, event: int | None) -> Phase:
-    return {"name": name, "from": start_us, "until": end_us, "text": text, "event": event}
-
-
-def _may_repair(event: Event) -> bool:
-    """Return whether an event is a step that can end an outage: a repair or a command."""
-    verb = event.get("action", "").partition(" ")[0]
-    return verb in (*_REPAIRS, "restart", "network", "fix", "repair") or verb.endswith(":")
-
-
-def _phase_text(name: str, event: Event, events: list[Event]) -> str:
-    """Return the text of the phase that ``event`` ends."""
-    if name == "wait":
-        return f"until the step '{event['action']}'"
-    if name == "tilt":
-        entered = next((each for each in events if each["id"] == event["cause"]), event)
-        fault = next((each for each in events if each["id"] == entered["cause"]), None)
-        reason = (
-            f", which it entered after '{fault['action']}'" if fault and "action" in fault else ""
-        )
-        return f"no quorum until {event['text']}{reason}; TILT suspends failure detection"
-    return f"until {event['text']}"
+    if because is not None:
+        outage["because"], outage["cause"] = because, max(map(max, because["steps"]), default=None)
+    return outage
 
 
 def _group(event: Event) -> str:
     """Return the Sentinel group that an event is about, or ""."""
     return str(event.get("group") or event.get("numbers", {}).get("group", ""))
-
-
-def _causing_fault(load: Load, gap: Gap, events: list[Event]) -> Event | None:
-    """Return the step that probably caused an outage, or None if no fault precedes it.
-
-    This is the last unrepaired fault of the client or its server, or else the last of any host.
-    """
-    own, is_repaired = {gap.before, load.name}, False
-    last: Event | None = None
-    for each in events[::-1]:
-        if each["type"] != "fault" or each["time"] > gap.start_us + load.interval_us:
-            continue
-        is_own = bool(own.intersection(each["nodes"]))
-        if each["action"].partition(" ")[0] in _REPAIRS:
-            is_repaired |= is_own or not each["nodes"]
-        elif is_own and not is_repaired and _is_lasting_or_recent(each, gap):
-            return each
-        else:
-            last = last or each
-    return last
-
-
-def _is_lasting_or_recent(fault: Event, gap: Gap) -> bool:
-    """Return whether a step can still explain an outage; an old command or restart cannot."""
-    is_recent = fault["time"] >= gap.start_us - US_PER_S
-    return fault["action"].startswith(_LASTING) or (is_recent and is_disruptive(fault))
 
 
 def failover_phases(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]]:
@@ -198,27 +156,115 @@ def failover_phases(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]
         yield from ((name, event) for event in found)
 
 
-def _why_unended(load: Load, events: list[Event], is_replaced: bool) -> str:
-    """Explain why an outage never ended, if possible by a reply to SENTINEL or CLUSTER WHY."""
-    if not load.finds_primary:
-        return f"{load.name} writes only to {' or '.join(load.targets)}"
-    if is_replaced:
-        return f"{load.name} did not reach the new primary"
-    status = {each["node"]: each["status"] for each in events if each["type"] == "process"}
-    answers = {each["node"]: each for each in events if each["type"] == "why"}
-    if not answers and load.uses_discovery:
-        return "no node has given a reason"
-    if not answers:
-        return "plain replication has no automatic failover"
-    running = [each for node, each in answers.items() if status[node] == "up"]
-    if not running:
-        return "no running node could start a failover"
-    # In a cluster, the state of a node says more than why it is not a candidate.
-    failing = [
-        (each["id"], each["node"], line.removeprefix("state: "))
-        for each in running
-        for line in each["lines"]
-        if line.startswith("state: fail")
-    ]
-    _, node, reason = max(failing or [(each["id"], each["node"], each["text"]) for each in running])
-    return f"no failover, according to {node}: {reason}"
+class _Obstacles:
+    """What stood between a client and its service in one phase of an outage."""
+
+    def __init__(
+        self,
+        load: Load,
+        gap: Gap,
+        events: list[Event],
+        states: Sequence[StateChange],
+        start_us: int,
+        end_us: int,
+    ) -> None:
+        """``events`` are all of the client's group before the end of the phase."""
+        self._load, self._gap, self._events = load, gap, events
+        self._start_us, self._length_us = start_us, end_us - start_us
+        self._states: dict[str, dict[str, Any]] = {}  # in the middle of the phase, by node
+        for change in states:
+            if change["time"] <= (start_us + end_us) // 2:
+                self._states.setdefault(change["node"], {}).update(change["set"])
+        ours = (each for each in events if each["time"] >= gap.start_us)
+        promoted = [event for name, event in failover_phases(gap, [*ours]) if _is_promotion(event)]
+        # The server that has replaced the client's, or ""
+        self._successor = "".join(
+            each["numbers"].get("replica", each["node"]) for each in promoted if load.finds_primary
+        )
+
+    def of_phase(self, name: str) -> list[str]:
+        """Return a clause for each obstacle that the name of the phase does not imply."""
+        if name == "tilt":
+            entered = [each["text"] for each in self._events if each.get("rule") == "TiltEntered"]
+            return [*entered[-1:], "there was no quorum"]
+        # Once there is a leader, the setbacks of the other candidates are no obstacle.
+        if name in ("detect", "promote") or (name != "wait" and self._length_us < SHORTEST_US):
+            return []
+        load, gap = self._load, self._gap
+        if name not in ("wait", "reconnect"):
+            return [*self._of_failover()]
+        server = gap.after or self._successor or gap.before  # the one that the client needs
+        found = [*self._of_server(server), *self._refusals()]
+        if self._successor:
+            return found or ([] if gap.after else [f"{load.name} did not reach the new primary"])
+        found += self._of_failover(is_last_resort=not found) if load.uses_discovery else ()
+        if name == "wait" and not found and gap.before and gap.after not in ("", gap.before):
+            return [f"{load.name} waited for a successor of {gap.before}"]
+        if gap.after:
+            return found
+        if not load.finds_primary:
+            found.append(f"{load.name} writes only to {' or '.join(load.targets)}")
+        elif not load.uses_discovery:
+            found.append("plain replication has no automatic failover")
+        return found or ["no node has given a reason"]
+
+    def _of_server(self, server: str) -> Iterator[str]:
+        client, network = self._load.name, self._states.get("", {})
+        routes = [client, server], [server, client]
+        if (status := self._states.get(server, {}).get("status", "up")) != "up":
+            yield f"{server} was {status}"
+        if any(each in routes for each in network.get("blocked", ())):
+            yield f"{client} could not reach {server}"
+        lag_us = sum(lag_us for *route, lag_us in network.get("slow", ()) if route in routes)
+        if lag_us >= self._load.interval_us:
+            yield f"the way to {server} and back took {duration(lag_us)} longer"
+
+    def _refusals(self) -> Iterator[str]:
+        """Yield the errors that the client got. A story has only the first of equal ones."""
+        load = self._load
+        since_us = self._gap.start_us - load.interval_us  # a command precedes each write of a mix
+        errors = [
+            each
+            for each in self._events
+            if each.get("to") == load.name
+            and "error" in each["fields"]
+            and each["time"] >= since_us
+        ]
+        own = [each for each in errors if each["time"] >= self._start_us - load.interval_us]
+        if own or (errors and not self._successor and self._length_us >= SHORTEST_US):
+            named = (f"{each['name']} from {each['node']}" for each in own or errors[-1:])
+            yield f"{load.name} got {listed(named)}"
+
+    def _of_failover(self, is_last_resort: bool = False) -> Iterator[str]:
+        """Yield why there was no failover: an attempt failed, or a running node gave a reason."""
+        setbacks = [
+            each
+            for each in self._events
+            if each.get("rule") in _SETBACKS and each["major"] and each["time"] >= self._start_us
+        ]
+        if setbacks:  # an election is often lost to a leader, whose failure says more
+            yield max(setbacks, key=lambda each: (each["rule"] == _SETBACKS[0], each["id"]))["text"]
+            return
+        status = {each["node"]: each["status"] for each in self._events if "status" in each}
+        answers = {each["node"]: each for each in self._events if each["type"] == "why"}
+        running = [each for node, each in answers.items() if status[node] == "up"]
+        # In a cluster, the state of a node says more than why it is not a candidate.
+        reasons = [
+            (each["id"], each["node"], line.removeprefix("state: "))
+            for each in running
+            for line in each["lines"]
+            if line.startswith("state: fail")
+        ] or [
+            (each["id"], each["node"], each["text"])
+            for each in running
+            if is_last_resort or each["unmet"] not in _UNNEEDED
+        ]
+        if reasons:
+            _, node, reason = max(reasons)
+            yield f"no failover, according to {node}: {reason}"
+        elif answers and not running:
+            yield "no running node could start a failover"
+
+
+def _is_promotion(event: Event) -> bool:
+    return event["rule"] in ("ReplicaPromoted", "ElectionWon")

@@ -21,18 +21,19 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from pyredis.lab.checks.losses import ranges, seconds
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.clients.outages import longest_outage_us
+from pyredis.lab.history.picture import judge, picture
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.scenario.render import render, show_action
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story import views
 from pyredis.lab.story.builder import STATUS, StoryBuilder
+from pyredis.lab.story.data import DataSampler, acknowledgements
 from pyredis.lab.story.decisions import to_record
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
-from pyredis.lab.story.summary import cache_line, short_command, summarize
-from pyredis.lab.story.wording import counted
+from pyredis.lab.story.summary import cache_line, group_losses, short_command, summarize
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario, Step
-    from pyredis.lab.story.format import Loss, Story, Writes
+    from pyredis.lab.story.format import Story, Writes
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.node.node import Node
 
@@ -75,6 +76,13 @@ def record(
         if on_end is not None:
             on_end(run)
     return Recording(outcome, story)
+
+
+def record_run(run: Simulation) -> Recording:
+    """Run a simulation that the caller has built, with all safeguards, and record its story."""
+    recorder = _Recorder(run)
+    outcome = run.run()
+    return Recording(outcome, recorder.story(outcome, ()))
 
 
 class LiveRecording:
@@ -116,7 +124,7 @@ class LiveRecording:
     def so_far(self) -> Story:
         """Return the story until now. It has no hash, summary or losses; these need the end."""
         run = self._run
-        outcome = Outcome(run.world.seed, run.scenario, counters={"acked": 0})
+        outcome = Outcome(run.world.seed, run.scenario, counters={"acked": 0}, history=run.history)
         return {**self._recorder.story(outcome, self._runner.disabled), "summary": []}
 
     def finish(self) -> Recording:
@@ -136,6 +144,8 @@ class _Recorder(StoryBuilder):
         self._messages = MessageRecorder(self._journal, run.clients)
         self._operations: dict[tuple[str, ...], int] = {}  # event IDs of steps, by their words
         self._labelled: dict[tuple[str, str], int] = {}  # those of unanswered commands with labels
+        self._data = DataSampler()
+        self._next_data_us = 0  # when the data of all nodes are sampled next
         # By node
         self._decided = dict.fromkeys(run.servers, 0)  # how many of its decisions are recorded
         self._next_sample_us: dict[str, int] = {}  # when its state is sampled next
@@ -155,7 +165,9 @@ class _Recorder(StoryBuilder):
         action, node = show_action(step.words), nodes[0] if len(nodes) == 1 else ""
         event = self._add_fault(action, nodes, step.line)
         self._operations[step.words] = event["id"]
+        self._sample_data()
         if verb == "command":
+            self._data.on_command(args[3:])
             self._journal.inputs[node] = event["id"]
             if args[1]:
                 self._labelled[node, " ".join(args[2:])] = event["id"]
@@ -175,6 +187,8 @@ class _Recorder(StoryBuilder):
 
     def _on_record(self, record: Record) -> None:
         kind, journal = record[1], self._journal
+        if kind in ("ask", "down"):
+            self._sample_data()
         if kind == "data":
             self._messages.on_arrival(*record[2:])
         elif kind == "ack":
@@ -207,7 +221,7 @@ class _Recorder(StoryBuilder):
         if previous is not None:
             previous(node)
         journal, name = self._journal, node.name
-        parts = _parts(node)
+        parts = parts_of(node)
         journal.ids[views.node_id(parts)] = name
         journal.ids.pop("", None)
         triggers = [journal.inputs.pop(name)] if name in journal.inputs else []
@@ -219,15 +233,31 @@ class _Recorder(StoryBuilder):
         journal.contexts[name] = triggers[0] if triggers else self._last_event(name)
         if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
             self._next_sample_us[name] = journal.now_us + _SAMPLE_US
-            changed = self._update_state(name, self._node_state(node))
-            # CLUSTER WHY is expensive, so it is not asked while the node's view is stable.
-            is_active = changed.keys() - {"offset"} or self._states[name].get("suspects")
-            if is_active or name not in self._run.nodes:
+            state = self._node_state(node)
+            state.pop("offset", None)  # the offsets of all nodes are sampled together
+            changed = self._update_state(name, state)
+            if "replid" in changed:
+                self._sample_data()
+            # WHY is expensive, so it is not asked while the node's view is stable.
+            state = self._states[name]
+            suspects = set(state.get("suspects", ()))
+            if "groups" in state:  # a Sentinel's answer is about its primaries
+                suspects &= set(state["groups"].values())
+            if changed.keys() - {"offset"} or suspects or state.get("phase"):
                 for answer in views.why(parts, node.clock, journal):
                     self._add_answer(name, answer)
+        # Without clients, data change so rarely that every change is recorded.
+        if triggers or journal.now_us >= self._next_data_us or not self._run.clients:
+            self._sample_data()
+
+    def _sample_data(self) -> None:
+        self._next_data_us = self._journal.now_us + _SAMPLE_US
+        booted = (node for name, node in self._run.nodes.items() if name in self._states)
+        for name, state in self._data.samples(booted):
+            self._update_state(name, state)
 
     def _node_state(self, node: SimNode) -> views.State:
-        return views.node_state(_parts(node), node.clock, self._journal)
+        return views.node_state(parts_of(node), node.clock, self._journal)
 
     # The result
 
@@ -236,6 +266,7 @@ class _Recorder(StoryBuilder):
         run, story = self._run, self._story(self._run.scenario.kind)
         story["without"], story["trace"] = [*without], outcome.trace_hash
         story["heartbeats"] = [*self._messages.heartbeats.values()]
+        story["acks"] = [*acknowledgements(run.clients.values())]
         story["unavailable"] = [
             {"client": client, "count": count, "where": where}
             for client, found in run.checkers.findings.items()
@@ -254,15 +285,19 @@ def finished_story(story: Story, outcome: Outcome, clients: Collection[SimClient
     story["passed"] = outcome.succeeded
     story["nodes"] = [{"name": name, "type": kind} for kind in hosts for name in hosts[kind]]
     story["outages"] = find_outages(clients, story["events"], story["states"], end_us)
-    story["losses"] = [*_losses(outcome)]
+    story["losses"] = group_losses(_lost_writes(outcome))
     longest_us = longest_outage_us(clients, end_us)
     load_end_us = max((each.load.end_us for each in clients), default=0)
     story["summary"] = summarize(story, outcome.counters["acked"], longest_us, load_end_us)
     story["summary"] += (cache_line(each.name, each.cache) for each in clients if each.cache)
+    if outcome.history.operations:
+        story["history"] = picture(outcome.history, judge(outcome.history))
+        for verdict, *culprits in story["history"]["verdicts"]:
+            story["summary"] += [f"History: {verdict}", *culprits]
     return story
 
 
-def _parts(node: SimNode) -> Node:
+def parts_of(node: SimNode) -> Node:
     """Return the components of a server's running process, or of its last one."""
     if isinstance(node, SimSentinelNode):
         return node.current_program.parts
@@ -270,22 +305,16 @@ def _parts(node: SimNode) -> Node:
     return node.parts
 
 
-def _losses(outcome: Outcome) -> Iterator[Loss]:
-    """Yield the lost writes, grouped by cause."""
-    by_cause: dict[str, list[Writes]] = {}
+def _lost_writes(outcome: Outcome) -> Iterator[tuple[str, Writes]]:
+    """Yield the cause and the description of each group of lost writes."""
     for lost in outcome.lost:
-        by_cause.setdefault(lost.cause, []).append(
-            {
-                "client": lost.client,
-                "count": len(lost.numbers),
-                "ranges": [[*each] for each in ranges(lost.numbers)],
-                "nodes": [*lost.nodes],
-                "from": lost.first_us,
-                "until": lost.last_us,
-                "why": lost.why,
-            }
-        )
-    for cause, writes in by_cause.items():
-        count = sum(each["count"] for each in writes)
-        text = f"{counted(count, 'write')} ({cause}): {writes[0]['why']}"
-        yield {"cause": cause, "count": count, "text": text, "writes": writes}
+        writes: Writes = {
+            "client": lost.client,
+            "count": len(lost.numbers),
+            "ranges": [[*each] for each in ranges(lost.numbers)],
+            "nodes": [*lost.nodes],
+            "from": lost.first_us,
+            "until": lost.last_us,
+            "why": lost.why,
+        }
+        yield lost.cause, writes

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.story.wording import counted, duration, listed
+from pyredis.lab.story.wording import after, counted, duration, listed
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.cache import CacheUser
-    from pyredis.lab.story.format import Event, Outage, Story
+    from pyredis.lab.story.format import Event, Loss, Outage, Story, Writes
 
 _EVENT_LINES_MAX: Final = 10
 _CLIENTS_MAX: Final = 3
+_LOSSES_MAX: Final = 4
 _RECENT: Final = 5  # major events that ``explain`` lists
+_KEY_EVENTS: Final = 4  # those that it lists with the causes of a decision
 _SIMULTANEOUS_US: Final = 100 * US_PER_MS  # events this close need no separate times
 _MINOR_SHARE: Final = 0.05  # a shorter phase of an outage gets no explanation in the summary
 _SLOT: Final = re.compile(r"(?<=SLOT )\d+")
@@ -34,6 +36,21 @@ def summarize(story: Story, acknowledged: int, longest_us: int, load_end_us: int
         return [*lines, "No client ran, so the run shows no outage and no loss."]
     lines += [*_outages(story["outages"])] or [_no_outage(story, longest_us, load_end_us)]
     return [*lines, *_losses(story, acknowledged)]
+
+
+def restate(story: Story) -> None:
+    """Bring the lines on outages and losses in a story's summary up to date with their causes."""
+    lines = story["summary"]
+    if story["outages"]:
+        first, last = (_position(lines, each) for each in ("Outage: ", "Lost: "))
+        lines[first:last] = _outages(story["outages"])
+    if story["losses"]:
+        first, new = _position(lines, "Lost: ") + 1, [*_loss_lines(story["losses"])]
+        lines[first : first + len(new)] = new
+
+
+def _position(lines: list[str], start: str) -> int:
+    return next(at for at, line in enumerate(lines) if line.startswith(start))
 
 
 def _major_events(events: Sequence[Event]) -> Iterator[str]:
@@ -160,7 +177,7 @@ def _outages(outages: Sequence[Outage]) -> Iterator[str]:
 
 
 def _losses(story: Story, acknowledged: int) -> Iterator[str]:
-    """Yield the numbers of lost and unavailable writes, and a line for each cause of a loss."""
+    """Yield the numbers of lost and unavailable writes, and a line for each loss."""
     if not acknowledged:
         yield "Lost: none, because no write was acknowledged"
         return
@@ -171,10 +188,33 @@ def _losses(story: Story, acknowledged: int) -> Iterator[str]:
         line += f"; no primary serves {count} of them, which are on {places}"
         line += " or elsewhere" if any(each["where"] != places for each in unavailable) else ""
     yield line
-    for loss in story["losses"]:
-        first, *others = loss["writes"]
-        example = f" (for {first['count']} of them)" if others else ""
-        yield f"{loss['count']:>12}  {loss['cause']}{example}: {first['why']}"
+    yield from _loss_lines(story["losses"])
+
+
+def _loss_lines(losses: Sequence[Loss]) -> Iterator[str]:
+    largest = sorted(losses, key=lambda loss: -loss["count"])
+    yield from (f"{loss['count']:>12}  {_loss_text(loss)}" for loss in largest[:_LOSSES_MAX])
+    if rest := sum(loss["count"] for loss in largest[_LOSSES_MAX:]):
+        yield f"{rest:>12}  in other ways, which 'pyredis lab explain' lists"
+
+
+def _loss_text(loss: Loss) -> str:
+    """Describe a loss, without its number of writes."""
+    clients = listed(each["client"] for each in loss["writes"])
+    because = f", {loss['because']['text']}" if "because" in loss else ""
+    return f"of {clients}{because} ({loss['cause']}): {loss['writes'][0]['why']}"
+
+
+def group_losses(lost: Iterable[tuple[str, Writes]]) -> list[Loss]:
+    """Join the writes that were lost in the same way, and so in the same group of servers."""
+    losses: dict[tuple[str, str], Loss] = {}
+    for cause, writes in lost:
+        empty: Loss = {"cause": cause, "count": 0, "text": "", "writes": []}
+        loss = losses.setdefault((cause, writes["why"]), empty)
+        loss["count"] += writes["count"]
+        loss["writes"].append(writes)
+        loss["text"] = f"{counted(loss['count'], 'write')} ({cause}): {writes['why']}"
+    return [*losses.values()]
 
 
 def cache_line(client: str, user: CacheUser) -> str:
@@ -197,7 +237,7 @@ def overview(story: Story) -> Iterator[str]:
         yield f"Outage: {outage['text']}"
         for phase in outage["phases"]:
             yield f"{duration(_length_us(phase)):>12}  {phase['name']}: {phase['text']}"
-    yield from (f"Lost: {loss['text']}" for loss in story["losses"])
+    yield from (f"Lost: {loss['count']} {_loss_text(loss)}" for loss in story["losses"])
 
 
 def states_at(story: Story, time_us: int) -> dict[str, dict[str, Any]]:
@@ -217,7 +257,31 @@ def causes(story: Story, event: Event) -> list[Event]:
     return chain[::-1]
 
 
-def explain(story: Story, time_us: int) -> Iterator[str]:
+def last_decision(story: Story, time_us: int) -> Event | None:
+    """Return the last major decision up to a time."""
+    decisions = (each for each in story["events"][::-1] if each["type"] == "decision")
+    return next((each for each in decisions if each["major"] and each["time"] <= time_us), None)
+
+
+def _why(story: Story, decision: Event, is_complete: bool) -> Iterator[str]:
+    """Yield the causes of a decision, and the major events that led to it, or all of them."""
+    events, because = story["events"], decision.get("because")
+    place = f" ({decision['file']}, line {decision['line']})" if decision["file"] else ""
+    yield f"Why the last decision was made{place}"
+    if because is not None:
+        yield f"  It was made {because['text']}."
+    else:
+        yield f"  It was made at {seconds(decision['time'])}{after(events[: decision['id']])}."
+    steps = [events[each] for group in (because["steps"] if because else ()) for each in group]
+    chain = [each for each in causes(story, decision) if each["type"] != "fault"]
+    shown = chain if is_complete else [each for each in chain if each["major"]][-_KEY_EVENTS:]
+    for event in sorted([*steps, *shown], key=lambda each: each["id"]):
+        yield _line(event["time"], event["text"])
+    if omitted := len(chain) - len(shown):
+        yield f"{'...':>12}  and {counted(omitted, 'smaller step')}, which --all lists"
+
+
+def explain(story: Story, time_us: int, is_complete: bool = False) -> Iterator[str]:
     """Yield lines for each node's state at a time, and for the causes of the last decision."""
     past = [each for each in story["events"] if each["time"] <= time_us]
     answers = {(each["node"], each["group"]): each for each in past if each["type"] == "why"}
@@ -243,9 +307,8 @@ def explain(story: Story, time_us: int) -> Iterator[str]:
     if major:
         yield "Last major events"
         yield from (_line(each["time"], each["text"]) for each in major[-_RECENT:])
-    if decision := next((each for each in major[::-1] if each["type"] == "decision"), None):
-        yield f"Why the last decision was made ({decision['file']}, line {decision['line']})"
-        yield from (_line(each["time"], each["text"]) for each in causes(story, decision))
+    if decision := last_decision(story, time_us):
+        yield from _why(story, decision, is_complete)
 
 
 def _client_status(story: Story, name: str, state: dict[str, Any], time_us: int) -> str:

@@ -9,27 +9,33 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict
 
+from pyredis.base.quorum import majority
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model import slots
-from pyredis.cluster.rules.election import delay_end_ms
+from pyredis.cluster.rules.election import why_ineligible
+from pyredis.cluster.rules.health import count_agreeing_voters
 from pyredis.cluster.server import explain as cluster_explain
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.node.node import DataNode
 from pyredis.protocol.client.replies import text
 from pyredis.sentinel.model.failover import Mode
-from pyredis.sentinel.rules.detection import down_at_ms
+from pyredis.sentinel.rules.detection import confirms_sdown, down_at
+from pyredis.sentinel.rules.election import next_attempt_ms, votes_needed
 from pyredis.sentinel.server import explain as sentinel_explain
 from pyredis.sentinel.server.service import SentinelNode
 
 if TYPE_CHECKING:
+    from pyredis.cluster.model.failover import Election
     from pyredis.lab.story.journal import Names
     from pyredis.lab.world.network import Route
     from pyredis.node.node import Node
+    from pyredis.sentinel.model.group import Group
 
 State = dict[str, Any]
 _Timer = tuple[int, int, str]  # its end and its start on the node's monotonic clock, and its name
 
+ID_DIGITS: Final = 8  # of a replication ID
 _OVERDUE_MS: Final = 50  # every PING starts a timer; it is shown only if the reply is this late
 
 
@@ -69,10 +75,22 @@ def node_state(node: Node, clock: Clock, names: Names) -> State:
     state = {
         "role": "replica" if followed else "primary",
         "primary": names.host(*followed) if followed else None,
-        "offset": replication.history.offset,
         "link": replication.link_up,
+        "priority": node.engine.config.replica_priority,
+        **stream_state(node),
     }
     return state | _cluster_state(node, clock, names) if isinstance(node, ClusterNode) else state
+
+
+def stream_state(node: DataNode) -> State:
+    """Return a data node's position in its replication stream, and where that stream forked."""
+    history = node.replication.history
+    fork = [history.replid2[:ID_DIGITS], history.second_offset - 1]
+    return {
+        "offset": history.offset,
+        "replid": history.replid[:ID_DIGITS],
+        "fork": fork if history.second_offset > 0 else None,
+    }
 
 
 def _now_ms(clock: Clock) -> int:
@@ -99,8 +117,8 @@ def _sentinel_state(node: SentinelNode, clock: Clock, names: Names) -> State:
     active = (group.failover.state.value for group in groups if group.failover.is_active)
     return {
         "role": "sentinel",
-        "primary": host(groups[0].primary) if groups else None,
-        "groups": {group.name: host(group.primary) for group in groups},
+        "primary": host(groups[0].announced_primary) if groups else None,
+        "groups": {group.name: host(group.announced_primary) for group in groups},
         "epoch": machine.shared.current_epoch,
         "config_epoch": groups[0].config_epoch if groups else 0,
         "vote": (names.ids.get(groups[0].vote.leader) if groups else None),
@@ -108,7 +126,30 @@ def _sentinel_state(node: SentinelNode, clock: Clock, names: Names) -> State:
         "failed": [host(each.primary) for each in groups if each.odown_since_ms is not None],
         "phase": "tilt" if machine.shared.in_tilt else next(active, ""),
         "deadline": _deadline(clock, _sentinel_timers(node, clock, names)),
+        "reports": next(_sentinel_reports(groups, _now_ms(clock), names), None),
+        "ballot": next(_sentinel_ballots(groups, names), None),
     }
+
+
+def _sentinel_reports(groups: list[Group], now_ms: int, names: Names) -> Iterator[State]:
+    for group in groups:
+        if group.primary.is_down:
+            others = sum(confirms_sdown(group, now_ms, peer) for peer in group.peers.values())
+            about = names.host(group.primary.host, group.primary.port)
+            yield {"about": about, "count": 1 + others, "needed": group.settings.quorum}
+
+
+def _sentinel_ballots(groups: list[Group], names: Names) -> Iterator[State]:
+    for group in groups:
+        if group.failover.is_active and group.failover.mode is not Mode.FORCED:
+            votes = {peer.run_id: peer.reported_vote for peer in group.peers.values()}
+            wanted = group.my_id, group.failover.epoch
+            voters = (
+                names.named(voter)
+                for voter, vote in {group.my_id: group.vote, **votes}.items()
+                if (vote.leader, vote.epoch) == wanted
+            )
+            yield {"epoch": wanted[1], "voters": [*voters], "needed": votes_needed(group)}
 
 
 def _sentinel_timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator[_Timer]:
@@ -117,20 +158,20 @@ def _sentinel_timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator
         yield machine.tilt.ends_ms, machine.tilt.since_ms, "TILT"
         return
     for group in machine.groups.values():
-        primary, schedule = group.primary, group.schedule
+        primary = group.primary
         since_ms = primary.link.ping_pending_since_ms
         if not primary.is_down and since_ms is not None and since_ms + _OVERDUE_MS < _now_ms(clock):
             name = f"down-after of {names.host(primary.host, primary.port)}"
-            yield down_at_ms(group, primary), since_ms, name
+            yield down_at(group, primary)[0], since_ms, name
         if group.odown_since_ms is not None and not group.failover.is_active:
-            yield schedule.start_ms, group.odown_since_ms, "election"
-            yield schedule.retry_ms, group.failover.state_ms, "retry"
-            yield schedule.wait_end_ms, schedule.voted_ms, "wait for the leader"
+            yield next_attempt_ms(group), group.voted_ms, "wait for the last attempt"
+            if hold := group.extensions.hold(_now_ms(clock)):
+                yield hold.end_ms, group.odown_since_ms, "election"
 
 
 def _cluster_state(node: ClusterNode, clock: Clock, names: Names) -> State:
     cluster, ids = node.service.cluster, names.ids
-    election = cluster.election
+    election = None if why_ineligible(cluster) else cluster.election  # the last one is kept
     return {
         "epoch": cluster.current_epoch,
         "config_epoch": cluster.myself.config_epoch,
@@ -143,7 +184,23 @@ def _cluster_state(node: ClusterNode, clock: Clock, names: Names) -> State:
         **_open_slots(node, names),
         "ok": cluster.is_ok,
         "primaries": sorted(ids.get(each.id, each.id[:8]) for each in cluster.voters()),
+        **_cluster_counts(node, names, election),
     }
+
+
+def _cluster_counts(node: ClusterNode, names: Names, election: Election | None) -> State:
+    """Return the keys for the reports and the votes that a cluster node is collecting."""
+    cluster = node.service.cluster
+    counts: State = {"reports": None, "ballot": None}
+    suspects = [(count_agreeing_voters(cluster, each), each.id) for each in cluster.pfail_nodes]
+    if suspects:
+        count, suspect = max(suspects)
+        needed = majority(len(cluster.voters()))
+        counts["reports"] = {"about": names.named(suspect), "count": count, "needed": needed}
+    if election is not None and election.epoch is not None:
+        voters, needed = sorted(map(names.named, election.votes)), majority(len(cluster.voters()))
+        counts["ballot"] = {"epoch": election.epoch, "voters": voters, "needed": needed}
+    return counts
 
 
 def _open_slots(node: ClusterNode, names: Names) -> State:
@@ -166,8 +223,8 @@ def _cluster_timers(node: ClusterNode, clock: Clock, names: Names) -> Iterator[_
         if since_ms is not None and since_ms < overdue_ms:
             name = f"node timeout of {names.named(peer.id)}"
             yield since_ms + cluster.node_timeout_ms, since_ms, name
-    if (election := cluster.election) is not None and election.epoch is None:
-        yield delay_end_ms(cluster, election), election.scheduled_ms, "election"
+    if (election := cluster.election) is not None and election.start_ms > cluster.now_ms:
+        yield election.start_ms, election.scheduled_ms, "election"
 
 
 class Answer(TypedDict):
@@ -192,11 +249,7 @@ def why(node: Node, clock: Clock, names: Names) -> Iterator[Answer]:
             )
     elif isinstance(node, ClusterNode):
         cluster = node.service.cluster
-        # Counting failure reports also discards the expired ones, which an observer must not do.
-        reports = {each: dict(each.failure_reports) for each in cluster.pfail_nodes}
         lines = _lines(cluster_explain.why(cluster), names)
-        for each, saved in reports.items():
-            each.failure_reports = saved
         unmet, is_manual = (
             cluster_explain.first_unmet(cluster)[0],
             cluster.manual_failover.is_electing,

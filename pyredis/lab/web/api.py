@@ -13,17 +13,19 @@ faster. A failure is ``{"error": "one sentence"}``. Times are microseconds.
     remove-expectations   scenario                      scenario
     run                   an experiment; until          progress; at 1 also story, complete, notes
     prepare               an experiment; until          progress
+    causes                an experiment                 progress; at 1 also story
 
 ``run`` and ``prepare`` do a bounded amount of work and are repeated until ``progress`` is 1, so the
 page can abandon a long run. Without ``until`` they run to the end. ``prepare`` leaves a simulation
 waiting at ``until``: if the next experiment only adds later steps, it continues from there.
+``causes`` is repeated likewise, and gives the story again, with the causes that experiments found.
 """
 
 from __future__ import annotations
 
 import json
 import traceback
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from importlib.util import find_spec
 from pathlib import Path
@@ -34,7 +36,8 @@ from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import show_time
 from pyredis.lab.simulator import KINDS, Runner
-from pyredis.lab.story.recorder import LiveRecording
+from pyredis.lab.story.counterfactual import Inquiry
+from pyredis.lab.story.recorder import LiveRecording, Recording
 from pyredis.lab.web import editing
 from pyredis.lab.world.world import US_PER_S
 
@@ -111,6 +114,10 @@ class Sandbox:
         self.first = first or Experiment(editing.add_client(group, US_PER_S))
         self._examples = dict(examples or {})
         self._runs: list[_Run] = []  # the most recently used comes last
+        self._finished: dict[
+            Experiment, Recording
+        ] = {}  # the last one, until its causes are sought
+        self._inquiries: dict[Experiment, Iterator[Json]] = {}  # the last one
         self.handlers: dict[str, Callable[[Json], Json]] = {
             "open": self._open,
             "new-group": _new_group,
@@ -120,6 +127,7 @@ class Sandbox:
             "remove-expectations": lambda r: {"scenario": editing.remove_expectations(_text(r))},
             "run": self._run,
             "prepare": lambda request: {"progress": self._advance(request)[1]},
+            "causes": self._causes,
         }
 
     def handle(self, request: Json) -> Json:
@@ -172,7 +180,8 @@ class Sandbox:
         if not run.recording.is_over:
             return {"progress": 1, "story": run.recording.so_far(), "complete": False, "notes": []}
         self._runs.remove(run)
-        outcome, story = run.recording.finish()
+        outcome, story = recording = run.recording.finish()
+        self._finished = {run.experiment: recording}
         notes = [{"text": each, "type": "remark", "line": 0} for each in outcome.remarks]
         for each in outcome.violations[:1]:
             text = f"The run stopped at {each.time_us / US_PER_S:g} s. {each.text}"
@@ -180,10 +189,31 @@ class Sandbox:
             notes = [{"text": text, "type": kind, "line": each.line}]
         return {"progress": 1, "story": story, "complete": True, "notes": notes}
 
+    def _causes(self, request: Json) -> Json:
+        experiment = _experiment(request)
+        if experiment not in self._inquiries:
+            self._inquiries = {experiment: self._inquire(experiment)}
+        responses = self._inquiries.pop(experiment)  # an error ends them, and so does the story
+        if "story" not in (response := next(responses)):
+            self._inquiries[experiment] = responses
+        return response
+
+    def _inquire(self, experiment: Experiment) -> Iterator[Json]:
+        """Yield the responses to ``causes``, each after a small amount of work."""
+        runner = Runner(disabled=experiment.without)
+        if (recording := self._finished.pop(experiment, None)) is None:
+            live = LiveRecording(experiment.parse(), experiment.seed, runner)
+            while not live.is_over:
+                live.advance(_END_MAX_US)
+                yield {"progress": 0}
+            recording = live.finish()
+        for _ in Inquiry(recording, runner).of_all():
+            yield {"progress": 0}
+        yield {"progress": 1, "story": recording.story}
+
     def _advance(self, request: Json) -> tuple[_Run, float]:
         """Advance the requested run by about 1,000 events; return it and the share that is done."""
-        without = field(request, "without", list)
-        experiment = Experiment(_text(request), field(request, "seed", int), tuple(without))
+        experiment = _experiment(request)
         until_us = _time(request, "until") if "until" in request else _END_MAX_US
         run = self._find_run(experiment, until_us)
         until_us = min(until_us, run.scenario.end_us)
@@ -216,6 +246,11 @@ def field(request: Json, name: str, kind: type[T]) -> T:
     if type(value) is not kind:
         raise RequestError(f"The request has no valid {name}.")
     return value
+
+
+def _experiment(request: Json) -> Experiment:
+    without = tuple(map(str, field(request, "without", list)))
+    return Experiment(_text(request), field(request, "seed", int), without)
 
 
 def _text(request: Json) -> str:

@@ -15,7 +15,7 @@ from markdown_it.tree import SyntaxTreeNode
 
 from pyredis.lab.course.document import Block, Document, Reference
 from pyredis.lab.course.library import Kind, find_code, installed
-from pyredis.lab.exercises.model import all_exercises
+from pyredis.lab.exercises.library import all_exercises
 from pyredis.lab.web.api import Json
 
 Tree = list[Any]
@@ -50,6 +50,7 @@ def catalog() -> Json:
             "task": converter.prose(each.full_task()),
             "template": each.template(),
             "file": each.name + each.suffix,
+            "is_personal": bool(getattr(each, "parameter", ())),
         }
         for each in exercises
     ]

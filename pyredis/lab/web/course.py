@@ -4,6 +4,7 @@
     course                                          lesson, pitfall, exercise: see ``catalog.py``
     experiment    kind, number, name, answers       story, scenes, values, verdicts, experiment
     attempt       kind, number, block, text         is_solved, problem, story
+    draw          name, student                     scenario, template: of a prediction
     grade         name, text                        grade, complete, warnings
 
 ``kind`` and ``number`` select a lesson or pitfall. ``block`` and the keys of ``answers`` and
@@ -20,8 +21,10 @@ from typing import Final
 
 from pyredis.lab.course import experiments, library
 from pyredis.lab.course.document import CourseError, Document
-from pyredis.lab.exercises.grading import Grade, Loader, grade_in_steps, load_locally
-from pyredis.lab.exercises.model import ExerciseError, find_exercise
+from pyredis.lab.exercises.grading import grade_in_steps
+from pyredis.lab.exercises.library import find_exercise
+from pyredis.lab.exercises.marks import Grade, Loader, load_locally
+from pyredis.lab.exercises.model import Exercise, ExerciseError, Predict
 from pyredis.lab.exercises.submission import Module
 from pyredis.lab.web.api import Json, RequestError, Sandbox, field
 
@@ -40,6 +43,7 @@ def with_course(sandbox: Sandbox, load: Loader = load_locally) -> Sandbox:
         "course": _catalog,
         "experiment": _experiment,
         "attempt": _attempt,
+        "draw": _draw,
         "grade": _Grades(load).advance,
     }
     sandbox.handlers.update({name: partial(_answer, each) for name, each in handlers.items()})
@@ -109,6 +113,20 @@ def _attempt(request: Json) -> Json:
     return dict(experiments.attempt(document, task, lines))
 
 
+def _exercise(name: str) -> Exercise:
+    if name.endswith(".toml"):
+        raise RequestError("The request has no valid name.")
+    return find_exercise(name)
+
+
+def _draw(request: Json) -> Json:
+    student = field(request, "student", str).encode(errors="replace").decode()
+    exercise = _exercise(field(request, "name", str)).for_student(student)
+    if not isinstance(exercise, Predict):
+        raise RequestError("The request has no valid name.")
+    return {"scenario": exercise.drawn_scenario().strip(), "template": exercise.template()}
+
+
 class _Grades:
     """The submissions that are being graded, by exercise and text."""
 
@@ -128,18 +146,16 @@ class _Grades:
         return response
 
     def _steps(self, name: str, text: str) -> Generator[Json, None, None]:
-        if name.endswith(".toml"):
-            raise RequestError("The request has no valid name.")
         warnings: list[str] = []
 
         @contextmanager
-        def load(source: str, filename: str) -> Iterator[Module]:
-            with self._load(source, filename) as module:
-                warnings.extend(getattr(module, "warnings", ()))  # only a process has limits
+        def load(source: str, filename: str, library: str) -> Iterator[Module]:
+            with self._load(source, filename, library) as module:
+                warnings[:] = getattr(module, "warnings", ())  # only a process has limits
                 yield module
 
         grade: Grade | None = None
-        for grade in grade_in_steps(find_exercise(name), text, load=load):
+        for grade in grade_in_steps(_exercise(name), text, load=load):
             if not grade["message"]:
                 yield {"grade": grade, "complete": False, "warnings": warnings}
         yield {"grade": grade, "complete": True, "warnings": warnings}

@@ -7,8 +7,7 @@ functions raise ScenarioError if the given text is invalid.
 from __future__ import annotations
 
 import re
-from itertools import chain, count
-from string import ascii_lowercase
+from itertools import count
 from typing import Final
 
 from pyredis.base.quorum import majority
@@ -39,16 +38,16 @@ def new_group(kind: str, sizes: dict[str, int]) -> str:
             "set node-timeout 2s",
         ]
     else:
-        names = ascii_lowercase[: replicas + 1]
+        names = _numbered("n", replicas + 1)
         lines = [f"title A primary with {counted(replicas, 'replica')}", f"nodes {' '.join(names)}"]
         if replicas:
-            lines.append(f"config {{{','.join(names[1:])}}}: replicaof {{a}}")
+            lines.append(f"config {{{','.join(names[1:])}}}: replicaof {{n1}}")
             lines.append("set repl-diskless-sync-delay 0")
         if sentinels := sizes.get("sentinels"):
             lines[0] += f" and {counted(sentinels, 'Sentinel')}"
-            lines.append(f"sentinels {' '.join('stuvr'[:sentinels])}")
+            lines.append(f"sentinels {' '.join(_numbered('s', sentinels))}")
             options = f"quorum {majority(sentinels)} down-after 1s failover-timeout 5s"
-            lines.append(f"monitor mymaster a {options}")
+            lines.append(f"monitor mymaster n1 {options}")
     return "\n".join([*lines, "end 20s", ""])
 
 
@@ -61,12 +60,12 @@ def add_client(text: str, time_us: int) -> str:
     """Add a client that writes to the primary, or to each shard, from this time on."""
     scenario = parse_scenario(text)
     taken = re.findall(r"\w+", text)
-    names = chain("wxyz", (f"w{number}" for number in count(2)))
+    names = (f"w{number}" for number in count(1))
     name = next(each for each in names if each not in taken)
     groups = monitored(each.text for each in scenario.config)
     target = "cluster" if scenario.is_cluster else next(iter(groups), "primary")
     lines = text.rstrip().split("\n")
-    # It precedes the steps, because "partition a" applies only to the hosts declared so far.
+    # It precedes the steps, because "partition n1" applies only to the hosts declared so far.
     at = min((step.line - 1 for step in scenario.steps), default=len(lines))
     lines.insert(at, f"load {name} to {target} from {_time(time_us)} mix none")
     return _with_tail("\n".join([*lines, ""]), time_us)
@@ -83,6 +82,10 @@ def remove_expectations(text: str) -> str:
     """Remove the lines ``expect``, ``eventually`` and ``always``, which stop a run if they fail."""
     numbers = {each.line for each in parse_scenario(text).expectations}
     return "\n".join(line for at, line in enumerate(text.split("\n"), 1) if at not in numbers)
+
+
+def _numbered(prefix: str, total: int) -> list[str]:
+    return [f"{prefix}{number}" for number in range(1, total + 1)]
 
 
 def _with_tail(text: str, time_us: int) -> str:

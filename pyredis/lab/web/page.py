@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from string import Template
 
+from pyredis.lab.history.picture import Picture
 from pyredis.lab.story.format import Story, StoryError
 
 PAGE_LIMIT = 1_000_000  # bytes
@@ -39,21 +40,31 @@ def app_files(entry: str, title: str) -> dict[str, bytes]:
 def render_page(stories: Sequence[Story]) -> str:
     """Return a page that shows one story, or two side by side.
 
-    Heartbeats are left out if the page would otherwise reach ``PAGE_LIMIT``.
+    Heartbeats, and then single writes, are left out if the page would reach ``PAGE_LIMIT``.
 
     Raises:
-        StoryError: The page is too large even without heartbeats.
+        StoryError: The page is too large even without them.
     """
-    for omitted in ({}, {"heartbeats": None}):
-        page = Template(_read("page.html")).substitute(
-            title=html.escape(stories[0]["title"] or stories[0]["source"]),
-            style=_read("viewer.css"),
-            imports=json.dumps({"imports": _modules()}, indent=1),
-            stories=_pack([{**story, **omitted} for story in stories]),
-        )
+    for omitted in ({}, {"heartbeats": None}, {"heartbeats": None, "acks": None}):
+        title = stories[0]["title"] or stories[0]["source"]
+        page = _page(title, [{**story, **omitted} for story in stories])
         if len(page.encode()) < PAGE_LIMIT:
             return page
     raise StoryError("this run has too many events for a page of 1 MB; shorten it with 'end'")
+
+
+def render_history(title: str, history: Picture) -> str:
+    """Return a page that shows a history alone."""
+    return _page(title, {"title": title, "history": history})
+
+
+def _page(title: str, data: object) -> str:
+    return Template(_read("page.html")).substitute(
+        title=html.escape(title),
+        style=_read("viewer.css"),
+        imports=json.dumps({"imports": _modules()}, indent=1),
+        stories=_pack(data),
+    )
 
 
 def _read(name: str) -> str:

@@ -23,7 +23,7 @@ from importlib import import_module, metadata
 from pathlib import Path
 from typing import Final
 
-from pyredis.lab.exercises.model import COURSE_VARIABLE
+from pyredis.lab.exercises.library import COURSE_VARIABLE
 from pyredis.lab.web.api import RequestError, Sandbox
 from pyredis.lab.web.page import app_files
 
@@ -39,7 +39,7 @@ _PYODIDE_FILES: Final = (
 _LIBRARIES: Final = ("msgpack", "mypy_extensions", "sortedcontainers")  # all work as pure Python
 _PACKAGES: Final = ("pyredis", "pyredis.sentinel", "pyredis.cluster")
 _OMITTED: Final = ("sentinel", "cluster", "caching", "testing", "tools", "lab/web/static")
-_OWN_COURSE: Final = ("lessons/*.md", "pitfalls/*.md", "exercises/*.toml")
+_OWN_COURSE: Final = ("lessons/*.md", "pitfalls/*.md", "exercises/*.toml", "exercises/*.json")
 _GENERATED: Final = (".pyc", ".so", ".pyd")
 
 

@@ -9,22 +9,21 @@ Requests and responses are lines of JSON on the child's standard input and outpu
 
 from __future__ import annotations
 
-import faulthandler
 import json
-import os
 import signal
 import subprocess
 import sys
 from contextlib import suppress
 from typing import Final
 
+from pyredis.base.system.limits import ended_after
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.api import Json, RequestError, Sandbox
 from pyredis.lab.web.course import with_course
 
 LIMIT_S: Final = 10.0
-"""The time for one request, which normally takes less than a tenth of a second."""
-_WEIGHTS: Final = {"run": 1, "prepare": 1, "attempt": 4}
+"""The CPU time for one request, which normally takes less than a tenth of a second."""
+_WEIGHTS: Final = {"run": 1, "prepare": 1, "causes": 1, "attempt": 4}
 """For each request with a user's steps, its multiple of the limit. An attempt is a whole run."""
 
 
@@ -73,13 +72,11 @@ def main(limit_s: float) -> None:
     """Answer requests until standard input ends, or until one exceeds the time limit."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the parent
     sandbox = with_course(Sandbox())
-    with reduced_gc(), open(os.devnull, "w") as nowhere:
+    with reduced_gc():
         for line in sys.stdin:
             weight = _WEIGHTS[json.loads(line)["type"]]
-            # This watchdog needs neither the GIL nor a living parent.
-            faulthandler.dump_traceback_later(limit_s * weight, exit=True, file=nowhere)
-            response = sandbox.handle_json(line)
-            faulthandler.cancel_dump_traceback_later()
+            with ended_after(limit_s * weight):
+                response = sandbox.handle_json(line)
             print(response, flush=True)
 
 

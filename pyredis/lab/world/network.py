@@ -226,7 +226,7 @@ class Endpoint:
         self.owner: EndpointOwner
         self.peer: Endpoint
         self.open = True
-        self.vanished = False
+        self.vanished = False  # its host has lost power, and the peer does not retransmit yet
         self.flight_bytes = 0  # sent, and not acknowledged by the peer's program
         self.unsent_bytes = 0
         self.state: object = None  # for the owner
@@ -311,6 +311,7 @@ class Endpoint:
         peer = self.peer
         if not peer.open:
             if peer.vanished:
+                peer.vanished = False  # later data waits for the same timer
                 self._probe(_RTO_US)
             return
         data = parts[0] if len(parts) == 1 else b"".join(parts)

@@ -6,6 +6,7 @@ from typing import Any
 
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
+from pyredis.config.ha_extensions import ALL as EXTENSIONS
 from pyredis.lab.cluster.checks import ClusterChecks
 from tests.lab.checks.stubs import Changes, Run, Stub, event
 
@@ -55,6 +56,7 @@ class Cluster(Run):
                 cluster_replica_no_failover=False,
                 cluster_replica_validity_factor=10,
                 cluster_require_full_coverage=True,
+                ha_extensions=EXTENSIONS,
                 repl_diskless_sync_delay=1,
                 repl_ping_replica_period=10,
                 repl_timeout=3,

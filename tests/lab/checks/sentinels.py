@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyredis.config.ha_extensions import ALL
 from pyredis.lab.sentinel.checks import GroupChecks
 from pyredis.sentinel.model.events import Member, MonitoringStarted, Role
 from tests.lab.checks.stubs import NOW, Run, Stub, event
@@ -21,11 +22,16 @@ class Group(Stub):
 
     def __init__(self, primary_host: str) -> None:
         self.name, self.vote, self.config_epoch = "g", ("", 0), 0
-        self.primary = Stub(host=primary_host, port=6379)
+        self.primary = Stub(host=primary_host, port=6379, is_down=False)
         self.replicas, self.peers = ["b", "c"], ["one", "another"]
         self.settings = Stub(quorum=2, down_after_ms=2000, failover_timeout_ms=20_000)
         self.shared = Stub(periods=Stub(info_ms=10_000, election_ms=10_000))
+        self.shared.settings = Stub(ha_extensions=ALL - {"best-copy"}, ha_data_wait=-1)
         self.failover = Stub(is_active=False)
+
+    @property
+    def announced_primary(self) -> Any:
+        return self.primary
 
     def nodes(self) -> list[Any]:
         return [self.primary, *map(member, self.replicas)]
@@ -45,9 +51,9 @@ class Deployment(Run):
         for node in self.sentinels:
             node.group = Group(self.a.host.address)
             node.sentinel = Stub(
-                settings=Stub(my_id=node.name * 9),
+                settings=Stub(ha_extensions=ALL, my_id=node.name * 9),
                 groups={"g": node.group},
-                shared=Stub(in_tilt=False),
+                shared=Stub(in_tilt=False, save_error=""),
             )
         self.checks = GroupChecks(self)
         self.world.now_us = 0

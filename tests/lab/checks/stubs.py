@@ -108,6 +108,7 @@ class Node(Server):
             history=self.history,
             primary=self.primary,
             has_history=True,
+            divergence=Stub(is_detected=False),
             address=None,
             link_up=False,
             incoming_snapshot=None,

@@ -147,6 +147,10 @@ FAILED = {"a.state": DOWN}
     ({"d.sees.a.host": "gone"}, SKIPPED),
     ({"flagged_us": NOW - 4600 * MS}, PASSED),
     ({"flagged_us": NOW - 4600 * MS - 1}, NEEDLESS),
+    ({"flagged_us": NOW - 5600 * MS, "d.config.ha_extensions": ()}, PASSED),
+    ({"flagged_us": NOW - 5600 * MS - 1, "d.config.ha_extensions": ()}, NEEDLESS),
+    ({"d.resumed_us": NOW - 4600 * MS + 1}, SKIPPED),
+    ({"d.resumed_us": NOW - 4600 * MS, "d.fault_free_us": NOW - 4599 * MS}, NEEDLESS),
     ({"lines": ["d starts FORCE"]}, SKIPPED),
     ({"lines": ["d starts DEFAULT"]}, NEEDLESS),
     ({"lines": ["d ManualFailoverCaughtUp"]}, SKIPPED),
@@ -155,7 +159,7 @@ FAILED = {"a.state": DOWN}
     (FAILED | {"d.cluster.data_age_ms": 32_000}, PASSED),
     (FAILED | {"d.cluster.data_age_ms": 32_001}, TOO_OLD),
     (FAILED | {"d.cluster.data_age_ms": None}, TOO_OLD),
-    (FAILED | {"d.cluster.data_age_ms": None, "primary": None}, PASSED),
+    (FAILED | {"d.cluster.data_age_ms": None, "d.me.is_replica": False}, PASSED),
     (
         FAILED | {"d.cluster.data_age_ms": None, "d.config.cluster_replica_validity_factor": 0},
         PASSED,
@@ -254,6 +258,7 @@ def test_a_new_primary_knows_of_moved_keys(changes: Changes, expected: str) -> N
 REPLACED = "replaced: a accepts writes 3.600 s after another node was elected in its place"
 LATE = 3600 * MS + 1
 ISOLATED = {"a>b.blocked": True, "c>a.blocked": True}
+UNANNOUNCED = {f"{voter}.sees.d.config_epoch": 3 for voter in "abc"}
 TAKEOVER = ["e starts TAKEOVER", "e votes D 4"]
 
 
@@ -276,6 +281,10 @@ def replace_a(run: Cluster, before: list[str], after: list[str]) -> None:
     ({"a.me.config_epoch": 4}, SKIPPED),
     ({"after": ["a wins 5"]}, SKIPPED),
     ({"after": ["a starts TAKEOVER"]}, SKIPPED),
+    # The winner was cut off before it could tell any voter.
+    (UNANNOUNCED, REPLACED),
+    (UNANNOUNCED | {"d>a.blocked": True}, SKIPPED),
+    (UNANNOUNCED | {"d>a.blocked": True, "b.sees.d.config_epoch": 4}, REPLACED),
     # A TAKEOVER can give the minority a majority of its own.
     ({"after": ["e starts TAKEOVER"]}, REPLACED),
     (ISOLATED | {"after": ["e starts TAKEOVER"]}, SKIPPED),

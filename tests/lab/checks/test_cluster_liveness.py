@@ -44,6 +44,7 @@ def assert_verdict(run: Cluster, expected: Any, since_us: int = NOW) -> None:
 def judge(changes: Changes, expected: Any) -> None:
     """Send the ``commands``, make the other changes, and wait for the verdict."""
     run = Cluster()
+    run.apply({name: value for name, value in changes.items() if name.endswith("ha_extensions")})
     for line in changes.get("commands", []):
         send(run, line)
     run.apply(changes, commands=[])
@@ -111,6 +112,7 @@ def test_each_problem_may_last_for_its_bound(changes: Changes, expected: Any) ->
 
 
 NO_B = {"b.me.slots": 0}
+NO_KEEP_KEYS = {"b.config.ha_extensions": ("fast-detection",)}
 NOT_OK = {"d.cluster.is_ok": False}
 PARTIAL = {"d.config.cluster_require_full_coverage": False}
 RESET_B = {"b.knows_others": False}
@@ -126,6 +128,8 @@ UNKNOWN_E = {f"{name}.sees.e.health": Health.FAIL for name in SLOTS}
     (NO_B | {"commands": ["b CLUSTER DELSLOTSRANGE 0 0 2 3 1"]}, unclaimed("1")),
     (NO_B | {"commands": ["b CLUSTER ADDSLOTS 0", "b OTHER FLUSHSLOTS"]}, unclaimed("0-3")),
     (NO_B | {"commands": ["b CLUSTER FLUSHSLOTS"]}, None),
+    (NO_B | {"commands": ["b CLUSTER SETSLOT 0 NODE C"]}, unclaimed("0-3")),
+    (NO_B | {"commands": ["b CLUSTER SETSLOT 0 NODE C"]} | NO_KEEP_KEYS, unclaimed("1-3")),
     (NO_B | {"commands": ["b CLUSTER RESET"]}, None),
     (NO_B | {"commands": ["a CLUSTER RESET"]}, unclaimed("0-3")),
     (NO_B | {"commands": ["a CLUSTER FORGET B"]}, None),
@@ -140,6 +144,7 @@ UNKNOWN_E = {f"{name}.sees.e.health": Health.FAIL for name in SLOTS}
     (RESET_B | NOT_OK | PARTIAL | {"c.knows_others": False}, None),
     # The slots of an erased primary are exempt unless a replica can be elected.
     (ERASED, TO_ELECT),
+    (ERASED | {"b.config.ha_extensions": ("fast-detection",)}, None),
     (ERASED | {"a.me.id": "A"}, None),
     (ERASED | RESET_B, None),
     (ERASED | {"d.config.cluster_replica_no_failover": True}, None),

@@ -89,6 +89,7 @@ FORKED = {"a.history.replid2": B, "b.history.replid": B}
     ({"b.history.offset": 21}, PASSED),
     ({"phase": Phase.WAIT_END}, needless(15)),
     ({"b.replication.has_history": False}, PASSED),
+    ({"b.replication.divergence.is_detected": True}, PASSED),
     ({"a.primary.backlog": None}, PASSED),
     ({"b.history.replid": B, "a.history.second_offset": 16}, PASSED),
     (FORKED | {"a.history.second_offset": 16}, needless(15, "bbbbbbbb")),

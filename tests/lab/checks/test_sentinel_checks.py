@@ -58,7 +58,7 @@ def test_all_checks_are_listed_before_they_are_made() -> None:
     ({"votes": [("s", "x", 1), ("s", "y", 2), ("t", "y", 1)]}, "checks made: 3"),
     (
         {"votes": [("s", "x", 1), ("s", "y", 1)]},
-        "vote: s votes twice in epoch 1: xxxxxxxxx, then yyyyyyyyy",
+        "vote: s votes twice in epoch 1: for xxxxxxxx, then for yyyyyyyy",
     ),
     ({"votes": [("s", "x", 1), ("s", "", 1)]}, PASSED),
 )
@@ -69,7 +69,7 @@ def test_one_vote_per_epoch(changes: Changes, expected: str) -> None:
     assert run.result("vote") == expected
 
 
-NO_CANDIDATE = "candidacy: s votes for tttttttt, which is not a candidate for g in epoch 1"
+NO_CANDIDATE = "candidacy: s votes for t, which is not a candidate for g in epoch 1"
 
 
 @table(
@@ -81,8 +81,11 @@ NO_CANDIDATE = "candidacy: s votes for tttttttt, which is not a candidate for g 
 )
 def test_a_vote_goes_to_a_candidate(changes: Changes, expected: str) -> None:
     run = Deployment()
-    for each in changes["votes"]:
-        vote(run, *each)
+    for voter, candidate, epoch, *other in changes["votes"]:
+        if voter == candidate:
+            started = {"group": (*other, "g")[0], "epoch": epoch, "mode": Mode.FORCED}
+            run.decide(run.servers[voter], ElectionStarted, **started)
+        vote(run, voter, candidate, epoch, *other)
     assert run.result("candidacy") == expected
 
 

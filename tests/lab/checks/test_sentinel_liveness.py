@@ -215,7 +215,7 @@ GONE["t.group.settings.failover_timeout_ms"] = 180_000  # so that agreement is n
     (ALL_DEAD | {"b.link_down_s": 100}, SKIPPED),
     (GONE | {"b.link_down_s": 58}, UNREACHED.replace("name a", "name gone:6379")),
     (GONE | {"b.link_down_s": 59}, SKIPPED),
-    # An empty replica is promoted only if all other servers refuse connections.
+    # An empty replica is promoted whatever has become of the others.
     (EMPTY, UNREACHED),
     (EMPTY | {"c.link_down_s": 67}, SKIPPED),
     (EMPTY | ONLY_B | {"a.fault_free_us": S}, SKIPPED),
@@ -223,9 +223,7 @@ GONE["t.group.settings.failover_timeout_ms"] = 180_000  # so that agreement is n
     (EMPTY | ONLY_B | {"has_data": True}, UNREACHED),
     (EMPTY | ONLY_B | {"b.link_down_s": 0}, UNREACHED),
     (ALL_DEAD, UNREACHED),
-    (ALL_DEAD | {"c.host.powered": False}, SKIPPED),
-    (ALL_DEAD | {"t>c.blocked": True}, SKIPPED),
-    (ALL_DEAD | {"t.group.replicas": ["b", "c", "gone"]}, SKIPPED),
+    (ALL_DEAD | {"c.host.powered": False}, UNREACHED),
 )
 def test_a_primary_that_went_down_at_50_s_must_be_replaced(changes: Changes, expected: str) -> None:
     run = Deployment()

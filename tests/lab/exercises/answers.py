@@ -38,35 +38,36 @@ ANSWERS = {
         },
     ),
     "predict-quorum": Answers(
-        "outage 6.5\nprimary c\n",
+        "outage 6.5\nprimary n3\n",
         {
             "quorum-suffices": ("6.5", "1.2s", "What else does a failover need"),
             "never": ("6.5", "10", "from when"),
-            "larger-priority": ("primary c", "primary b", "tells the two replicas apart"),
+            "larger-priority": ("primary n3", "primary n2", "tells the two replicas apart"),
         },
     ),
     "attack-restart": Answers(
-        "at 4s kill a\nat 4200ms start a\n",
+        "at 4s kill n1\nat 4200ms start n1\n",
         {
-            "too-slow": ("4200ms", "8s", "to notice a crash"),
-            "a-replica": (" a\n", " b\n", "which direction"),
-            "a-pause": ("kill a\nat 4200ms start", "pause a\nat 4200ms resume", "discard"),
+            "too-slow": ("4200ms", "9s", "to notice a crash"),
+            "at-the-end": ("4s kill n1\nat 4200ms", "9900ms kill n1\nat 10s", "which direction"),
+            "a-replica": (" n1\n", " n2\n", "which direction"),
+            "a-pause": ("kill n1\nat 4200ms start", "pause n1\nat 4200ms resume", "discard"),
         },
     ),
     "attack-two-leaders": Answers(
-        "at 3s partition {s,t,b} from {u,v,w,c}\nat 3s kill a\n",
+        "at 3s partition {s1,s2,n2} from {s3,s4,s5,n3}\nat 3s kill n1\n",
         {
-            "no-crash": ("at 3s kill a\n", "", "no election"),
-            "no-partition": ("at 3s partition {s,t,b} from {u,v,w,c}\n", "", "each other"),
-            "below-the-quorum": ("{s,t,b} from {", "{s,b} from {t,", "each set need"),
+            "no-crash": ("at 3s kill n1\n", "", "no election"),
+            "no-partition": ("at 3s partition {s1,s2,n2} from {s3,s4,s5,n3}\n", "", "each other"),
+            "below-the-quorum": ("{s1,s2,n2} from {", "{s1,n2} from {s2,", "each set need"),
         },
     ),
     "attack-stale-replica": Answers(
-        "at 3s partition a from b\nat 4s power-off a\n",
+        "at 3s partition n1 from n2\nat 4s power-off n1\n",
         {
-            "no-crash": ("at 4s power-off a\n", "", "no failover"),
-            "no-lag": ("at 3s partition a from b\n", "", "fall behind"),
-            "both-lag": ("from b", "from {b,c}", "more than the other"),
+            "no-crash": ("at 4s power-off n1\n", "", "no failover"),
+            "no-lag": ("at 3s partition n1 from n2\n", "", "fall behind"),
+            "both-lag": ("from n2", "from {n2,n3}", "more than the other"),
         },
     ),
     "configure-durability": Answers(
@@ -128,15 +129,18 @@ def votes_needed(sentinels, reachable, quorum):
     ),
     "vote-rule": Answers(
         """\
-def may_grant(epoch, voted_epoch, known_epoch, is_leading):
-    return epoch > voted_epoch and epoch >= known_epoch and not is_leading
+def may_grant(epoch, voted_epoch, known_epoch):
+    return epoch > voted_epoch and epoch >= known_epoch
 """,
         {
             "once-ever": ("epoch > voted_epoch", "voted_epoch == 0", "how long does a vote bind"),
             "twice": ("epoch > voted", "epoch >= voted", "two candidates"),
             "stale": (" and epoch >= known_epoch", "", "learned its result"),
-            "next-only": ("epoch >= known_epoch", "epoch == known_epoch + 1", "one by one"),
-            "leader-votes": (" and not is_leading", "", "second leader"),
+            "next-only": (
+                "epoch >= known_epoch",
+                "epoch == voted_epoch + 1 >= known_epoch",
+                "one by one",
+            ),
         },
     ),
     "replica-choice": Answers(

@@ -7,8 +7,9 @@ from collections import Counter
 
 import pytest
 
-from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.model import Write, all_exercises, find_exercise
+from pyredis.lab.exercises.grading import grade, grade_in_steps
+from pyredis.lab.exercises.library import all_exercises, find_exercise
+from pyredis.lab.exercises.model import Write
 from pyredis.lab.exercises.rules import RULES
 from tests.lab.exercises.answers import ANSWERS
 
@@ -16,7 +17,7 @@ MISTAKES = [(name, mistake) for name, answers in ANSWERS.items() for mistake in 
 
 
 def test_the_catalog_is_complete() -> None:
-    exercises = all_exercises()
+    exercises = [each for each in all_exercises() if each.kind != "client"]
     assert {each.name for each in exercises} == set(ANSWERS)
     assert all(len(answers.mistakes) >= 3 for answers in ANSWERS.values())
     kinds = Counter(each.kind for each in exercises)
@@ -49,11 +50,15 @@ def test_the_template_does_not_pass(name: str) -> None:
 @pytest.mark.parametrize(("name", "mistake"), MISTAKES)
 def test_a_typical_mistake_gets_its_hint(name: str, mistake: str) -> None:
     answers = ANSWERS[name]
-    result = grade(find_exercise(name), answers.mistaken(mistake), explain=False)
     old, _, hint = answers.mistakes[mistake]
-    assert not result["passed"]
-    assert hint in result["hint"], result["message"]
-    assert len(old) < 12 or old not in result["hint"], "the hint quotes the solution"
+    for result in grade_in_steps(find_exercise(name), answers.mistaken(mistake), explain=False):
+        # The verdict has the hint of the first failed run, so the later ones need not be made.
+        if failed := [each for each in result["checks"] if each["seed"] and not each["passed"]]:
+            break
+    verdict = failed[0] if failed else result
+    assert not verdict["passed"]
+    assert hint in verdict["hint"], verdict["message"]
+    assert len(old) < 12 or old not in verdict["hint"], "the hint quotes the solution"
     assert json.loads(json.dumps(result)) == result
 
 

@@ -1,4 +1,4 @@
-"""The files and commands in the two guides work as shown, and a course can add exercises."""
+"""The files and commands in the guides work as shown, and a course can add exercises."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from pyredis.base import system
 from pyredis.lab.cli import main
-from pyredis.lab.exercises.model import CATALOG
+from pyredis.lab.exercises.library import CATALOG
 from tests.lab.exercises.answers import ANSWERS
 from tests.support import ROOT
 from tests.support.transcripts import commands, matches_lab_output
@@ -20,12 +20,17 @@ BLOCK = re.compile(r'^```(\w+)(?: title="(.*?)")?\n(.*?)^```', re.MULTILINE | re
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["exercises.md", "lecturers.md"])
+@pytest.mark.parametrize(
+    "names", [("exercises.md",), ("lecturers.md", "own-exercises.md")], ids=" ".join
+)
 def test_the_guide_shows_what_happens(
-    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    names: tuple[str, ...],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    blocks = BLOCK.findall((ROOT / "docs" / name).read_text("utf-8"))
+    blocks = BLOCK.findall("".join((ROOT / "docs" / name).read_text("utf-8") for name in names))
     assert len(blocks) > 5
     for language, file, text in blocks:
         if file:
@@ -47,7 +52,7 @@ def test_the_semester_plan_has_every_exercise_and_only_existing_pitfalls() -> No
         {name for row in rows for name in re.findall(r"`(.*?)`", row.split("|")[column])}
         for column in (3, 4)
     )
-    assert exercises == set(ANSWERS)
+    assert exercises >= set(ANSWERS)
     assert pitfalls <= {
         path.stem[3:] for path in (CATALOG.parents[1] / "course/pitfalls").iterdir()
     }

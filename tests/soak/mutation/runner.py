@@ -10,7 +10,6 @@ import json
 import mmap
 import os
 import re
-import resource
 import signal
 import sys
 from collections import defaultdict
@@ -178,6 +177,8 @@ def _clear_caches() -> None:
 
 
 if __name__ == "__main__":
+    import resource  # Windows has none, and only imports this module
+
     sys.path[0] = os.getcwd()
     _task, _report = json.loads(Path(sys.argv[1]).read_text()), sys.argv[2]
     resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))

@@ -20,19 +20,28 @@ function startupEnd(run) {
 
 /** A monotonic mapping between times and positions from 0 to 1, shared by all runs shown. */
 export class Axis {
-  constructor(runs, elastic) {
+  /** `interval`, if given, is the first and the last time to show. */
+  constructor(runs, elastic, interval) {
     this.end = Math.max(1, ...runs.map((run) => run.story.end));
+    this.until = Math.min(interval?.[1] ?? this.end, this.end);
+    this.from = Math.min(interval?.[0] ?? 0, this.until - 1);
     const knots = runs.flatMap((run) => [
       ...run.majorEvents.map((event) => event.time).filter((time) => time >= startupEnd(run)),
       ...run.story.outages.flatMap((outage) => outage.phases.map((phase) => phase.until)),
     ]);
-    this.times = [...new Set([0, this.end, ...knots])].sort((a, b) => a - b);
+    this.times = [...new Set([this.from, this.until, ...knots.filter((t) => this.has(t))])].sort(
+      (a, b) => a - b,
+    );
     let total = 0;
     const sums = this.times.map((time, index) => {
       if (index) total += (time - this.times[index - 1]) ** (elastic ? ELASTICITY : 1);
       return total;
     });
     this.positions = sums.map((sum) => sum / total);
+  }
+
+  has(time) {
+    return this.from <= time && time <= this.until;
   }
 
   position(time) {
@@ -52,7 +61,7 @@ export class Axis {
         for (const time of new Set(samples.map((near) => Math.round(near / step) * step))) {
           const position = this.position(time);
           const isFree = ticks.every((tick) => Math.abs(tick.position - position) >= spacing);
-          if (isFree && time <= this.end) ticks.push({ time, position });
+          if (isFree && this.has(time)) ticks.push({ time, position });
         }
       }
     }

@@ -53,6 +53,21 @@ export const clamp = (value, low, high) => Math.max(low, Math.min(high, value));
 
 export const count = (number) => number.toLocaleString("en-US");
 
+/** Format a number with its noun, such as "2 writes". */
+export const counted = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+
+/** Return a sentence in which the names of a run's nodes are tags. */
+export function tagged(sentence, run) {
+  return sentence.split(/(\w+(?:[-']\w+)*)/).map((word, at, parts) => {
+    // Between two words, "a" may be the article.
+    const isArticle = word === "a" && parts[at - 1] && parts[at + 1] === " ";
+    const type = at % 2 && !isArticle && run.nodes.get(word)?.type;
+    return type ? html("span.name-tag", { class: type }, word) : word;
+  });
+}
+
+export const shortId = (replid) => `ID ${replid.slice(0, 4)}`;
+
 /** Format ranges of slots, such as "0, 7–9". */
 export const slotRanges = (ranges) =>
   ranges.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");

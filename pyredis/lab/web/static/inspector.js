@@ -3,13 +3,18 @@
 import { clock, duration, fill, html } from "./dom.js";
 
 const TABS = { story: "Story", why: "Why?", whyNot: "Why not?", scenario: "Scenario" };
-const SHORT_CHAIN = 4;
+const KEY_EVENTS = 4; // of a chain, which are shown with the steps that caused it
+const LAST_STEPS = 3;
 const EXCERPT_LINES = 3; // before the deciding line; one more follows it
 
 const longestFirst = (a, b) => b.until - b.from - (a.until - a.from);
 
 /** Keep each duration on one line with its unit. */
 const unbroken = (text) => text.replace(/(?<=\d) (?=m?s\b)/g, "\u00a0");
+
+const sentence = (text) => `${text[0].toUpperCase()}${unbroken(text.slice(1))}.`;
+
+const clientsOf = (writes) => [...new Set(writes.map((each) => each.client))].join(", ");
 
 export class Inspector {
   /**
@@ -57,18 +62,20 @@ export class Inspector {
     const { summary, outages, losses, unavailable, heartbeats } = run.story;
     const longest = outages.toSorted(longestFirst);
     // A story without a summary is not complete yet.
-    const isMeasured = run.names("client").length > 0 && summary.length > 0;
+    const hasWriters = run.names("client").length > 0 && !run.story.unmeasured;
+    const isMeasured = hasWriters && summary.length > 0;
     return [
       longest.slice(0, 2).map((outage) => this.#outage(run, outage)),
       isMeasured && !outages.length && html("p.figure", {}, html("strong", {}, "No"), " outage"),
       longest.length > 2 && html("p.note", {}, `The timeline shows all ${longest.length} outages.`),
-      losses.map(({ count, cause, writes }) => [
+      losses.map(({ count, cause, writes, because }) => [
         html(
           "p.figure",
           {},
           html("strong", {}, `${count}`),
-          ` write${count > 1 ? "s" : ""} lost: ${cause}`,
+          ` write${count > 1 ? "s" : ""} of ${clientsOf(writes)} lost: ${cause}`,
         ),
+        because && html("p.because", {}, sentence(because.text)),
         html("p.note", {}, unbroken(writes[0].why)),
       ]),
       isMeasured && !losses.length && html("p.note", {}, "No write was lost."),
@@ -87,7 +94,7 @@ export class Inspector {
     ];
   }
 
-  #outage(run, { client, from, until, ended, phases }) {
+  #outage(run, { client, from, until, ended, phases, because }) {
     const total = Math.max(1, until - from);
     const rows = phases.map((phase) => {
       const length = phase.until - phase.from;
@@ -110,6 +117,7 @@ export class Inspector {
       "section.outage",
       {},
       html("p.figure", {}, figure, ` without service for ${client}`),
+      because && html("p.because", {}, sentence(because.text)),
       rows,
       longest && html("p.note", {}, unbroken(`${longest.name}: ${longest.text}`)),
     );
@@ -117,7 +125,6 @@ export class Inspector {
 
   #why(run, event) {
     if (!event) return html("p.note", {}, "Nothing has happened yet. Press → for the first event.");
-    const causes = run.causes(event).slice(1);
     const effects = run.story.events.filter(
       (each) => each.cause === event.id && each.type !== "why",
     );
@@ -129,16 +136,47 @@ export class Inspector {
       ),
       html("p.lead", {}, event.text),
       event.arrived === null && html("p.alert", {}, "This message was never delivered."),
+      this.#causes(run, event),
       table(event.numbers ?? event.fields ?? {}),
-      // The end of a long chain is out of sight.
-      causes.length > SHORT_CHAIN && [
-        html("h2", {}, "It began with"),
-        this.#events(causes.slice(-1), "origin"),
-      ],
-      causes.length > 0 && [html("h2", {}, "Because"), this.#events(causes, "causes")],
       event.function && html("h2", {}, "The rule"),
       source(run, event),
-      effects.length > 0 && [html("h2", {}, "This led to"), this.#events(effects, "effects")],
+      effects.length > 0 && [html("h2", {}, "What followed"), this.#events(effects, "effects")],
+    ];
+  }
+
+  /** Show the steps that an experiment has found, and the major events since; the rest is folded. */
+  #causes(run, event) {
+    if (event.type === "fault") return null;
+    const { events } = run.story;
+    const chain = run.causes(event).filter((each) => each.type !== "fault");
+    // Only major events are tested. A smaller one is explained by the last of those before it.
+    const tested = chain.find((each) => each.major);
+    const because = tested?.because;
+    const steps = because
+      ? because.steps.flat().map((id) => events[id])
+      : events.filter((each) => each.type === "fault" && each.id < event.id).slice(-LAST_STEPS);
+    const earlier = chain.slice(1).reverse();
+    const major = earlier.filter((each) => each.major).slice(-KEY_EVENTS);
+    const shown = [...steps, ...major].sort((a, b) => a.id - b.id);
+    const subject = tested === event ? "" : `Before this, ${tested?.text}, `;
+    const note = because
+      ? "The simulator has repeated the run without each step."
+      : "This is the order in time. No experiment has shown a cause.";
+    return [
+      (because || shown.length > 0) && [
+        html("h2", {}, because ? "Because" : "After"),
+        because &&
+          html("p.because", {}, subject ? `${subject}${because.text}.` : sentence(because.text)),
+        this.#events(shown, "causes"),
+        html("p.note", {}, note),
+      ],
+      earlier.length > major.length &&
+        html(
+          "details.chain",
+          {},
+          html("summary", {}, `All ${earlier.length} events that led up to it`),
+          this.#events(earlier),
+        ),
     ];
   }
 

@@ -1,122 +1,265 @@
 // Geometry of the stage. A node keeps its place for the whole run, whatever its role becomes.
+//
+// The stage is a stack of bands, a band is a row of columns, and a column is a stack of tiles. Each
+// tile has one card in its middle. The tiles cover the stage, so their edges can carry a wall.
+// Nothing is ever scaled down: if the cards do not fit, they wrap, and the stage becomes higher.
 
 import { clamp } from "./dom.js";
+import { CONSOLE } from "./run.js";
 
-export const SLOT_BAND = 30;
-const MARGIN = 14;
-const CLIENT_HEIGHT = 30;
-const BENDS = [0, ...[20, 40, 60, 80, 100, 120, 150, 200].flatMap((bend) => [bend, -bend])];
-const SAMPLE = 3; // distance between the points of a route
+export const SLOT_BAND = 40;
+export const HEADER = 32; // heights of the parts of a card
+export const ROW = 19;
+export const CHIPS = 28;
+export const STREAM = 42;
+export const WIDE_CARD = 400; // from this width on, text also runs beside the name
 
-/** Return the nodes as tiers of cells: columns for replication, rows for a cluster. */
-function tiers(run) {
-  const groups = run.groups;
-  const clients = run.names("client");
-  if (run.story.kind === "cluster") {
-    const depth = Math.max(...groups.map((group) => group.length));
-    const rows = Array.from({ length: depth }, (_, row) => groups.map((group) => group[row]));
-    return [clients, ...rows].filter((tier) => tier.length);
-  }
-  const primaries = groups.map((group) => group[0]);
-  const replicas = groups.flatMap((group) => group.slice(1));
-  if (replicas.length === 2) replicas.splice(1, 0, undefined); // room for the link between them
-  return [clients, primaries, replicas, run.names("sentinel")].filter((tier) => tier.length);
+const GAP = 20; // the least between two cards
+const CLIENT = 112; // the least width of its card
+const NARROW = 600; // below this width, clients, servers and Sentinels are not side by side
+const SIDES = [-1, 1].map((x) => ({ x, y: 0 })).concat([-1, 1].map((y) => ({ x: 0, y })));
+const SAMPLES = 48; // points of a route
+
+/** Return a column of cards with `width`, a range of rows of text, and at best `gap` apart. */
+function column(names, width, rows, extra = 0, gap = 2 * GAP) {
+  const [least, most] = rows.map((count) => HEADER + count * ROW + extra + 4);
+  return { names, width, least, most, gap };
 }
 
-export class Layout {
-  /** Arrange the nodes in an area. If they do not fit, `width` and `height` exceed that area. */
-  constructor(run, width, height) {
-    const inRows = run.story.kind === "cluster";
-    const all = tiers(run);
-    const isClients = (tier) => run.nodes.get(tier[0]).type === "client";
-    const longest = Math.max(...all.map((tier) => tier.length));
-    const weights = all.map((tier) => (!isClients(tier) ? 1 : inRows ? 0.55 : 0.7));
-    const total = weights.reduce((sum, weight) => sum + weight, 0);
-    const [columns, rows] = inRows ? [longest, total] : [total, longest];
-    const reserved = MARGIN + (inRows ? SLOT_BAND : 0);
-    const growth = Math.max(
-      (columns * (inRows ? 144 : 170) + MARGIN) / width,
-      (rows * 76 + reserved) / height,
-      0.9,
-    );
-    this.width = width * growth;
-    this.height = height * growth;
-    const area = { width: this.width - MARGIN, height: this.height - reserved };
-    const cardWidth = clamp(area.width / columns - (inRows ? 12 : 56), 132, 180);
-    const cardHeight = area.height / rows >= 100 ? 82 : 64;
+/** Split columns into as few bands as fit the width, of equal length if possible. */
+function wrapped(columns, width) {
+  const widest = Math.max(...columns.map((each) => Math.min(each.width, 150)));
+  const count = Math.ceil(columns.length / Math.max(1, Math.floor(width / (widest + 10))));
+  const length = Math.ceil(columns.length / count);
+  return Array.from({ length: count }, (_, at) => columns.slice(at * length, (at + 1) * length));
+}
 
-    this.boxes = new Map();
-    let before = 0;
-    all.forEach((tier, index) => {
-      const across = (before + weights[index] / 2) / total;
-      before += weights[index];
-      tier.forEach((name, cell) => {
-        if (name === undefined) return;
-        const along = (cell + 0.5) / tier.length;
+function bands(run, width) {
+  const extra = (group) =>
+    (run.streams.has(group[0]) ? STREAM : 0) + (run.shows("keys") ? CHIPS : 0);
+  const [clients, sentinels] = ["client", "sentinel"].map((type) => run.bySide(run.names(type)));
+  const consoles = run.shows("commands") ? [CONSOLE] : [];
+  const above = [
+    ...wrapped(
+      clients.map((name) => column([name], 180, [1, 1], 0, 3 * GAP)),
+      width,
+    ),
+    ...consoles.map((name) => [column([name], 440, [2, 3], 0, 4 * GAP)]),
+  ];
+  if (run.story.kind === "cluster") {
+    const card = clamp(width / run.groups.length - 120, run.shows("keys") ? 220 : 196, 290);
+    const rows = run.shows("votes") ? [1, 3] : [1, 2];
+    const shards = run.groups.map((group) => column(group, card, rows, extra(group)));
+    return [...above, ...wrapped(shards, width)];
+  }
+  const servers = run.groups.flatMap((group) => run.bySide(group));
+  const data = Math.max(...run.groups.map(extra));
+  if (width < NARROW) {
+    const below = sentinels.map((name) => column([name], 220, [3, 3]));
+    return [...above, [column(servers, width - 84, [1, 2], data)], ...wrapped(below, width)];
+  }
+  const hasStreams = run.groups.some((group) => run.streams.has(group[0]));
+  const left = [...clients, ...consoles];
+  const leftWidth = consoles.length ? clamp(width * 0.27, 170, 270) : clamp(width / 7, CLIENT, 150);
+  const rightWidth = clamp(width * (hasStreams ? 0.23 : 0.33), 160, 290);
+  const gutter = clamp(width / 12, 36, 80);
+  const room = width - (sentinels.length ? rightWidth + gutter : 30);
+  const serverColumn = (names, most) => {
+    const card = Math.min(most, hasStreams ? 720 : 280);
+    return column(names, card, card < WIDE_CARD ? [1, 2] : [0, card < 520 ? 1 : 0], data);
+  };
+  // Several groups stand side by side if there is room, each with its clients.
+  const share = (room + gutter - 60) / run.groups.length - CLIENT - 2 * 40;
+  const firstServer = (name) => run.history(name).find((state) => state.server)?.server;
+  const isUsing = (group) => (name) =>
+    group.includes(servers.find((each) => each === firstServer(name)) ?? servers[0]);
+  const columns =
+    servers.length > 3 && run.groups.length > 1 && share >= 200 && !consoles.length
+      ? run.groups.flatMap((group) => [
+          column(clients.filter(isUsing(group)), CLIENT, [1, 2]),
+          serverColumn(run.bySide(group), share),
+        ])
+      : [
+          column(left, leftWidth, consoles.length ? [3, 6] : [1, 2]),
+          serverColumn(servers, room - (left.length ? leftWidth + gutter + 10 : 2 * gutter)),
+        ];
+  columns.push(column(sentinels, rightWidth, [1, 3]));
+  return [columns.filter((each) => each.names.length)];
+}
+
+const heightOf = (band, pitch) => Math.max(...band.map((each) => each.names.length * pitch(each)));
+const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
+
+export class Layout {
+  /** Arrange the nodes in an area. If they do not fit, `height` exceeds that of the area. */
+  constructor(run, width, height) {
+    const all = bands(run, width);
+    const reserved = 8 + (run.shows("slots") ? SLOT_BAND : 0);
+    const least = all.map((band) => heightOf(band, (each) => each.least + GAP));
+    const most = all.map((band) => heightOf(band, (each) => each.most + each.gap));
+    this.width = width;
+    this.height = Math.max(height, sum(least) + reserved);
+    this.isRoomy = height >= sum(most) + reserved;
+    this.boxes = new Map(); // by name: the center and the size of the card
+    this.tiles = new Map(); // by name: left, right, top and bottom
+    this.routes = new Map();
+    const share = (this.height - reserved - sum(least)) / (sum(most) - sum(least));
+    let top = 6;
+    all.forEach((band, index) => {
+      const bandHeight = least[index] + share * (most[index] - least[index]);
+      this.#place(band, top, bandHeight);
+      top += bandHeight;
+    });
+  }
+
+  #place(band, top, height) {
+    const isEven = band.every((each) => each.width === band[0].width);
+    const spare = this.width - sum(band.map((each) => each.width));
+    // Columns of different kinds have more room between them than at the edges, for the arrows.
+    const margin = isEven
+      ? spare / band.length / 2
+      : Math.max(10, spare / 2 - 65 * (band.length - 1));
+    const gutter = (spare - 2 * margin) / Math.max(1, band.length - 1);
+    let x = margin;
+    band.forEach(({ names, width, least, most }, index) => {
+      const left = index ? x - gutter / 2 : 0;
+      const right = index < band.length - 1 ? x + width + gutter / 2 : this.width;
+      const pitch = height / names.length;
+      const rows = Math.floor((clamp(pitch - GAP, least, most) - least) / ROW);
+      names.forEach((name, row) => {
+        const y = top + row * pitch;
+        this.tiles.set(name, { left, right, top: y, bottom: y + pitch });
         this.boxes.set(name, {
-          x: MARGIN / 2 + area.width * (inRows ? along : across),
-          y: MARGIN / 2 + area.height * (inRows ? across : along),
-          width: isClients(tier) ? cardWidth * (inRows ? 1 : 0.72) : cardWidth,
-          height: isClients(tier) ? (inRows ? CLIENT_HEIGHT : 48) : cardHeight,
+          x: x + width / 2,
+          y: y + pitch / 2,
+          width: Math.min(width, right - left - 10),
+          height: least + rows * ROW,
         });
       });
+      x += width + gutter;
     });
-    this.routes = new Map();
+  }
+
+  /** Return the line that the tiles of two nodes share, as two points, if they are neighbors. */
+  border(one, other) {
+    const [a, b] = [this.tiles.get(one), this.tiles.get(other)];
+    if (!a || !b) return undefined;
+    const from = { x: Math.max(a.left, b.left), y: Math.max(a.top, b.top) };
+    const to = { x: Math.min(a.right, b.right), y: Math.min(a.bottom, b.bottom) };
+    const [shorter, longer] = [to.x - from.x, to.y - from.y].sort((p, q) => p - q);
+    return shorter > -0.5 && longer > 0.5 ? [from, to] : undefined;
   }
 
   /**
-   * Return points from the edge of one node to the edge of another, around the other nodes.
-   * Between neighbors the route makes a detour to reach `minLength`.
+   * Return the points of a curve from the edge of one card to that of another, around the others.
+   * Between neighbors it makes a detour to reach `minLength`. `shift` moves its ends along the
+   * edges, so that arrows of different kinds do not cover each other.
    */
-  route(from, to, minLength = 0) {
-    const key = `${from} ${to} ${minLength}`;
-    if (!this.routes.has(key)) this.routes.set(key, this.#findRoute(from, to, minLength));
+  route(from, to, minLength = 0, shift = 0) {
+    const key = `${from} ${to} ${minLength} ${shift}`;
+    if (!this.routes.has(key)) this.routes.set(key, this.#findRoute(from, to, minLength, shift));
     return this.routes.get(key);
   }
 
-  /** Return the point of a route, as central as possible, where a label covers no node. */
-  placeLabel(points, width) {
-    const grow = (box) => ({ ...box, width: box.width + width, height: box.height + 36 });
-    const boxes = [...this.boxes.values()].map(grow);
-    const isInside = ({ x, y }) => Math.abs(x - this.width / 2) < (this.width - width) / 2 && y > 9;
-    const free = points.filter(
-      (point) => isInside(point) && !boxes.some((b) => contains(b, point)),
-    );
-    return free[free.length >> 1];
+  /** Return a point at or beside a route where a label covers neither a card nor a box of `taken`. */
+  placeLabel(points, width, taken) {
+    const cards = [...this.boxes.values()].map((box) => ({ ...box, width: box.width - 16 }));
+    const isFree = (point) =>
+      Math.abs(point.x - this.width / 2) < (this.width - width) / 2 &&
+      Math.abs(point.y - this.height / 2) < this.height / 2 - 11 &&
+      ![...cards, ...taken].some((box) => contains(box, point, width / 2, 10));
+    const distance = (point) => Math.abs(points.indexOf(point) - points.length / 2);
+    const central = points.toSorted((a, b) => distance(a) - distance(b));
+    return [0, -width / 2, width / 2]
+      .flatMap((aside) => central.map(({ x, y }) => ({ x: x + aside, y })))
+      .find(isFree);
   }
 
-  #findRoute(from, to, minLength) {
+  #findRoute(from, to, minLength, shift) {
     const [start, end] = [this.boxes.get(from), this.boxes.get(to)];
     if (!start || !end || start === end) return [];
     const boxes = [...this.boxes.values()];
     const isHidden = (point) =>
       !(point.x > 2 && point.x < this.width - 2 && point.y > 2 && point.y < this.height - 2) ||
       boxes.some((box) => contains(box, point));
-    let best;
-    for (const bend of BENDS) {
-      const points = curve(start, end, bend).filter(
-        (p) => !contains(start, p) && !contains(end, p),
-      );
-      const missing = Math.max(0, minLength / SAMPLE - points.length);
-      const cost = points.filter(isHidden).length + missing + Math.abs(bend) / 40;
-      if (!best || cost < best.cost) best = { points, cost };
+    const [near, far] = [this.tiles.get(from), this.tiles.get(to)];
+    let best = { points: [], cost: Infinity };
+    for (const out of SIDES) {
+      for (const into of SIDES) {
+        const [a, b] = [port(start, out, shift), port(end, into, shift)];
+        const candidates = [curve(a, b)];
+        // In a crowd, the only free way is along the edges of the tiles.
+        if (out.y && into.y) {
+          const [y1, y2] = [out.y < 0 ? near.top : near.bottom, into.y < 0 ? far.top : far.bottom];
+          const x = Math.abs(y1 - y2) < 1 ? b.x : a.x < b.x ? far.left : far.right;
+          const corners = [
+            [a.x, y1],
+            [x, y1],
+            [x, y2],
+            [b.x, y2],
+          ].map(([x, y]) => ({ x, y }));
+          candidates.push(rounded([a, ...corners, b]));
+        }
+        candidates.forEach((points, isAngular) => {
+          const length = sum(points.slice(1).map((p, at) => distanceOf(p, points[at])));
+          const hidden = points.filter(isHidden).length / points.length;
+          const cost = length * (1 + isAngular + 40 * hidden) + (length < minLength ? 400 : 0);
+          if (cost < best.cost - 1) best = { points, cost };
+        });
+      }
     }
     return best.points;
   }
 }
 
-function contains(box, { x, y }) {
-  return Math.abs(x - box.x) < box.width / 2 + 2 && Math.abs(y - box.y) < box.height / 2 + 2;
+/** Sample straight lines through some points, and round their corners. */
+function rounded(corners) {
+  const points = corners.slice(1).flatMap((to, at) => {
+    const from = corners[at];
+    const steps = Math.ceil(distanceOf(from, to) / 4);
+    return Array.from({ length: steps }, (_, step) => ({
+      x: from.x + ((to.x - from.x) * step) / steps,
+      y: from.y + ((to.y - from.y) * step) / steps,
+    }));
+  });
+  const smoothed = points.map((point, at) => {
+    const near = at && at < points.length - 1 ? points.slice(at - 1, at + 2) : [point];
+    const mean = (axis) => sum(near.map((each) => each[axis])) / near.length;
+    return { x: mean("x"), y: mean("y") };
+  });
+  return [...smoothed, corners.at(-1)];
 }
 
-/** Sample a parabola between two points whose middle is `bend` away from the straight line. */
-function curve(start, end, bend) {
-  const [dx, dy] = [end.x - start.x, end.y - start.y];
-  const length = Math.hypot(dx, dy);
-  const steps = Math.ceil((length + 2 * Math.abs(bend)) / SAMPLE);
-  return Array.from({ length: steps + 1 }, (_, step) => {
-    const t = step / steps;
-    const offset = (4 * t * (1 - t) * bend) / length;
-    return { x: start.x + t * dx - offset * dy, y: start.y + t * dy + offset * dx };
+const distanceOf = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
+
+function contains(box, { x, y }, marginX = 1, marginY = 1) {
+  return (
+    Math.abs(x - box.x) < box.width / 2 + marginX && Math.abs(y - box.y) < box.height / 2 + marginY
+  );
+}
+
+/** Return the point just outside the middle of a card's side, and the direction of that side. */
+function port(box, side, shift) {
+  return {
+    x: box.x + side.x * (box.width / 2 + 3) + (side.x ? 0 : 3 * shift),
+    y: box.y + side.y * (box.height / 2 + 3) + (side.y ? 0 : shift),
+    side,
+  };
+}
+
+/** Sample a cubic curve that leaves and reaches its ports at right angles. */
+function curve(start, end) {
+  const across = Math.abs(start.side.x ? end.x - start.x : end.y - start.y);
+  const isLoop = start.side === end.side;
+  const reach = isLoop
+    ? clamp(distanceOf(start, end) / 4, 30, 48)
+    : clamp(Math.max(across / 2, distanceOf(start, end) / 8), 4, 90);
+  const handle = ({ x, y, side }) => ({ x: x + side.x * reach, y: y + side.y * reach });
+  const controls = [start, handle(start), handle(end), end];
+  return Array.from({ length: SAMPLES + 1 }, (_, step) => {
+    const [t, u] = [step / SAMPLES, 1 - step / SAMPLES];
+    const weights = [u ** 3, 3 * u * u * t, 3 * u * t * t, t ** 3];
+    const mix = (axis) => sum(controls.map((point, at) => point[axis] * weights[at]));
+    return { x: mix("x"), y: mix("y") };
   });
 }

@@ -1,5 +1,10 @@
 // A story, indexed for the questions that the views ask. All times are virtual microseconds.
 
+import { Streams } from "./streams.js";
+
+/** The name of the card that stands for whoever sends the scenario's commands. No node has it. */
+export const CONSOLE = ">";
+
 /** Return the index of the last item whose key is at most `value`, or -1. */
 export function lastAtMost(items, value, key = (item) => item) {
   let [low, high] = [0, items.length];
@@ -11,6 +16,7 @@ export function lastAtMost(items, value, key = (item) => item) {
   return low - 1;
 }
 
+const STREAMS_MAX = 9; // with more servers, streams are drawn only on request
 const PROMOTIONS = ["ReplicaPromoted", "ElectionWon"];
 
 const latest = (items, time) => items[lastAtMost(items, time, (item) => item.time)];
@@ -21,6 +27,10 @@ export function appearance(node, state) {
   if (state.status === "paused") return "paused";
   return state.status === "up" && state.role ? state.role : "down";
 }
+
+/** Return an event's sentence, without the label that a step gives to its reply. */
+export const sentence = ({ action, text }) =>
+  action ? text.replace(/^(\S+: .*) -> \S+$/, "$1") : text;
 
 export class Run {
   constructor(story) {
@@ -36,6 +46,13 @@ export class Run {
     }
     this.firstStep = story.events.find((event) => event.type === "fault" && event.time > 0);
     this.groups = this.#groups();
+    this.commands = this.#commands();
+    this.samples = story.states.filter(({ set }) => set.writes).map(({ time }) => time);
+    this.hasKeys = story.states.some(({ set }) => set.keys?.length);
+    this.chosenParts = story.scenario.match(/^view (.*)/m)?.[1].split(" ");
+    this.parts = this.chosenParts ?? this.#usualParts();
+    this.showsAll = false;
+    this.streams = new Streams(this);
   }
 
   /** Return the names of the nodes of a type: "data", "sentinel" or "client". */
@@ -80,14 +97,90 @@ export class Run {
     return [...groups.values()].map((group) => [...group]);
   }
 
-  /** Return the largest offset of a primary that another node is known to have reached. */
-  replicatedOffset(primary, time) {
-    const offsets = this.names("data").map((name) => {
-      // A promoted replica shares its data so far with its former primary.
-      const isCopy = (state) => state.link && (name === primary || state.primary === primary);
-      return this.history(name).findLast((state) => state.time <= time && isCopy(state))?.offset;
+  /** Return the parts of the picture that suit this run, for a scenario that chooses none. */
+  #usualParts() {
+    const states = this.names("data").flatMap((name) => this.history(name));
+    const beginnings = new Set(states.map((state) => state.backlog));
+    const steps = this.story.events.filter((event) => event.type === "fault");
+    return [
+      this.names("data").length <= STREAMS_MAX && "streams",
+      ...["votes", "epochs", "timers", "slots"],
+      beginnings.size > 3 * this.nodes.size && "backlog", // it is full, and slides
+      steps.some((step) => step.action.startsWith("power-off")) && "disk",
+      states.some((state) => state.priority !== states.at(-1).priority && state.role) &&
+        "priorities",
+      this.commands.some((each) => each.answer) && "commands",
+      "keys",
+    ];
+  }
+
+  /** Return whether the stage shows a part of the picture; the scenario's `view` lists them. */
+  shows(part) {
+    const isEmpty = {
+      slots: this.story.kind !== "cluster",
+      keys: !this.hasKeys,
+      commands: !this.commands.length,
+    };
+    const isWanted = this.showsAll || this.parts.includes(part);
+    return isWanted && !isEmpty[part];
+  }
+
+  /** Return the commands that steps have sent, each with its `event` and that of its `answer`. */
+  #commands() {
+    const { events } = this.story;
+    const answers = new Map(events.filter((e) => e.type === "reply").map((e) => [e.cause, e]));
+    return events.flatMap((event) => {
+      const [, node, text] = event.action?.match(/^([\w-]+)(?:\/\S+)?: (.*?)(?: -> \S+)?$/) ?? [];
+      return node ? [{ event, node, text, answer: answers.get(event.id) }] : [];
     });
-    return Math.max(0, ...offsets.filter(Boolean));
+  }
+
+  /** Return { kind, from, to } if an event is the reply MOVED or ASK. */
+  redirect(event) {
+    const error = event.reply ?? event.fields?.error;
+    const [, kind, to] = error?.match(/^(?:\(error\) )?(MOVED|ASK) \d+ (\S+)/) ?? [];
+    return this.nodes.has(to) ? { kind, from: event.node, to } : undefined;
+  }
+
+  /** Return the sets of nodes between which all routes are blocked, the largest first. */
+  sides(blocked) {
+    const routes = new Set(blocked.map(String));
+    const isLinked = (a, b) => !routes.has(`${a},${b}`) || !routes.has(`${b},${a}`);
+    let sides = [];
+    for (const name of this.nodes.keys()) {
+      const joined = sides.filter((side) => side.some((other) => isLinked(name, other)));
+      sides = [...sides.filter((side) => !joined.includes(side)), [...joined.flat(), name]];
+    }
+    return sides.sort((a, b) => b.length - a.length);
+  }
+
+  /** Sort nodes so that those on the first server's side of the first partition come first. */
+  bySide(names) {
+    const { blocked = [] } = this.history("").find((state) => state.blocked.length) ?? {};
+    const side = this.sides(blocked).find((each) => each.includes(this.groups[0]?.[0])) ?? [];
+    return names.toSorted((a, b) => side.includes(b) - side.includes(a));
+  }
+
+  /** Return the other running primaries that claim the data of the primary `name`. */
+  rivals(name, time) {
+    const { slots } = this.state(name, time);
+    const group = this.groups.find((each) => each.includes(name));
+    return this.names("data").filter((each) => {
+      const other = this.state(each, time);
+      if (each === name || other.role !== "primary" || other.status !== "up") return false;
+      if (!slots) return group.includes(each);
+      return slots.some(([a, b]) => other.slots?.some(([c, d]) => a <= d && c <= b));
+    });
+  }
+
+  /** Return a key that has another value on another running primary of a cluster, or undefined. */
+  disputedKey(name, time) {
+    const keysOf = (each) => {
+      const { role, status, keys } = this.state(each, time);
+      return (this.story.kind === "cluster" && role === "primary" && status === "up" && keys) || [];
+    };
+    const all = this.names("data").flatMap(keysOf);
+    return keysOf(name).find(([key, value]) => all.some(([k, v]) => k === key && v !== value))?.[0];
   }
 
   lastMajorEvent(time) {
@@ -146,7 +239,7 @@ export class Run {
     return found;
   }
 
-  /** Return the event at which the page opens: a violation, a promotion, or the first fault. */
+  /** Return the event at which the page opens: what went wrong, or else what changed. */
   highlight() {
     const { events } = this.story;
     const promotions = this.names("data").flatMap((name) =>
@@ -155,8 +248,12 @@ export class Run {
         .filter((span) => span.value === "primary"),
     );
     const promoted = Math.min(...promotions.map((span) => span.from));
+    const [worst] = this.story.losses.flatMap((l) => l.writes).sort((a, b) => b.count - a.count);
+    const isMove = (event) => event.command?.startsWith("MIGRATE") && event.time < promoted;
     return (
       events.find((event) => event.type === "violation") ??
+      this.majorEvents.find((event) => event.time >= worst?.until) ??
+      this.majorEvents.find(isMove) ??
       this.majorEvents.findLast((event) => event.time === promoted) ??
       this.majorEvents.find((event) => event.time > promoted && PROMOTIONS.includes(event.rule)) ??
       this.majorEvents.find((event) => event.time > promoted) ??

@@ -1,18 +1,20 @@
 // The timeline: a lane for each node on the elastic axis, below a ruler in uniform time.
 
 import { clamp, clock, duration, fill, fit, html, svg, textWidth, zoom } from "./dom.js";
-import { appearance } from "./run.js";
+import { appearance, sentence } from "./run.js";
 
+const TEXT = 13;
 const RIGHT = 16;
 const RULER_Y = 9;
 const AXIS_Y = 28;
-const FAULTS_Y = 46;
-const LANES_Y = 64;
+const FAULTS_Y = 44;
+const LANES_Y = 62;
 
 const SENTINEL_LOOKS = {
   monitoring: "sentinel idle",
   SDOWN: "sentinel suspicious",
   ODOWN: "sentinel convinced",
+  election: "sentinel leading",
   failover: "sentinel leading",
   TILT: "paused",
 };
@@ -21,13 +23,32 @@ const SENTINEL_LOOKS = {
 function sentinelStatus(node, state) {
   const look = appearance(node, state);
   if (look !== "sentinel") return look;
-  if (state.phase) return state.phase === "tilt" ? "TILT" : "failover";
-  if (state.failed.length) return "ODOWN";
-  const primaries = Object.values(state.groups);
-  return state.suspects.some((name) => primaries.includes(name)) ? "SDOWN" : "monitoring";
+  if (state.phase) return { tilt: "TILT", wait_start: "election" }[state.phase] ?? "failover";
+  if (state.failed?.length) return "ODOWN";
+  const primaries = Object.values(state.groups ?? {});
+  return state.suspects?.some((name) => primaries.includes(name)) ? "SDOWN" : "monitoring";
+}
+
+/** Return the labels for the steps of one time, from the complete one to the shortest. */
+function stepLabels(events) {
+  const steps = events.map((event) => (event.action ? sentence(event) : "violation"));
+  // "kill n1" and "kill n2" become "kill n1, n2".
+  const verbs = steps.map((step) => step.match(/^([\w-]+) \S+$/)?.[1]);
+  const repeats = (at) => verbs[at] && verbs[at] === verbs[at - 1];
+  const whole = steps
+    .map((step, at) => (repeats(at) ? `, ${step.split(" ")[1]}` : at ? `; ${step}` : step))
+    .join("");
+  // A step in brief is its verb, or the name of its command with the node that gets it.
+  const brief = steps.map((step) => step.match(/^(?:\S+: )?(?:[A-Z]+ [A-Z]{3,}(?= |$)|\S+)/)[0]);
+  const names = brief.map((step) => step.split(" ").at(-1));
+  const short = [brief, names].map((parts) => [...new Set(parts)].join("; "));
+  return [whole, ...short, ...(steps.length > 1 ? [`${steps.length} steps`] : [])];
 }
 
 export class Timeline {
+  static label = "Timeline";
+  static suits = (story) => story.nodes.length > 0;
+
   /** `onTime(time)` is called while the user drags, `onEvent(event)` for a click on a mark. */
   constructor(run, onTime, onEvent) {
     this.run = run;
@@ -71,13 +92,13 @@ export class Timeline {
     const affected = [...outages, ...losses.flatMap((loss) => loss.writes)].map((e) => e.client);
     const clients = run.names("client").filter((name) => affected.includes(name));
     const names = [...run.groups.flat(), ...run.names("sentinel"), ...clients];
-    const widest = Math.max(...names.map((name) => textWidth(name, 11, 600)));
+    const widest = Math.max(...names.map((name) => textWidth(name, TEXT, 600)));
     this.axis = axis;
     this.width = this.element.clientWidth / zoom();
     this.left = clamp(widest + 22, 56, 110);
     this.span = this.width - this.left - RIGHT;
     this.openingX = this.x(run.highlight()?.time ?? 0);
-    this.pitch = clamp(Math.floor(150 / names.length), 14, 21);
+    this.pitch = clamp(Math.floor(130 / names.length), 14, 22);
     this.bottom = LANES_Y + names.length * this.pitch;
     this.drawing.setAttribute("viewBox", `0 0 ${this.width} ${this.bottom + 6}`);
     this.drawing.setAttribute("aria-valuemax", axis.end / 1e6);
@@ -86,7 +107,7 @@ export class Timeline {
       this.#ruler(),
       this.#faults(),
       names.map((name, index) => this.#lane(name, LANES_Y + index * this.pitch)),
-      difference !== undefined &&
+      axis.has(difference) &&
         svg("path.difference", { d: `M${this.x(difference)} ${LANES_Y - 3}V${this.bottom + 6}` }),
       this.cursor,
     );
@@ -96,23 +117,23 @@ export class Timeline {
     const [top, x] = [this.uniformX(time), this.x(time)];
     const head = `M${top - 3} ${RULER_Y - 6}h6l-3 5Z`;
     const shaft = `M${top} ${RULER_Y}${fan(top, x)}M${x} ${FAULTS_Y + 15}V${this.bottom + 4}`;
-    this.cursor.setAttribute("d", head + shaft);
+    this.cursor.setAttribute("d", this.axis.has(time) ? head + shaft : head);
     this.drawing.setAttribute("aria-valuenow", time / 1e6);
     this.drawing.setAttribute("aria-valuetext", clock(time));
   }
 
   /** Draw the tick labels, and bands that show where each interval lies in uniform time. */
   #ruler() {
-    const ticks = this.axis.ticks(62 / this.span).sort((a, b) => a.time - b.time);
+    const ticks = this.axis.ticks(72 / this.span).sort((a, b) => a.time - b.time);
     return [
       svg("text.label", { x: this.left - 8, y: RULER_Y + 5 }, "time"),
       svg("path.ruler", { d: `M${this.left} ${RULER_Y}h${this.span}` }),
       ticks.map(({ time }, index) => {
-        const next = ticks[index + 1]?.time ?? this.axis.end;
+        const next = ticks[index + 1]?.time ?? this.axis.until;
         const [top, x, nextTop, nextX] = [time, next].flatMap((t) => [this.uniformX(t), this.x(t)]);
         const back = fan(nextX, nextTop, AXIS_Y, RULER_Y);
         const text = `${time / 1e6} s`;
-        const center = Math.min(x, this.width - 4 - textWidth(text, 11) / 2);
+        const center = Math.min(x, this.width - 4 - textWidth(text, TEXT) / 2);
         return [
           svg(index % 2 ? "path.fan" : "path.fan.even", {
             d: `M${top} ${RULER_Y}${fan(top, x)}H${nextX}${back}Z`,
@@ -124,20 +145,23 @@ export class Timeline {
     ];
   }
 
+  /** Draw one mark for all steps of the same time. */
   #faults() {
-    const faults = this.run.story.events.filter(
-      (e) => e.type === "fault" || e.type === "violation",
-    );
+    const moments = new Map();
+    for (const event of this.run.story.events) {
+      if (!["fault", "violation"].includes(event.type) || !this.axis.has(event.time)) continue;
+      moments.set(event.time, [...(moments.get(event.time) ?? []), event]);
+    }
+    const times = [...moments.keys()];
     return [
-      faults.length > 0 && svg("text.label", { x: this.left - 8, y: FAULTS_Y + 12 }, "steps"),
-      faults.map((event, index) => {
-        const x = this.x(event.time);
-        const next = faults[index + 1];
-        const room = (next ? this.x(next.time) : this.width) - x - 16;
-        const text = room > 24 && fit(event.action ?? "violation", room, 11, 600);
+      times.length > 0 && svg("text.label", { x: this.left - 8, y: FAULTS_Y + 12 }, "steps"),
+      [...moments.values()].map((events, index) => {
+        const x = this.x(times[index]);
+        const room = (index + 1 < times.length ? this.x(times[index + 1]) : this.width) - x - 16;
+        const text = stepLabels(events).find((label) => textWidth(label, TEXT, 600) <= room);
         return this.#mark(
           "fault",
-          event,
+          events,
           svg("path", { d: `M${x - 5} ${FAULTS_Y + 3}h10l-5 10Z` }),
           text && svg("text", { x: x + 8, y: FAULTS_Y + 12 }, text),
         );
@@ -148,9 +172,13 @@ export class Timeline {
   #lane(name, y) {
     const { run } = this;
     const node = run.nodes.get(name);
-    const decisions = run.majorEvents.filter((e) => e.node === name && e.type !== "fault");
+    const decisions = run.majorEvents.filter(
+      (e) => e.node === name && e.type !== "fault" && this.axis.has(e.time),
+    );
     const marks = decisions.map((event) => this.x(event.time));
     const band = (look, { from, until }, ...texts) =>
+      from <= this.axis.until &&
+      until >= this.axis.from &&
       this.#band(look, from, until, y, texts, marks);
     const middle = y + this.pitch / 2 - 1;
     let bands;
@@ -174,13 +202,13 @@ export class Timeline {
       svg(
         "text.label.node",
         { x: this.left - 8, y: middle + 4 },
-        fit(name, this.left - 12, 11, 600),
+        fit(name, this.left - 12, TEXT, 600),
       ),
       bands,
       decisions.map((event, index) =>
         this.#mark(
           "decision",
-          event,
+          [event],
           svg("path", { d: `M${marks[index]} ${middle - 5}l5 5-5 5-5-5Z` }),
         ),
       ),
@@ -196,7 +224,7 @@ export class Timeline {
       const edges = [x - 4, ...inside.sort((a, b) => a - b), x + width + 4];
       const gaps = edges.slice(1).map((edge, index) => [edges[index], edge - edges[index]]);
       const [start, room] = gaps.reduce((best, gap) => (gap[1] > best[1] ? gap : best));
-      const text = texts.find((each) => textWidth(each, 11) + (marks.length ? 16 : 11) < room);
+      const text = texts.find((each) => textWidth(each, TEXT) + (marks.length ? 16 : 11) < room);
       return { start, room, text };
     };
     // If there is room, the text also avoids the cursor's first position, which is seen the most.
@@ -207,12 +235,13 @@ export class Timeline {
       { class: look },
       texts[0] && svg("title", {}, `${texts[0]}: ${clock(from)} to ${clock(until)}`),
       svg("rect", { x, y, width, height: this.pitch - 2, rx: 3 }),
-      text && svg("text", { x: start + room / 2, y: y + this.pitch / 2 + 2.7 }, text),
+      text && svg("text", { x: start + room / 2, y: y + this.pitch / 2 + 3.5 }, text),
     );
   }
 
-  #mark(kind, event, ...shapes) {
-    const title = svg("title", {}, `${clock(event.time)}: ${event.text}`);
+  #mark(kind, events, ...shapes) {
+    const event = events.at(-1);
+    const title = svg("title", {}, `${clock(event.time)}: ${events.map((e) => e.text).join("; ")}`);
     return svg(`g.mark.${kind}`, { onclick: () => this.onEvent(event) }, title, shapes);
   }
 }

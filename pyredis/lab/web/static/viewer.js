@@ -4,12 +4,19 @@
 // `show` may be called again with other stories, and `refresh` with later versions of the same.
 
 import { Axis } from "./axis.js";
-import { clamp, clock, duration, fill, html, svg } from "./dom.js";
+import { Diagram } from "./diagram.js";
+import { clamp, clock, counted, duration, fill, html, svg, tagged } from "./dom.js";
+import { capture, svgFile } from "./export.js";
+import { Operations } from "./history.js";
 import { Inspector } from "./inspector.js";
-import { Run } from "./run.js";
+import { Run, sentence } from "./run.js";
 import { Stage } from "./stage.js";
 import { Timeline } from "./timeline.js";
 
+// What can be shown below the stage. The last one that suits a story is shown first.
+const PANELS = [Timeline, Operations];
+const SHORTEST_INTERVAL_US = 200;
+const FILM = { eventsMax: 80, eventSeconds: 1.7, briefSeconds: 0.7, stepUs: 250_000, stepsMax: 10 };
 const PLAY_MS_PER_EVENT = 900;
 const ICONS = {
   previous: "M3 3h2v10H3ZM13 3v10L6 8Z",
@@ -26,13 +33,17 @@ const HELP = [
   ["C", "go to the cause of the event"],
   ["B", "the world as the selected node believes it"],
   ["Esc", "clear the selection"],
+  ["+ − 0", "zoom the time axis in, out, or to the whole run; also Ctrl and the wheel"],
+  ["M", "messages: those that led to the selected event, or else those of the time axis"],
+  ["P", "presentation: the stage and one sentence"],
   ["E, I, T", "elastic axis, inspector, light or dark"],
   ["R", "switch between two runs"],
   ["◆ ▼", "on the timeline: a major event, a step of the scenario"],
   ["Ring", "time left until a node's next deadline"],
-  ["Bar", "replication offset; dotted where no replica has the data"],
+  ["Cells", "acknowledged writes, colored by replication ID; hollow if a replica lacks them"],
+  ["Red cells", "framed: on one server only; struck out: discarded. Click for the two histories"],
   ["Arrows", "writes and replication; dashed if interrupted, amber for a message"],
-  ["✕, held, +1 s", "a link is cut; one direction is blocked; one direction is slow"],
+  ["✕, held, +1 s", "a link is cut, as by a wall; one direction is blocked; one direction is slow"],
 ];
 
 const icon = (name) => svg("svg.icon", { viewBox: "0 0 16 16" }, svg("path", { d: ICONS[name] }));
@@ -40,11 +51,13 @@ const icon = (name) => svg("svg.icon", { viewBox: "0 0 16 16" }, svg("path", { d
 export class Viewer {
   /**
    * `onNode(name)`, if given, replaces opening the inspector when a node is clicked. The element
-   * `tools` is placed in the header.
+   * `tools` is placed in the header. `link(moment)` returns the address of a `moment()`.
    * @param {HTMLElement} root
-   * @param {{ onNode?: (name: string) => void, tools?: HTMLElement }} [options]
+   * @param {{ onNode?: (name: string) => void, tools?: HTMLElement,
+   *   link?: (moment: string) => string }} [options]
    */
-  constructor(root, { onNode, tools } = {}) {
+  constructor(root, { onNode, tools, link } = {}) {
+    this.link = link;
     this.tools = tools;
     this.root = root;
     this.onNode = onNode;
@@ -70,7 +83,12 @@ export class Viewer {
       observer: null,
       tab: "story",
       elastic: true,
-      inspecting: !other,
+      inspecting: false,
+      interval: undefined, // of the time axis, if that is zoomed
+      messages: false,
+      presenting: false,
+      everything: false,
+      panel: PANELS.findLastIndex((each) => each.suits(run.story)),
       playing: false,
     };
     this.panes = this.runs.map((each) => this.#pane(each));
@@ -86,6 +104,7 @@ export class Viewer {
       ),
       this.inspector.element,
       this.#controls(),
+      this.#more(),
       this.#help(),
     );
     fill(this.root, this.element);
@@ -105,9 +124,9 @@ export class Viewer {
     const wasAtEnd = !view.event && view.time >= view.run.story.end;
     const index = this.runs.indexOf(view.run);
     const run = this.#load(stories)[index];
-    this.panes.forEach(
-      (pane, at) => (pane.run = pane.stage.run = pane.timeline.run = this.runs[at]),
-    );
+    this.panes.forEach((pane, at) => {
+      for (const part of [pane, pane.stage, pane.diagram, ...pane.panels]) part.run = this.runs[at];
+    });
     const { end, events } = run.story;
     const known = (name) => (run.nodes.has(name) ? name : null);
     const isSelected = ({ time, text }) => time === view.event.time && text === view.event.text;
@@ -136,9 +155,95 @@ export class Viewer {
   update(changes) {
     const before = this.view;
     this.view = { ...before, ...changes };
-    const isRearranged = ["elastic", "inspecting"].some((key) => this.view[key] !== before[key]);
-    if (isRearranged) this.resize();
+    const { interval, time } = this.view;
+    if (interval && (time < interval[0] || time > interval[1]) && !changes.interval) {
+      const length = interval[1] - interval[0];
+      const from = clamp(time - Math.round(length / 2), 0, this.axis.end - length);
+      this.view.interval = [from, from + length];
+    }
+    const keys = "elastic inspecting interval messages presenting everything panel".split(" ");
+    if (keys.some((key) => this.view[key] !== before[key])) this.resize();
     else this.draw();
+  }
+
+  /** Show `factor` times as much of the time axis, around the cursor. */
+  zoom(factor) {
+    const { axis, view } = this;
+    const whole = new Axis(this.runs, view.elastic);
+    const center = whole.position(view.time);
+    const interval = [axis.from, axis.until].map((time) =>
+      whole.time(center + (whole.position(time) - center) * factor),
+    );
+    if (interval[1] - interval[0] < SHORTEST_INTERVAL_US) return;
+    this.update({ interval: interval[0] > 0 || interval[1] < axis.end ? interval : undefined });
+  }
+
+  /** Return what is shown, as the parameters of a link. Times are in seconds. */
+  moment() {
+    const { time, event, observer, interval, messages, presenting, run } = this.view;
+    const values = {
+      t: time / 1e6,
+      run: this.runs.indexOf(run) || undefined,
+      event: event?.id,
+      as: observer ?? undefined,
+      zoom: interval?.map((each) => each / 1e6).join("-"),
+      messages: messages ? 1 : undefined,
+      present: presenting ? 1 : undefined,
+    };
+    const given = Object.entries(values).filter(([, value]) => value !== undefined);
+    return `${new URLSearchParams(given.map(([key, value]) => [key, `${value}`]))}`;
+  }
+
+  /** Show the `moment()` in the fragment of a link. Whatever is missing or invalid is ignored. */
+  restore(fragment) {
+    const values = new URLSearchParams(fragment.replace(/^#/, ""));
+    const microseconds = (text) => clamp(Math.round(parseFloat(text) * 1e6), 0, this.axis.end);
+    const run = this.runs[Number(values.get("run"))] ?? this.runs[0];
+    const event = run.story.events[parseInt(values.get("event"))];
+    const time = event?.time ?? microseconds(values.get("t"));
+    const [from, until] = (values.get("zoom") ?? "").split("-").map(microseconds);
+    this.update({
+      ...(time >= 0 && { run, event, time }),
+      observer: run.nodes.has(values.get("as")) ? values.get("as") : null,
+      interval: from < until ? [from, until] : undefined,
+      messages: values.has("messages"),
+      presenting: values.has("present"),
+    });
+  }
+
+  /** Return the stage or the diagram as the text of an SVG file. */
+  picture() {
+    return svgFile([this.#capture()], this.view.run.story.title);
+  }
+
+  /** Return an animated SVG file of the stage between two times. It stops at each major event. */
+  film(from, until) {
+    const { run } = this.view;
+    const stops = run.story.events
+      .filter((e) => e.major || /^(ElectionStarted|VoteReceived)$/.test(e.rule))
+      .filter((e) => from <= e.time && e.time <= until);
+    if (stops.length > FILM.eventsMax) return undefined;
+    const frames = [];
+    const shoot = (time, event, seconds) => {
+      this.update({ time, event, messages: false });
+      frames.push({ ...this.#capture(), seconds });
+    };
+    let [time, rule] = [from, undefined];
+    for (const event of [...stops, undefined]) {
+      const gap = (event?.time ?? until) - time;
+      const steps = Math.min(FILM.stepsMax, Math.floor(gap / FILM.stepUs));
+      for (let step = 1; step < steps; step++) shoot(time + (gap * step) / steps, undefined, 0.22);
+      const isBrief = event && (!event.major || (event.rule && event.rule === rule));
+      [time, rule] = [time + gap, event?.rule];
+      shoot(time, event, isBrief ? FILM.briefSeconds : FILM.eventSeconds * (event ? 1 : 2));
+    }
+    return svgFile(frames, run.story.title);
+  }
+
+  #capture() {
+    const { run, time, messages } = this.view;
+    const { stage, diagram, text } = this.panes.find((pane) => pane.run === run);
+    return capture((messages ? diagram : stage).drawing, clock(time), text);
   }
 
   select(event, changes = {}) {
@@ -163,6 +268,7 @@ export class Viewer {
   togglePlay() {
     cancelAnimationFrame(this.frame);
     if (this.view.playing) return this.update({ playing: false });
+    this.update({ interval: undefined });
     const totalMs = clamp(this.axis.times.length * PLAY_MS_PER_EVENT, 10_000, 120_000);
     const first = this.axis.position(this.view.time) % 1;
     const startMs = performance.now();
@@ -175,30 +281,35 @@ export class Viewer {
   }
 
   resize(keepAxis = false) {
-    this.element.classList.toggle("inspecting", this.view.inspecting);
-    if (!keepAxis) this.axis = new Axis(this.runs, this.view.elastic);
-    for (const { timeline } of this.panes) timeline.resize(this.axis, this.difference);
-    for (const { stage } of this.panes) stage.resize();
+    const { view } = this;
+    this.element.classList.toggle("inspecting", view.inspecting && !view.presenting);
+    this.element.classList.toggle("presenting", view.presenting);
+    if (!keepAxis) this.axis = new Axis(this.runs, view.elastic, view.interval);
+    for (const { run, stage, diagram, panels } of this.panes) {
+      run.showsAll = view.everything;
+      stage.element.hidden = view.messages;
+      diagram.element.hidden = !view.messages;
+      panels.forEach((panel, at) => (panel.element.hidden = view.presenting || at !== view.panel));
+      if (!view.presenting) panels[view.panel].resize(this.axis, this.difference);
+    }
+    for (const { stage } of view.messages ? [] : this.panes) stage.resize();
     this.draw();
   }
 
   draw() {
     const { view } = this;
-    for (const { run, element, caption, stage, timeline } of this.panes) {
+    for (const pane of this.panes) {
+      const { run, element, stage, diagram, panels } = pane;
       const event = run === view.run ? view.event : undefined;
       const observer = run.nodes.has(view.observer) ? view.observer : null;
-      const shown = event ?? run.lastMajorEvent(view.time);
-      const text = observer ? `The world as ${observer} believes it` : shown?.text;
-      const since = !observer && shown?.time < view.time && `At ${clock(shown.time)}: `;
-      const cause = !observer && run.story.events[event?.cause];
-      fill(
-        caption,
-        html("p", {}, since && html("span.time", {}, since), text ?? "The nodes start."),
-        cause?.time > 0 && html("small", {}, `Cause: ${cause.text}`),
-      );
       element.classList.toggle("current", run === view.run);
-      stage.draw({ ...view, event, observer });
-      timeline.draw(view);
+      if (view.messages) diagram.draw({ ...view, event }, this.axis);
+      else stage.draw({ ...view, event, observer });
+      if (!view.presenting) panels[view.panel].draw(view);
+      this.#caption(pane, event, observer);
+    }
+    for (const button of this.element.querySelectorAll("[data-panel]")) {
+      button.setAttribute("aria-pressed", Number(button.dataset.panel) === view.panel);
     }
     for (const time of this.element.querySelectorAll(".clock")) fill(time, clock(view.time, 4));
     for (const toggle of this.element.querySelectorAll("[data-toggle]")) {
@@ -207,6 +318,29 @@ export class Viewer {
     this.playButton.querySelector("path").setAttribute("d", ICONS[view.playing ? "pause" : "play"]);
     this.observers.value = view.observer ?? "";
     this.inspector.draw(view.run, view);
+  }
+
+  /** Write the one sentence about the moment, and below it what the scenario does next. */
+  #caption(pane, event, observer) {
+    const { run, caption, diagram } = pane;
+    const { time, messages } = this.view;
+    const shown = event ?? run.lastMajorEvent(time);
+    const special = messages ? diagram.subject : observer && `The world as ${observer} believes it`;
+    const since = !special && shown?.time < time && `At ${clock(shown.time)}: `;
+    const text = special || (shown?.text ?? (time ? "The nodes are running." : "The nodes start."));
+    const isNext = (each) =>
+      each.type === "fault" && (event ? each.id > event.id : each.time > time);
+    const next = !special && run.story.events.find(isNext);
+    const steps = run.story.events
+      .filter((e) => next && e.time === next.time && isNext(e))
+      .map(sentence);
+    pane.text = (since || "") + text;
+    fill(
+      caption,
+      html("p", {}, since && html("span.time", {}, since), tagged(text, run)),
+      next &&
+        html("small", {}, `Next step, at ${next.time / 1e6} s: `, tagged(steps.join("; "), run)),
+    );
   }
 
   #pane(run) {
@@ -218,11 +352,16 @@ export class Viewer {
       this.update({ run: pane.run, ...inspect, ...kept, node });
       this.onNode?.(node);
     });
-    const timeline = new Timeline(
-      run,
-      (time) => this.seek(time, { run: pane.run }),
-      (event) => this.select(event, { run: pane.run, inspecting: true, tab: "why" }),
-    );
+    const diagram = new Diagram(run, (event) => this.select(event, { run: pane.run }));
+    const onTime = (time) => this.seek(time, { run: pane.run });
+    const onEvent = (event) => this.select(event, { run: pane.run, inspecting: true, tab: "why" });
+    const panels = PANELS.map((Panel) => new Panel(run, onTime, onEvent));
+    // A browser reports a pinch as the wheel with Ctrl.
+    const onwheel = (wheel) => {
+      if (!wheel.ctrlKey) return;
+      wheel.preventDefault();
+      this.zoom(2 ** clamp(wheel.deltaY / 100, -1, 1));
+    };
     const caption = html("div", { "aria-live": "polite" });
     const element = html(
       "section.pane",
@@ -231,17 +370,24 @@ export class Viewer {
         html("div.variant", {}, this.#variant(run), chips(run.story), totals(run.story)),
       html("div.caption", {}, html("span.clock"), caption),
       stage.element,
-      timeline.element,
+      diagram.element,
+      html(
+        "div",
+        { onwheel },
+        panels.map((panel) => panel.element),
+      ),
     );
-    return Object.assign(pane, { element, caption, stage, timeline });
+    return Object.assign(pane, { element, caption, stage, diagram, panels });
   }
 
   /** Name a run by the first line of its scenario that the other run does not have. */
   #variant(run) {
     const lines = ({ story }) =>
       story.scenario.split("\n").map((line) => line.split("#")[0].trim());
-    const others = lines(this.runs.find((each) => each !== run));
-    const text = lines(run).find((line) => !others.includes(line)) ?? run.story.source;
+    const other = this.runs.find((each) => each !== run);
+    const others = lines(other);
+    const name = run.story.source + (run.story.trace && !other.story.trace ? " (simulated)" : "");
+    const text = lines(run).find((line) => !others.includes(line)) ?? name;
     return html("code", { title: text }, text.replace(/^title /, ""));
   }
 
@@ -249,7 +395,14 @@ export class Viewer {
   #describe() {
     const { story, nodes } = this.runs[0];
     const title = story.title || story.source;
-    fill(this.heading, html("h1", { title }, title), this.runs.length === 1 && chips(story));
+    fill(
+      this.heading,
+      html("h1", { title }, title),
+      this.runs.length === 1 && [
+        story.source && story.summary.length > 0 && harms(story),
+        chips(story),
+      ],
+    );
     const names = ["", ...nodes.keys()];
     // Replacing the options would close the list while the user chooses from it.
     if (`${names}` === `${[...this.observers.options].map((each) => each.value)}`) return;
@@ -263,8 +416,13 @@ export class Viewer {
   #controls() {
     const button = (name, label, onclick) =>
       html("button", { "aria-label": label, title: label, onclick }, icon(name));
-    const toggle = (key, label) =>
-      html("button", { "data-toggle": key, onclick: () => this.#toggle(key) }, label);
+    const zoom = (sign, label, factor) =>
+      html("button", { "aria-label": label, title: label, onclick: () => this.zoom(factor) }, sign);
+    const panels = PANELS.flatMap(({ label, suits }, panel) => {
+      const onclick = () => this.update({ panel });
+      const isOffered = this.runs.some((run) => suits(run.story));
+      return isOffered ? [html("button", { "data-panel": panel, onclick }, label)] : [];
+    });
     this.playButton = button("play", "Play or pause", () => this.togglePlay());
     this.observers = html("select", {
       "aria-label": "Point of view",
@@ -280,9 +438,40 @@ export class Viewer {
       this.observers,
       this.difference !== undefined &&
         html("button", { onclick: () => this.seek(this.difference) }, "First difference"),
-      html("span.legend", {}, "▼ step ◆ major event"),
-      toggle("elastic", "Elastic axis"),
-      toggle("inspecting", "Inspector"),
+      zoom("−", "Zoom out", 2),
+      zoom("+", "Zoom in", 0.5),
+      panels.length > 1 && panels,
+      html("span.spacer"),
+      this.#switch("messages", "Messages"),
+      this.#switch("inspecting", "Inspector"),
+      this.#switch("presenting", "Present"),
+      html("button", { popovertarget: "more" }, "More…"),
+    );
+  }
+
+  #switch(key, label) {
+    return html("button", { "data-toggle": key, onclick: () => this.#toggle(key) }, label);
+  }
+
+  #more() {
+    const address = html("input", { readonly: "", onfocus: () => address.select() });
+    const link = html("label", {}, "Link to this moment", address);
+    const onbeforetoggle = () => {
+      address.value = this.link?.(this.moment()) ?? "";
+      link.hidden = !address.value;
+    };
+    const save = () => {
+      const href = URL.createObjectURL(new Blob([this.picture()], { type: "image/svg+xml" }));
+      html("a", { href, download: `${this.view.messages ? "messages" : "frame"}.svg` }).click();
+      setTimeout(() => URL.revokeObjectURL(href), 60_000);
+    };
+    return html(
+      "div.more",
+      { id: "more", popover: "", onbeforetoggle },
+      link,
+      html("button.wide", { onclick: save }, "Save the picture as SVG"),
+      this.#switch("everything", "Draw everything"),
+      this.#switch("elastic", "Elastic axis"),
       html("button", { onclick: switchTheme }, "Theme"),
       html("button", { popovertarget: "help" }, "Help"),
     );
@@ -320,7 +509,14 @@ export class Viewer {
       home: () => this.seek(0),
       end: () => this.seek(this.axis.end),
       " ": () => this.togglePlay(),
-      escape: () => this.update({ node: null, observer: null }),
+      escape: () => this.update({ node: null, observer: null, presenting: false }),
+      pageup: this.view.presenting && (() => this.step(-1)), // the keys of a remote control
+      pagedown: this.view.presenting && (() => this.step(1)),
+      "+": () => this.zoom(0.5),
+      "-": () => this.zoom(2),
+      0: () => this.update({ interval: undefined }),
+      m: () => this.#toggle("messages"),
+      p: () => this.#toggle("presenting"),
       w: open("why"),
       n: open("whyNot"),
       s: open("story"),
@@ -343,14 +539,25 @@ function chips(story) {
   const isLive = !trace && !story.source;
   if (isLive) return [html("span.chip", {}, "real processes"), totals(story)];
   // Without expectations, a run with a long outage or lost writes has not "passed" anything.
-  const verdict = /^(expect|eventually|always) /m.test(story.scenario)
-    ? "✓ passed"
-    : "no violation";
+  const hasExpectations = /^(expect|eventually|always) /m.test(story.scenario);
   return [
     html("span.chip", {}, trace ? `seed ${seed}` : "real processes"),
     without.map((name) => html("span.chip.failed", {}, `without ${name}`)),
-    html(passed ? "span.chip.passed" : "span.chip.failed", {}, passed ? verdict : "✕ failed"),
+    passed && hasExpectations && html("span.chip.passed", {}, "✓ as expected"),
+    !passed && html("span.chip.failed", {}, "✕ failed"),
   ];
+}
+
+/** Return the harm that a run has done to its clients, which is the first thing to know about it. */
+function harms({ outages, losses, history }) {
+  const longest = Math.max(0, ...outages.map((outage) => outage.until - outage.from));
+  const lost = losses.reduce((sum, loss) => sum + loss.count, 0);
+  const parts = [
+    lost && `${counted(lost, "write")} lost`,
+    longest && `${duration(longest)} outage`,
+    history?.holds === false && history.verdicts[0][0].split(". ")[0],
+  ].filter(Boolean);
+  return parts.length > 0 && html("span.chip.harm", {}, parts.join(", "));
 }
 
 function totals({ outages, losses }) {

@@ -1,7 +1,7 @@
 // The sandbox's modal dialogs: a new group, sharing, and the question before a link is run.
 
 import { fill, html } from "../dom.js";
-import { commandLine, download, FILE_NAME, toFragment } from "./link.js";
+import { commandLine, download, FILE_NAME, toLink } from "./link.js";
 
 const KINDS = {
   sentinels: ["Sentinel", "Sentinels watch a primary, and elect one of them to replace it."],
@@ -104,7 +104,7 @@ export function share(experiment) {
   const save = html("button.rule", { onclick: () => download(experiment) }, FILE_NAME);
   ask("Share this experiment", [
     html("h2", {}, "As a link"),
-    row("Link", location.origin + location.pathname + toFragment(experiment)),
+    row("Link", toLink(experiment)),
     html(
       "p.note",
       {},

@@ -9,6 +9,11 @@ export function toFragment({ scenario, seed, without }) {
   return `#${new URLSearchParams(values)}`;
 }
 
+/** Return the address of the sandbox with an experiment, and a moment of it (`Viewer.moment`). */
+export function toLink(experiment, moment = "") {
+  return location.origin + location.pathname + toFragment(experiment) + (moment && `&${moment}`);
+}
+
 /** Return the experiment of a fragment. Throws an Error if it has none. */
 export function fromFragment(fragment) {
   const values = new URLSearchParams(fragment.slice(1));

@@ -13,7 +13,7 @@ async function update() {
   const { story } = await request({ type: "story" });
   const isFirst = !viewer.runs;
   viewer.refresh([story]);
-  if (isFirst) viewer.seek(story.end);
+  if (isFirst) viewer.seek(story.end, { inspecting: true });
 }
 
 // After an error the page keeps the story, which can still be explored.

@@ -1,13 +1,14 @@
 // The sandbox: it turns clicks into lines of a scenario, has that run, and shows the story.
 //
 // All its state is a history of experiments (see api.py). After a change it first asks for the
-// story up to the cursor, which is quick, and then for the rest.
+// story up to the cursor, which is quick, then for the rest, and last for the causes.
 
 import { clock, fill, html } from "../dom.js";
 import { Viewer } from "../viewer.js";
 import { actionsOn, stepTime } from "./actions.js";
+import { findCauses } from "./causes.js";
 import { askForGroup, askToRun, share } from "./dialogs.js";
-import { download, fromFragment, toFragment } from "./link.js";
+import { download, fromFragment, toFragment, toLink } from "./link.js";
 import { Menu } from "./menu.js";
 import { control, Sidebar } from "./sidebar.js";
 
@@ -63,7 +64,8 @@ class Sandbox {
       html("a.control", { href: "#course", title: "Lessons, pitfalls and exercises" }, "Course"),
     );
     const main = html("div.workspace");
-    this.viewer = new Viewer(main, { onNode: (name) => this.#onNode(name), tools });
+    const link = (moment) => toLink(this.history[this.position], moment);
+    this.viewer = new Viewer(main, { onNode: (name) => this.#onNode(name), tools, link });
     this.progress = html("progress", { max: 1, hidden: "", "aria-label": "Simulation" });
     this.question = html("p.question", { role: "status", hidden: "" });
     const parts = [this.sidebar.element, main, this.progress, this.question, this.menu.element];
@@ -85,7 +87,7 @@ class Sandbox {
     // After a reload, the address has this tab's own experiment, which needs no confirmation.
     if (fragment && fragment === sessionStorage.getItem("own")) this.load(fromFragment(fragment));
     else if (fragment) this.#offer(fragment);
-    else if (result) this.#prepare();
+    else if (result) this.#prepare().then(() => this.#explain());
   }
 
   /** Run an unrelated experiment, and open it at its most interesting moment. */
@@ -191,11 +193,23 @@ class Sandbox {
     this.#setBusy(true);
     try {
       await task(simulate);
-      this.#prepare();
+      this.#prepare().then(() => job === this.job && this.#explain());
     } catch (error) {
       if (job === this.job) this.#report(error);
     }
     if (job === this.job) this.#setBusy(false);
+  }
+
+  /** Have the causes in the current run found, and show them. The next run cancels that. */
+  async #explain() {
+    const { job } = this;
+    const experiment = this.history[this.position];
+    const result = this.results.get(toFragment(experiment));
+    if (result?.isExplained || !this.viewer.view.run.firstStep) return;
+    const story = await findCauses(this.request, experiment, () => job === this.job);
+    if (!story) return;
+    if (result) Object.assign(result, { story, isExplained: true });
+    this.viewer.refresh([story], { follow: false, keepAxis: true });
   }
 
   #setBusy(isBusy) {
@@ -297,7 +311,9 @@ class Sandbox {
     if (!fragment) return;
     try {
       const experiment = fromFragment(fragment);
-      if (await askToRun(experiment)) await this.load(experiment);
+      if (!(await askToRun(experiment))) return;
+      await this.load(experiment);
+      this.viewer.restore(fragment);
     } catch (error) {
       this.#report(error);
     }

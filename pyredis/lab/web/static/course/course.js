@@ -41,7 +41,7 @@ class Course {
       catalog[kind].map((item) => ({ ...item, kind })),
     );
     this.jobs = new Jobs(backend);
-    this.screen = new Screen();
+    this.screen = new Screen(backend.request);
     addEventListener("hashchange", () => this.route());
   }
 

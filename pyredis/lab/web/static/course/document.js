@@ -278,8 +278,7 @@ export class DocumentPage {
         showSolution();
         this.#finish(index);
       } else {
-        const problem = tried.problem.replace(/^expect /, "this did not hold: ");
-        fill(outcome, harms(tried.story), verdict("wrong", "Not yet:", problem));
+        fill(outcome, harms(tried.story), verdict("wrong", "Not yet:", tried.problem));
       }
       reveal(outcome);
     };
@@ -357,9 +356,10 @@ export class DocumentPage {
 
 const heading = (text) => html("h3", {}, text);
 
-/** List the outages, losses and cache statistics of a run, if there was a run. */
+/** List the outages, losses, cache statistics and broken guarantees of a run, if there was a run. */
 function harms(story) {
-  const lines = story?.summary.filter((line) => /^(Outage(?!: none)|Lost|Cache)/.test(line)) ?? [];
+  const isHarm = (line) => /^(Outage(?!: none)|Lost|Cache|History: [\w-]+: no)/.test(line);
+  const lines = story?.summary.filter(isHarm) ?? [];
   return html(
     "ul.harms",
     {},
@@ -373,7 +373,9 @@ function reading({ code, docs }) {
     const button = html("button.rule", { onclick }, html("code", {}, each.name));
     return html("li", {}, button, ": ", prose(each.note));
   };
-  const page = ({ target, note }) =>
-    html("li", {}, "Redis documentation: ", link(target, prose(note)));
+  const page = ({ target, note }) => {
+    const publisher = target.startsWith("https://redis.io/") ? "Redis documentation: " : "";
+    return html("li", {}, publisher, link(target, prose(note)));
+  };
   return html("ul", {}, code.map(source), docs.map(page));
 }

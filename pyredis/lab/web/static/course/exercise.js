@@ -12,7 +12,7 @@ export class ExercisePage {
     this.item = item;
     this.page = page;
     this.state = load(item);
-    const isPython = item.type === "write";
+    const isPython = item.file.endsWith(".py");
     const grade = () => page.jobs.run(this.status, this.#grade.bind(this));
     const options = { label: "Your answer", ...(isPython && { color: colorPython }) };
     this.editor = new Editor(grade, () => this.#save({ text: this.editor.text }), options);
@@ -32,9 +32,12 @@ export class ExercisePage {
     const task = html(
       "div",
       {},
+      item.is_personal && this.#nameField(),
       prose(item.task),
       lesson && html("p.note", {}, "This exercise follows ", lesson, "."),
     );
+    this.task = task;
+    if (this.state.drawn) this.#showScenario();
     const work = html(
       "div",
       {},
@@ -66,10 +69,37 @@ export class ExercisePage {
     this.unsaved.hidden = save(this.item, Object.assign(this.state, changes));
   }
 
+  /** The parameters of a prediction are drawn for the student's name. */
+  #nameField() {
+    const input = html("input", { type: "text", value: this.state.student ?? "" });
+    const draw = async (request) => {
+      const student = input.value;
+      const drawn = await request({ type: "draw", name: this.item.name, student });
+      this.editor.text = drawn.template;
+      this.#save({ student, drawn, text: drawn.template });
+      this.#showScenario();
+    };
+    const onsubmit = (event) => {
+      event.preventDefault();
+      this.page.jobs.run(this.status, draw);
+    };
+    return html(
+      "form.row",
+      { onsubmit },
+      html("label", {}, "Your name, as your lecturer knows it ", input),
+      html("button.control", { type: "submit" }, "Draw my task"),
+    );
+  }
+
+  #showScenario() {
+    const shown = [...this.task.querySelectorAll("pre")].at(-1);
+    shown.replaceWith(listing(this.state.drawn.scenario.split("\n")));
+  }
+
   #reset() {
     this.editor.input.focus();
     this.editor.input.select();
-    document.execCommand("insertText", false, this.item.template);
+    document.execCommand("insertText", false, (this.state.drawn ?? this.item).template);
   }
 
   #download() {
@@ -97,7 +127,7 @@ export class ExercisePage {
         ),
       );
       if (complete) return this.#showGrade(grade, warnings);
-      const hasFailed = checks.some((each) => !each.passed);
+      const hasFailed = checks.length === total && checks.some((each) => !each.passed);
       report([
         html("progress", { max: total, value: checks.length, "aria-label": "Grading" }),
         hasFailed ? "Shrinking the failure…" : `${checks.length} of ${total} checks`,
@@ -105,19 +135,20 @@ export class ExercisePage {
     }
   }
 
-  #check({ name, seed, passed, calls }) {
+  #check({ name, seed, passed, calls, message, note }) {
     const details = `seed ${seed}${calls ? `, ${count(calls)} call${calls > 1 ? "s" : ""}` : ""}`;
-    const isRun = seed > 0 && this.item.type !== "predict";
+    const notes = [seed > 0 && details, note].filter(Boolean).join(", ");
     const label = passed ? "passed" : "failed";
     return html(
       passed ? "li.right" : "li.wrong",
-      {},
+      { title: message },
       html("span", { role: "img", "aria-label": label }, passed ? "✓" : "✕"),
-      html("span", {}, name, " ", isRun && html("span.note", {}, details)),
+      html("span", {}, name, " ", html("span.note", {}, notes)),
     );
   }
 
-  #showGrade({ passed, message, hint, last_calls: calls, stories }, warnings) {
+  #showGrade(grade, warnings) {
+    const { passed, message, hint, last_calls: calls, stories } = grade;
     const { screen } = this.page;
     const { file } = this.item;
     if (passed) this.#save({ isDone: true });
@@ -131,6 +162,8 @@ export class ExercisePage {
       this.outcome,
       passed ? verdict("right", "Passed.", message) : verdict("wrong", "Not passed.", message),
       hint && verdict("neutral", "Hint:", hint),
+      html("p.points", {}, `${grade.points} of ${grade.max_points} points`),
+      Object.entries(grade.score).map(([name, value]) => html("p", {}, `Score, ${name}: ${value}`)),
       warnings.map((text) => html("p.note", {}, text)),
       stories.length > 0 && html("p", {}, control(`${label} ↓`, show)),
       calls.length > 0 && [

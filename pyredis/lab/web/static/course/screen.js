@@ -1,17 +1,19 @@
 // The page's one viewer, which is placed beside the text or within it.
 
-import { toFragment } from "../app/link.js";
+import { findCauses } from "../app/causes.js";
+import { toFragment, toLink } from "../app/link.js";
 import { fill, html } from "../dom.js";
 import { Viewer } from "../viewer.js";
 import { control } from "./parts.js";
 
-const INSPECTOR_WIDTH_REM = 78; // with less, the inspector would leave too little of the stage
-
 export class Screen {
-  constructor() {
+  /** `request` sends a request to the simulator. */
+  constructor(request) {
+    this.request = request;
     this.tools = html("div.row.tools");
     this.element = html("div.screen", { tabindex: -1, role: "region", "aria-label": "The run" });
-    this.viewer = new Viewer(this.element, { tools: this.tools });
+    const link = (moment) => this.experiment && toLink(this.experiment, moment);
+    this.viewer = new Viewer(this.element, { tools: this.tools, link });
     // The viewer's keys include Space, Home and End, which must scroll the text elsewhere.
     for (const type of ["pointerdown", "focusin"]) {
       document.addEventListener(type, ({ target }) => {
@@ -26,6 +28,7 @@ export class Screen {
     if (this.element.parentNode === place && stories[0] === this.story) return;
     this.hide();
     this.story = stories[0];
+    this.experiment = experiment;
     fill(
       this.tools,
       experiment && control("Open in the sandbox", () => openInSandbox(experiment)),
@@ -33,13 +36,25 @@ export class Screen {
     );
     place.append(this.element);
     this.viewer.show(stories);
-    const rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
-    if (this.element.clientWidth < INSPECTOR_WIDTH_REM * rem) {
-      this.viewer.update({ inspecting: false });
+    if (experiment) this.#explain([...stories]);
+  }
+
+  /** Have the causes in the stories found, and show them, unless other stories are shown by then. */
+  async #explain(stories) {
+    this.explained = stories;
+    for (const [at, story] of stories.entries()) {
+      const { scenario, seed, without } = story;
+      const isWanted = () => this.explained === stories;
+      const found = await findCauses(this.request, { scenario, seed, without }, isWanted);
+      if (found?.trace !== story.trace) return;
+      const { events, outages, losses, summary } = found;
+      stories[at] = { ...story, events, outages, losses, summary };
+      this.viewer.refresh(stories, { follow: false, keepAxis: true });
     }
   }
 
   hide() {
+    this.explained = null;
     if (!this.element.parentNode) return;
     this.viewer.seek(0); // this ends playing
     this.viewer.resizes.disconnect();

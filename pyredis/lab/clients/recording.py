@@ -1,0 +1,91 @@
+"""An application that uses one register or counter, and records each call and reply.
+
+All such clients of a run share the key ``register``, or ``counter``. No value is written twice, so
+a read shows which write it has seen: the value is the number of the operation in the history.
+
+What the client records is all that it can know:
+
+- An error reply means that the command was not carried out.
+- After a timeout or a lost connection, it may or may not be. With ``resend`` the client sends the
+  same command again, as many client libraries do, and takes the first reply as that of its call.
+- With ``wait``, a write that WAIT does not confirm counts as one without a reply.
+"""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.lab.history.operations import NEVER, History, Operation
+from pyredis.protocol.client.replies import Failure, Reply, text
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.workload import Request
+
+FUNCTIONS: Final = {"register": ("read", "write", "cas"), "counter": ("read", "add")}
+
+
+class Calls(NamedTuple):
+    """The option ``register`` or ``counter`` of a ``load`` statement."""
+
+    key: str
+    functions: tuple[str, ...]  # called in turn
+
+
+class RecordingUser:
+    """The source of one client's operations, and their recorder."""
+
+    def __init__(self, history: History, process: str, calls: Calls, tag: str) -> None:
+        self.operations: list[Operation] = []
+        self.is_pending = False  # the last operation has had no reply
+        self._history = history
+        self._process = process
+        self._key = calls.key + tag
+        self._functions = itertools.cycle(calls.functions)
+        self._known: object = None  # the last value that it has read or written
+
+    def invoke(self, now_us: int) -> None:
+        """Record the call of the next operation."""
+        f, fresh = next(self._functions), len(self._history.operations) + 1
+        value = {"read": None, "write": fresh, "cas": (self._known, fresh), "add": 1}[f]
+        op = self._history.invoke(self._process, f, value, time_us=now_us, key=self._key)
+        self.operations.append(op)
+        self.is_pending = True
+
+    def request(self) -> Request:
+        """Return the command of the last operation."""
+        op = self.operations[-1]
+        if op.f == "cas":
+            old, new = op.value
+            words = ["SET", op.key, new, *(["NX"] if old is None else ["IFEQ", old])]
+        else:
+            name = {"read": "GET", "write": "SET", "add": "INCR"}[op.f]
+            words = [name, op.key, op.value] if op.f == "write" else [name, op.key]
+        return [str(word).encode() for word in words]
+
+    def changes_data(self, reply: Reply) -> bool:
+        """Return whether this reply to the last operation says that it has written."""
+        is_done = reply is not None and not isinstance(reply, Failure)
+        return is_done and self.operations[-1].f != "read"
+
+    def on_reply(self, now_us: int, node: str, reply: Reply) -> None:
+        """Record the reply to the last operation."""
+        op, history = self.operations[-1], self._history
+        self.is_pending = False
+        if isinstance(reply, Failure):
+            if op.end == NEVER:  # otherwise an earlier attempt may have been carried out
+                history.refuse(op, reply.partition(" ")[0], time_us=now_us, node=node)
+        elif op.f == "read":
+            found = None if reply is None else text(reply)
+            self._known = int(found) if found and found.removeprefix("-").isdecimal() else found
+            history.ok(op, self._known, time_us=now_us, node=node)
+        elif reply is None:
+            history.fail(op, time_us=now_us, node=node)
+        else:
+            self._known = op.value[1] if op.f == "cas" else op.value
+            history.ok(op, reply if op.f == "add" else None, time_us=now_us, node=node)
+
+    def on_silence(self, now_us: int) -> None:
+        """Record that the client has stopped waiting, if it has been."""
+        if self.is_pending and self.operations[-1].end == NEVER:
+            self._history.give_up(self.operations[-1], time_us=now_us)

@@ -1,0 +1,15 @@
+"""Exercises in which a student writes a client, which then runs against servers under faults.
+
+An *application* calls the student's functions, such as ``increment``, and judges the history of
+these calls. The functions reach the servers through the module ``lab``. In reading order:
+
+    library.py        the module ``lab``, which runs beside the student's code and is not trusted
+    calls.py          the records of a run: calls, and what is wrong with them
+    applications.py   what each application calls, and the rules for the results
+    session.py        the hosts that carry out what the student's code asks for
+    exercise.py       the keys of an exercise's file, and the task that a student reads
+    runs.py           simulated runs, shrinking and marks
+
+``lab/real/client_run.py`` runs the same sessions against real processes. docs/clients.md is the
+guide for students.
+"""

@@ -1,0 +1,335 @@
+"""The applications: which of a student's functions they call, and the rules for the results.
+
+A rule looks only at the history, that is, at the arguments, results and times of calls. So it
+accepts any design. Each call is judged when it returns, and a run ends at its first wrong result.
+
+An application knows more than a general checker: all values are distinct, and every call returns.
+That reduces each guarantee to comparisons of two or three calls, which a message can name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from random import Random
+from typing import Any, ClassVar, Final, NamedTuple
+
+from pyredis.lab.exercises.clients.calls import Call, Finding
+from pyredis.lab.world.world import US_PER_MS
+
+Invocation = tuple[str, tuple[Any, ...]]  # a function's name and arguments
+
+_LEASE_US: Final = 300 * US_PER_MS
+_ROUNDING_US: Final = 2 * US_PER_MS  # servers keep expiry times in whole milliseconds
+_STALE_MAX_US: Final = 1500 * US_PER_MS
+
+
+class Conditions(NamedTuple):
+    """What an application knows about its run."""
+
+    servers: Sequence[str]  # the names of the nodes in ``lab.servers``
+    is_calm: bool  # there are neither faults nor pauses
+    has_pauses: bool
+    grace_us: Sequence[int]  # none, or the start and end of a period in which data may be lost
+
+
+class Application:
+    """The program that uses the student's client. One object serves all clients of a run."""
+
+    functions: ClassVar[dict[str, str]]
+    """The signature of each function that the student writes, and its docstring."""
+
+    def __init__(self, conditions: Conditions) -> None:
+        self.conditions = conditions
+        self.calls: list[Call] = []  # in the order in which they began
+
+    def choose(self, client: str, last: Call | None, rng: Random) -> Invocation:
+        """Return a client's next call."""
+        raise NotImplementedError
+
+    def judge(self, call: Call) -> Iterator[Finding]:
+        """Yield what is wrong with a call that has just returned."""
+        raise NotImplementedError
+
+    def judge_totals(self) -> Iterator[Finding]:
+        """Yield what is wrong with the whole run, at its end."""
+        yield from ()
+
+    def is_success(self, call: Call) -> bool:
+        """Return whether a call has served its client. Each must be served after the faults."""
+        return True
+
+    def pause_weight(self, call: Call) -> int:
+        """Return how many times as likely a pause is after a call as after a reply."""
+        return 0
+
+    def query(self, call: Call, verb: str, *arguments: Any) -> Any:
+        """Carry out ``load`` or ``store``. Raises ValueError, with a phrase, if it is misused."""
+        raise ValueError(f"lab.{verb}, but this exercise has no database")
+
+
+class Counter(Application):
+    """A linearizable counter: n calls return 1 to n, in an order that agrees with real time."""
+
+    functions: ClassVar = {
+        "increment()": "Add 1 to the counter, exactly once. Return its new value."
+    }
+
+    def choose(self, client: str, last: Call | None, rng: Random) -> Invocation:
+        """Return the only call that there is."""
+        return "increment", ()
+
+    def judge(self, call: Call) -> Iterator[Finding]:
+        """Yield a result that is too high, or too low."""
+        count, said = call.result, f"{call} returned {call.result!r}"
+        if type(count) is not int or count < 1:
+            yield Finding("a count", f"{said}, which is not a positive int.", (call,))
+            return
+        for other in self.calls:
+            if other is call or not other.has_returned:
+                continue
+            if other.result == count or (other.result > count and other.precedes(call)):
+                text = f"{said}, but {other} had returned {other.result}. An increment is missing."
+                yield Finding("at least once", text, (other, call))
+        if count > len(self.calls):
+            # The call that has most likely counted twice is the last one that needed extra work.
+            least = min(each.round_trips for each in self.calls if each.has_returned)
+            repeated = [each for each in self.calls if each.round_trips > least and each != call]
+            text = f"{said} after only {len(self.calls)} calls. An increment has counted twice."
+            yield Finding("at most once", text, (*repeated[-3:], call))
+
+
+class Lock(Application):
+    """A lock with a lease, whose tokens give the order in which it was held."""
+
+    functions: ClassVar = {
+        "acquire()": "Try to take the lock for 300 ms. Return a token (an int), or None.",
+        "release(token)": "Give up the lock, if it is still held with this token.",
+    }
+
+    def __init__(self, conditions: Conditions) -> None:
+        super().__init__(conditions)
+        self._grants: list[Call] = []
+
+    def choose(self, client: str, last: Call | None, rng: Random) -> Invocation:
+        """Release a lock that the client has got, unless it forgets; otherwise try to get it."""
+        forgets = self.conditions.has_pauses and not rng.randrange(20)
+        if last is not None and _is_grant(last) and not forgets:
+            return "release", (last.result,)
+        return "acquire", ()
+
+    def is_success(self, call: Call) -> bool:
+        """Return whether a call ends a client's time with the lock."""
+        return call.function == "release"
+
+    def pause_weight(self, call: Call) -> int:
+        """Pause between two calls only a client that holds the lock."""
+        return 2 * _is_grant(call)
+
+    def judge(self, call: Call) -> Iterator[Finding]:
+        """Yield a token out of order, a second holder, or a refusal without a reason."""
+        if call.function == "release":
+            return
+        if call.result is None:
+            # After a fault, the lock may belong to a request whose reply was lost.
+            is_calm = self.conditions.is_calm
+            if is_calm and not any(self._competes(each, call) for each in self.calls):
+                text = f"{call} returned None, although no client held the lock or asked for it."
+                yield Finding("a free lock is granted", text, (call,))
+        elif type(call.result) is not int:
+            yield Finding("a token", f"{call} returned {call.result!r}, not an int.", (call,))
+        else:
+            for other in reversed(self._grants):
+                yield from self._compare(other, call)
+            self._grants.append(call)
+
+    def _compare(self, earlier: Call, call: Call) -> Iterator[Finding]:
+        """Check that the larger of two tokens was not given out while the smaller one was valid."""
+        low, high = sorted((earlier, call), key=lambda each: each.result)
+        said = f"{call} returned the token {call.result}"
+        if low.result == high.result or high.precedes(low):
+            text = f"{said}, but {earlier} had got {earlier.result}. Tokens must grow."
+            yield Finding("tokens grow", text, (earlier, call))
+        elif high.return_us < low.call_us + _LEASE_US - _ROUNDING_US:
+            release = self._release(low)
+            if release is None or high.return_us < release.call_us:
+                text = (
+                    f"{high} got the token {high.result}, although the lease of {low}, with the "
+                    f"token {low.result}, had neither ended nor been released."
+                )
+                between = (each for each in self.calls if each.function == "release")
+                late = [each for each in between if low.call_us < each.return_us <= high.return_us]
+                yield Finding("one holder", text, (low, *late[-1:], high))
+
+    def _release(self, grant: Call) -> Call | None:
+        return next((each for each in self.calls if each.arguments == (grant.result,)), None)
+
+    def _competes(self, other: Call, call: Call) -> bool:
+        """Return whether another client's attempt, or its time with the lock, overlaps a call."""
+        if other.function != "acquire" or other.client == call.client:
+            return False
+        end = self._release(other) if _is_grant(other) else other
+        return end is None or not end.precedes(call)
+
+
+def _is_grant(call: Call) -> bool:
+    return call.function == "acquire" and call.result is not None
+
+
+class Registers(Application):
+    """Linearizable registers. Each has one writer, so repeating a write does no harm.
+
+    The subclasses change the keys, or the calls that a read must not fall behind.
+    """
+
+    functions: ClassVar = {
+        "write(key, value)": "Set a key to a value. Both are strings.",
+        "read(key)": "Return a key's value, or None if it has never been written.",
+    }
+    keys: ClassVar[tuple[str, ...]] = ("x", "y", "z")
+    """A client writes the keys that end in its name, or all if there is no such key."""
+    write_percent: ClassVar = 40
+
+    def __init__(self, conditions: Conditions) -> None:
+        super().__init__(conditions)
+        self._by_key: dict[str, list[Call]] = {}  # the calls that have returned
+        self._sources: dict[Call, Call | None] = {}  # for each of these, the write of its value
+
+    def choose(self, client: str, last: Call | None, rng: Random) -> Invocation:
+        """Return a read or a write. Values are distinct, and do not reveal their order."""
+        if rng.randrange(100) >= self.write_percent:
+            return "read", (self.keys[rng.randrange(len(self.keys))],)
+        own = [key for key in self.keys if key.endswith(client)] or self.keys
+        value = f"{client}{(len(self.calls) + 1) * 7919 % 10007}"
+        return "write", (own[rng.randrange(len(own))], value)
+
+    def judge(self, call: Call) -> Iterator[Finding]:
+        """Yield a read whose value is older than that of an earlier call."""
+        key = call.arguments[0]
+        earlier = self._by_key.setdefault(key, [])
+        if call.function == "read":
+            said, written = f"{call} returned {call.result!r}", (key, call.result)
+            found = next((each for each in self.calls if each.arguments == written), None)
+            if found is None and call.result is not None:
+                yield Finding("a written value", f"{said}, which nobody has written.", (call,))
+                return
+            for other in reversed(earlier):
+                newer = self._sources[other]
+                if newer is None or not other.precedes(call) or not self.is_older(found, newer):
+                    continue
+                if rule := self.binds(other, newer, call):
+                    what = "had returned" if other is newer else f"had seen {other.result!r}"
+                    text = f"{said}, which is out of date: {other} {what} by then."
+                    culprits = dict.fromkeys(filter(None, (found, newer, other, call)))
+                    yield Finding(rule, text, (*culprits,))
+            self._sources[call] = found
+        else:
+            self._sources[call] = call
+        earlier.append(call)
+
+    def is_older(self, write: Call | None, other: Call) -> bool:
+        """Return whether a write certainly took effect before another. None is the empty start."""
+        return write is None or write.precedes(other)
+
+    def binds(self, earlier: Call, write: Call, read: Call) -> str:
+        """Return the rule by which a read must not fall behind an earlier call, or "" if it may.
+
+        ``write`` is the source of the earlier call's value, which may be that call itself.
+        """
+        start_us, end_us = self.conditions.grace_us or (0, 0)
+        is_excused = any(
+            each.call_us < end_us and each.return_us > start_us for each in (earlier, write, read)
+        )
+        return "" if is_excused else "reads are current"
+
+
+class ShardedRegisters(Registers):
+    """Registers in the slots 0, 7365 and 15495, of which each of three shards starts with one."""
+
+    keys = tuple(f"{{{tag}}}{client}" for tag in ("3560", "c", "a") for client in "xyz")
+
+
+class ReplicaRegisters(Registers):
+    """Registers with two writers each, and the session guarantees of Terry et al. (1994)."""
+
+    keys = ("x", "y")  # x and y each read a key whose values they can learn only from a server
+    write_percent = 25
+
+    def binds(self, earlier: Call, write: Call, read: Call) -> str:
+        """Bind a read to the client's own calls, and to all others after some time."""
+        if earlier.client == read.client:
+            return "read your writes" if earlier is write else "monotonic reads"
+        return "bounded staleness" if earlier.return_us + _STALE_MAX_US < read.call_us else ""
+
+    def judge_totals(self) -> Iterator[Finding]:
+        """Yield a run in which the replicas have done too little."""
+        primary = self.conditions.servers[0]
+        reads = [each.servers for each in self.calls if each.function == "read"]
+        count = sum(bool(servers) and primary not in servers for servers in reads)
+        if 3 * count < len(reads):
+            text = f"Replicas alone served {count} of {len(reads)} reads, less than a third."
+            yield Finding("replicas serve reads", text)
+
+
+class CachedRegisters(Registers):
+    """Registers in a database that never fails, which decides the order of the writes."""
+
+    functions: ClassVar = {
+        "write(key, value)": "Store a key's value in the database. Both are strings.",
+        "read(key)": "Return a key's value, or None; from the cache if possible.",
+    }
+    keys = ("a", "b")
+    write_percent = 15
+
+    def __init__(self, conditions: Conditions) -> None:
+        super().__init__(conditions)
+        self._database: dict[str, str] = {}
+        self._stored: list[Call] = []
+        self._loads = 0
+
+    def query(self, call: Call, verb: str, *arguments: Any) -> Any:
+        """Read or write the database. A write is stored once, and nothing else is."""
+        if verb == "load":
+            self._loads += 1
+            return self._database.get(str(arguments[0]))
+        if call.function != "write" or arguments != call.arguments or call in self._stored:
+            raise ValueError("lab.store, which is for a write's own key and value, once")
+        self._stored.append(call)
+        key, value = arguments
+        self._database[key] = value
+        return None
+
+    def judge(self, call: Call) -> Iterator[Finding]:
+        """Also yield a write that has not reached the database."""
+        if call.function == "write" and call not in self._stored:
+            yield Finding("writes are stored", f"{call} did not store its value.", (call,))
+        yield from super().judge(call)
+
+    def is_older(self, write: Call | None, other: Call) -> bool:
+        """Return whether the database got a write before another."""
+        stored = self._stored
+        if write is None or write not in stored or other not in stored:
+            return write is None
+        return stored.index(write) < stored.index(other)
+
+    def binds(self, earlier: Call, write: Call, read: Call) -> str:
+        """Bind a read to the writes that have returned."""
+        return "no stale value" if earlier is write else ""
+
+    def judge_totals(self) -> Iterator[Finding]:
+        """Yield a run in which the cache has done too little."""
+        reads = sum(each.function == "read" for each in self.calls)
+        percent = 60 if self.conditions.is_calm else 90
+        if 100 * self._loads > percent * reads:
+            text = f"{reads} reads needed {self._loads} database loads, more than {percent} %."
+            yield Finding("the cache serves reads", text)
+
+
+APPLICATIONS: Final[dict[str, type[Application]]] = {
+    "counter": Counter,
+    "lock": Lock,
+    "registers": Registers,
+    "sharded-registers": ShardedRegisters,
+    "replica-registers": ReplicaRegisters,
+    "cached-registers": CachedRegisters,
+}
+"""The applications, by the name that an exercise's file uses."""

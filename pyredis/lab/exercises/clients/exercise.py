@@ -1,0 +1,136 @@
+"""The keys of a client exercise's file, the task that a student reads, and the runs of a level."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from pyredis.lab.exercises.clients.applications import APPLICATIONS
+from pyredis.lab.exercises.model import (
+    Exercise,
+    ExerciseError,
+    Planned,
+    checked_scenario,
+    derived_seed,
+)
+from pyredis.lab.scenario.model import Scenario, Step
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.world.world import US_PER_MS, World
+
+_SHIFT_MAX_US: Final = 100 * US_PER_MS
+
+_INTERFACE: Final = """\
+The clients x, y and z each run a copy of your file, and call one function at a time. They share no
+variables. A function must not raise an exception: it tries until it has a result. It may use the
+standard library, `print`, and the module `lab`:
+
+- `lab.name` is the client's name, and `lab.servers` is a list of addresses, each `"host:port"`.
+- `await lab.send(server, "GET", key, timeout=0.2)` returns a str, an int, None or a list.
+  It raises `lab.ReplyError` for an error reply, and `TimeoutError` or `ConnectionError` (both are
+  an `OSError`) if there is no reply. After these two, the next command opens a new connection.
+- `await lab.pipeline(server, [["ROLE"], ["GET", key]], timeout=0.2)` sends several commands in one
+  round trip. It returns the list of replies, in which an error reply is a `lab.ReplyError`.
+- `await lab.sleep(seconds)` and `lab.now()` replace `time` and `asyncio`, since time is simulated.
+  The clocks of all hosts run at the same rate, but each client's has another origin.
+
+Pub/Sub and the commands of operators are refused. Lua scripts work, except on a site that runs the
+servers inside the browser. Every exercise can be solved without them."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Level:
+    """The faults and budgets of some runs, all of which a client must pass."""
+
+    name: str
+    faults: tuple[str, ...] = ()  # each has the steps of one fault and its repair
+    pauses: int = 0  # how often a client's process stops where it could go on, in percent
+    grace: tuple[float, ...] = ()  # the start and end of a period in which registers may lose data
+    outage: float  # the most seconds that a call may take
+    round_trips: float = 0  # the most that the average call may need; 0 is no limit
+    runs: int = 3
+    points: float = 1
+    hint: str
+
+
+class Trial(NamedTuple):
+    """Everything that determines one run, but the student's code."""
+
+    exercise: Client
+    level: Level
+    seed: int
+    scenario: Scenario  # each ``load`` gives only a client's name, rate and period
+    faults: tuple[tuple[Step, ...], ...] = ()  # the scenario's steps, by fault
+
+    def with_faults(self, faults: Sequence[tuple[Step, ...]]) -> Trial:
+        """Return the trial with these faults in place of its own."""
+        steps = tuple(sorted(itertools.chain(*faults), key=lambda step: step.time_us))
+        return self._replace(scenario=replace(self.scenario, steps=steps), faults=tuple(faults))
+
+
+@dataclass(frozen=True, kw_only=True)
+class Client(Exercise):
+    """Write a client, which runs against servers under faults."""
+
+    kind = "client"
+    suffix = ".py"
+
+    application: str  # a key of ``APPLICATIONS``
+    setup: str  # a scenario without steps
+    servers: tuple[str, ...]  # the nodes in ``lab.servers``
+    level: tuple[Level, ...]
+
+    def plan(self, secret: str) -> list[Planned]:
+        """Return a check for each level, with the seed of its first run."""
+        return [
+            Planned(f"level {number}: {level.name}", self.seeds(level, secret)[0], level.points)
+            for number, level in enumerate(self.level, 1)
+        ]
+
+    def seeds(self, level: Level, secret: str) -> range:
+        """Return the seeds of a level's runs."""
+        first = 1 + derived_seed(secret, self.name, level.name) % 1_000_000
+        return range(first, first + level.runs)
+
+    def trial(self, level: Level, seed: int) -> Trial:
+        """Return a run of a level. The seed delays each fault by up to 100 ms."""
+        rng, faults = World(seed).stream("faults"), []
+        for text in level.faults:
+            shift_us = rng.randrange(_SHIFT_MAX_US // US_PER_MS) * US_PER_MS
+            steps = parse_scenario(f"{self.setup}\n{text}").steps
+            faults.append(tuple(Step(each.time_us + shift_us, each.words) for each in steps))
+        title = f"{self.title}: {level.name}"
+        scenario = replace(parse_scenario(self.setup, self.name), title=title)
+        return Trial(self, level, seed, scenario).with_faults(faults)
+
+    def template(self) -> str:
+        """Return the functions without bodies."""
+        functions = (
+            f'async def {signature}:\n    """{text}"""\n    raise NotImplementedError\n'
+            for signature, text in APPLICATIONS[self.application].functions.items()
+        )
+        return "\n\n".join((f'"""The exercise {self.name}."""\n\nimport lab\n', *functions))
+
+    def validate(self) -> None:
+        """Check the application and the scenarios. Raises ExerciseError or ScenarioError."""
+        if self.application not in APPLICATIONS:
+            raise ExerciseError(f"application must be one of {', '.join(APPLICATIONS)}")
+        scenario = checked_scenario(self.setup, "setup")
+        if not self.servers or not set(self.servers) <= set(scenario.servers):
+            raise ExerciseError("servers must name nodes of the setup")
+        if not scenario.loads or any(each.end_us >= scenario.end_us for each in scenario.loads):
+            raise ExerciseError("the setup needs clients whose loads end before the run does")
+        if not self.level or any(e.runs < 1 or len(e.grace) not in (0, 2) for e in self.level):
+            raise ExerciseError("at least one [[level]] is needed, with runs, and grace [FROM, TO]")
+        for level in self.level:
+            parse_scenario("\n".join((self.setup, *level.faults)), f"the level {level.name!r}")
+
+    def _details(self) -> Iterator[str]:
+        yield _INTERFACE
+        rows = ["| level | faults | longest call | round trips per call |", "|---|---|---|---|"]
+        for number, level in enumerate(self.level, 1):
+            trips = f"{level.round_trips:g}" if level.round_trips else "any"
+            rows.append(f"| {number} | {level.name} | {level.outage:g} s | {trips} |")
+        yield "\n".join(rows)
+        yield "The *score* is the same two figures, over all levels. Lower is better."

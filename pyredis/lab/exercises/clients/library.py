@@ -1,0 +1,136 @@
+"""The module ``lab``, through which a student's client reaches the network, and knows the time.
+
+Each ``await`` suspends the client, and hands a *request* of plain values to ``session.py``. The
+session carries it out, in virtual or in real time, and resumes the client with the result. So the
+client does no I/O itself, and needs neither threads nor an event loop.
+
+This file is not imported: its text is executed beside the student's file, once for each client.
+It can therefore use only the standard library.
+"""
+
+import random
+import types
+from collections.abc import Callable, Coroutine, Generator, Sequence
+from typing import Any
+
+name = ""
+"""The name of this client. No other client has it."""
+servers: list[str] = []
+"""The addresses from the client's configuration, each as ``host:port``."""
+
+fresh_submission: Callable[[], dict[str, Any]]  # from the loader: it executes the student's file
+_submission: dict[str, Any] = {}
+_now_s = 0.0
+_running: Coroutine[Any, Any, Any]
+
+
+class ReplyError(Exception):
+    """An error reply. ``str(error)`` is its text, such as ``MOVED 7 10.0.0.2:6379``."""
+
+
+async def send(server: str, *command: object, timeout: float = 0.2) -> Any:
+    """Send a command, and return the reply: a str, an int, None, or a list of these.
+
+    Raises ReplyError, or what ``pipeline`` raises.
+    """
+    (reply,) = await pipeline(server, [command], timeout=timeout)
+    if isinstance(reply, ReplyError):
+        raise reply
+    return reply
+
+
+async def pipeline(
+    server: str, commands: Sequence[Sequence[object]], timeout: float = 0.2
+) -> list[Any]:
+    """Send commands in one round trip, and return their replies; an error is a ReplyError there.
+
+    The client has one connection to each server, which the first command opens. It is replaced only
+    after one of these exceptions, both of which are an OSError:
+
+    Raises:
+        TimeoutError: The replies did not arrive within ``timeout`` seconds.
+        ConnectionError: The connection was refused, or has been lost since it was opened.
+    """
+    if not isinstance(server, str) or not server.rpartition(":")[2].isdecimal():
+        raise ValueError(f"a server is a string of the form 'host:port', not {server!r}")
+    if not commands or not all(each and isinstance(each, list | tuple) for each in commands):
+        raise ValueError("a command is a list of words, such as ['GET', 'key']")
+    encoded = [[_encoded(word) for word in each] for each in commands]
+    return [*map(_decoded, await _request("send", server, encoded, float(timeout)))]
+
+
+async def sleep(seconds: float) -> None:
+    """Wait for at least a millisecond."""
+    await _request("sleep", float(seconds))
+
+
+def now() -> float:
+    """Return this client's monotonic clock, in seconds. Each client's clock has another origin."""
+    return _now_s
+
+
+async def load(key: str) -> Any:
+    """Return a key's value in the database, or None. Only the exercise on caches has a database."""
+    return await _request("load", key)
+
+
+async def store(key: str, value: str) -> None:
+    """Write a key's value to the database."""
+    await _request("store", key, value)
+
+
+def _encoded(word: object) -> bytes:
+    if not isinstance(word, str | bytes | int | float):
+        raise TypeError(f"a command consists of strings and numbers, but one word is {word!r}")
+    return word if isinstance(word, bytes) else str(word).encode("utf-8", "surrogateescape")
+
+
+def _decoded(reply: Any) -> Any:
+    if isinstance(reply, bytes):
+        return reply.decode("utf-8", "surrogateescape")
+    if isinstance(reply, tuple):
+        return ReplyError(*reply)
+    return [*map(_decoded, reply)] if isinstance(reply, list) else reply
+
+
+@types.coroutine
+def _request(*request: object) -> Generator[Any, Any, Any]:
+    kind, value = yield request
+    if kind != "ok":
+        raise (TimeoutError if kind == "timeout" else ConnectionError)(value)
+    return value
+
+
+# The session calls these. The last two return the next request, or ("return", result).
+
+
+def restart() -> None:
+    """Execute the student's file anew, so that no variable survives from an earlier run."""
+    global _submission
+    random.seed(name)
+    _submission = fresh_submission()  # noqa: F821
+
+
+def begin(now_s: float, function: str, arguments: Sequence[object]) -> object:
+    """Call one of the student's functions."""
+    global _running
+    found = _submission.get(function)
+    started = found(*arguments) if callable(found) else None
+    if not isinstance(started, types.CoroutineType):
+        raise TypeError(f"the file must define {function} with 'async def'")
+    _running = started
+    return resume(now_s, None)
+
+
+def resume(now_s: float, result: object) -> object:
+    """Continue the running function with the result of its last request."""
+    global _now_s
+    _now_s = now_s
+    random.seed(now_s)  # a run can be repeated, also if several clients share this interpreter
+    try:
+        return _running.send(result)
+    except StopIteration as stop:
+        if isinstance(stop.value, types.CoroutineType):
+            stop.value.close()
+            raise TypeError(f"the result of {stop.value.__name__} lacks an 'await'") from None
+        return "return", stop.value

@@ -1,0 +1,182 @@
+"""Simulated runs of a student's client: one run, its shrinking and its story, and the marks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final
+
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.exercises.clients.calls import Finding, Score
+from pyredis.lab.exercises.clients.session import Session, loaded
+from pyredis.lab.exercises.marks import Sheet, printable
+from pyredis.lab.exercises.submission import Module, SubmissionError
+from pyredis.lab.run.shrink import Shrinker
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.configuration import resolve
+from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import KINDS
+from pyredis.lab.story.recorder import record_run
+
+if TYPE_CHECKING:
+    from pyredis.lab.exercises.clients.exercise import Client, Trial
+    from pyredis.lab.scenario.model import Scenario
+    from pyredis.lab.story.format import State, Story
+
+Modules = Mapping[str, Module]
+
+_SHRINK_RUNS_MAX: Final = 12
+_SCRIPT_DIVISOR: Final = 500  # clients send thousands of scripts, so each gets less work
+
+
+def addresses(trial: Trial) -> list[str]:
+    """Return the simulated addresses that clients are given, as the servers announce them."""
+    scenario = trial.scenario
+    host = "ip" if scenario.is_cluster else "host"
+    return [resolve(f"{{{n}.{host}}}:{{{n}.port}}", scenario) for n in trial.exercise.servers]
+
+
+class ClientRun(Simulation):
+    """A simulation whose clients are a student's. Only their history can fail it."""
+
+    def __init__(self, trial: Trial, modules: Modules) -> None:
+        """Prepare a run, whose ``session`` will have the verdict. Raises SubmissionError."""
+        scenario = replace(trial.scenario, loads=())
+        # As a twin, it does not compare the servers with those of further runs.
+        super().__init__(scenario, trial.seed, kind=KINDS[scenario.kind], is_twin=True)
+        for node in self.nodes.values():
+            node.script_divisor = _SCRIPT_DIVISOR
+            # The checks of the data take every key for one of the lab's own clients.
+            node.on_history = node.on_copy = node.on_ready = node.on_end = None
+            node.on_batch = node.on_request = None
+        self.session = Session(trial, modules, self.world, self.network, self._on_end)
+        self.history = self._outcome.history = self.session.history
+
+    def _on_end(self) -> None:
+        if finding := self.session.finding:
+            super()._report(Violation(finding.rule, printable(finding.text), self.world.now_us))
+        self.world.stop()
+
+    def _report(self, violation: Violation) -> None:
+        """Ignore the checks of the servers: a client can cause what they take for a bug."""
+        if violation.kind == "script":
+            self.session.end(Finding("scripts end", violation.text.partition(" Virtual")[0]))
+
+    def _sample(self, period_us: int) -> None:
+        """Skip the comparisons of the servers' data."""
+
+    def _compare(self) -> None:
+        """Skip these, too."""
+
+    def _collect_results(self) -> None:
+        """Skip the last checks, and count no writes of the lab's own clients."""
+        self._outcome.counters["acked"] = 0
+        self._outcome.trace_hash = self.trace.digest()
+
+    def _apply(self, verb: str, args: list[str]) -> None:
+        if verb == "cut" and len(args) == 1:
+            for load in self.session.trial.scenario.loads:
+                self.network.cut(args[0], load.name)
+        super()._apply(verb, args)
+
+
+def simulate(trial: Trial, modules: Modules) -> Session:
+    """Run a trial, and return its finished session. Raises SubmissionError."""
+    run = ClientRun(trial, modules)
+    run.start()
+    run.advance(trial.scenario.end_us)
+    return run.session
+
+
+class _TrialShrinker(Shrinker):
+    """A search among the reductions that keep the task solvable: whole faults, and clients.
+
+    A fault without its repair, or a group without a replica, would fail a correct client as well.
+    """
+
+    def __init__(self, failed: Session, modules: Modules) -> None:
+        self.trial, self._failed, self._modules = failed.trial, failed, modules
+        super().__init__(self.trial.scenario, self.trial.seed, self._outcome, _SHRINK_RUNS_MAX)
+
+    def _outcome(self, scenario: Scenario) -> Outcome:
+        session = self._failed
+        if scenario != session.trial.scenario:
+            session = simulate(self.trial._replace(scenario=scenario), self._modules)
+        found = [Violation(session.finding.rule, "", 0)] if session.finding else []
+        return Outcome(self.trial.seed, scenario, found)
+
+    def shrink(self) -> Scenario:
+        """Return the smallest scenario found that breaks the same rule."""
+        trial = self.trial
+        self._minimize(list(trial.faults), lambda faults: trial.with_faults(faults).scenario)
+        self._drop_clients()
+        return self.scenario
+
+
+def explain(session: Session, modules: Modules) -> tuple[Session, Story]:
+    """Repeat a run, shrunk if it has failed, and return its session and its story.
+
+    Raises SubmissionError.
+    """
+    trial = session.trial
+    if session.finding is not None and session.finding.calls:  # a total needs the whole run
+        trial = trial._replace(scenario=_TrialShrinker(session, modules).shrink())
+    run = ClientRun(trial, modules)
+    story = record_run(run).story
+    finding = run.session.finding
+    verdict = printable(finding.text) if finding else f"Passed: {run.session.score}."
+    story["scenario"] = render(trial.scenario)
+    story["nodes"] += ({"name": each.name, "type": "client"} for each in trial.scenario.loads)
+    for call in run.session.application.calls:
+        if call.has_returned and call.servers:
+            state: State = {"server": call.servers[-1]}
+            story["states"].append({"time": call.return_us, "node": call.client, "set": state})
+    story["states"].sort(key=lambda change: change["time"])
+    # The lab's own clients are absent, and with them its figures of outages and losses.
+    story["unmeasured"] = True
+    story["summary"] = [*takewhile(lambda line: "No client" not in line, story["summary"]), verdict]
+    return run.session, story
+
+
+def total(scores: Sequence[Score]) -> Score:
+    """Return the score of several runs."""
+    mean = sum(each.round_trips for each in scores) / len(scores)
+    return Score(mean, max(each.outage_s for each in scores))
+
+
+def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
+    """Run each level up to its first failure, and then explain the first of these failures."""
+    first = exercise.trial(exercise.level[0], 1)
+    load = partial(loaded, partial(sheet.load, text), first, addresses(first))
+    totals, failed = [], []
+    with load() as modules:
+        for level in exercise.level:
+            scores = []
+            for seed in exercise.seeds(level, sheet.secret):
+                session = simulate(exercise.trial(level, seed), modules)
+                if finding := session.finding:
+                    failed.append(session)
+                    sheet.add(finding.text, session.hint)
+                    break
+                scores.append(session.score)
+                yield
+            else:
+                totals.append(total(scores))
+                sheet.add(note=str(totals[-1]))
+            yield
+    if not failed:
+        score = total(totals)
+        rounded = (round(each, 2) for each in score)
+        sheet.result["score"] = dict(zip(("round trips", "outage s"), rounded, strict=True))
+        sheet.conclude(f"All {len(totals)} levels: {score}.")
+    elif sheet.explains:
+        # With limits of its own, so that explaining cannot change a mark.
+        with suppress(SubmissionError), load() as modules:
+            session, story = explain(failed[0], modules)
+            if finding := session.finding:  # else the code is not deterministic
+                sheet.conclude(finding.text, session.hint)
+                sheet.result.update({"seed": session.trial.seed, "stories": [story]})
+                sheet.result["last_calls"] = [*map(printable, session.details(finding.calls))]

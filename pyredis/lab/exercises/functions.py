@@ -1,0 +1,152 @@
+"""The grader of "write" exercises.
+
+The comparison with the specification decides whether a function is right. The runs, in which the
+servers call it, then show what harm a wrong one does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.exercises.marks import Sheet, failure_of, limited_trace, printable
+from pyredis.lab.exercises.model import Case, ExerciseError, Write
+from pyredis.lab.exercises.rules import RULES, Replacement
+from pyredis.lab.exercises.specification import difference
+from pyredis.lab.exercises.submission import SubmissionError
+from pyredis.lab.run.shrink import Shrinker
+from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
+
+# The events of all runs that shrink one failure. An aimed scenario is nearly minimal already.
+_SHRINK_AIMED_EVENTS: Final = 15_000
+_SHRINK_RANDOM_EVENTS: Final = 40_000
+_SHRINK_RUNS_MAX: Final = 40
+
+
+def mark_function(exercise: Write, text: str, sheet: Sheet) -> Iterator[None]:
+    """Compare a function with its specification, and run the cases with it inside the servers."""
+    name = exercise.function
+    with sheet.load(text) as module:
+        if name not in module.names:
+            raise SubmissionError(f"{sheet.filename} does not define the function {name}")
+        own = Replacement(module, [RULES[name]])
+        mistake, advice = "", ""
+        if exercise.is_specified or exercise.boundary:
+            mistake, advice = _compare(exercise, own)
+            sheet.add(mistake, advice, own.calls.pop(name, 0))
+            yield
+        first: tuple[Case, Outcome] | None = None
+        for case, seed in exercise.runs(sheet.secret):
+            before = own.calls[name]
+            try:
+                outcome = _run_case(exercise, case, seed, own, is_wrong=bool(mistake))
+            except SubmissionError as error:
+                sheet.add(str(error), case.hint, own.calls[name] - before)
+            else:
+                failure = failure_of(outcome, exercise.text_of(case), case.hint)
+                sheet.add(*failure, own.calls[name] - before)
+                first = first or (None if outcome.succeeded else (case, outcome))
+            yield
+        if first:  # only now: the marks must not depend on the calls that an explanation makes
+            with suppress(SubmissionError):
+                _explain(exercise, *first, own, sheet, mistake)
+        elif all(check["passed"] for check in sheet.result["checks"]):
+            if not own.calls[name]:
+                raise ExerciseError(f"{exercise.name}: no case calls {name}")
+            runs = len(exercise.runs(sheet.secret))
+            sheet.conclude(f"The servers called {name} {own.calls[name]:,} times in {runs} runs.")
+
+
+def _compare(exercise: Write, own: Replacement) -> tuple[str, str]:
+    """Call the function directly. Return the problem, or "", and a hint."""
+    name = exercise.function
+    try:
+        problem = difference(exercise, own) if exercise.is_specified else ""
+        for each in exercise.boundary:
+            own.recent.clear()
+            if not each.holds(name, partial(own.call, name)):
+                return f"This is wrong: {' and '.join(own.recent)}.", each.hint
+    except SubmissionError as error:
+        return str(error), ""
+    return problem, "Apply the task to these arguments by hand."
+
+
+def _run_case(exercise: Write, case: Case, seed: int, own: Replacement, is_wrong: bool) -> Outcome:
+    """Run a case. A failure counts only if the built-in rule passes the same run.
+
+    ``is_wrong`` says that the function is known to be wrong. Raises SubmissionError, ExerciseError.
+    """
+    name, before = exercise.function, own.calls[exercise.function]
+    outcome = _run_with(own, parse_scenario(exercise.text_of(case), exercise.name), seed)
+    if own.calls[name] == before and not case.random:
+        raise ExerciseError(f"{exercise.name}: the case {case.name!r} never calls {name}")
+    if outcome.succeeded or (is_wrong and not case.random):
+        return outcome
+    if exercise.variant:  # with no reference run, the specification vouches for the function
+        is_excused = case.random and exercise.is_specified and not is_wrong
+        return Outcome(seed, outcome.scenario) if is_excused else outcome
+    if Runner().run(outcome.scenario, seed).succeeded:
+        return outcome
+    if case.random:  # an untested seed may ask for the impossible
+        return Outcome(seed, outcome.scenario)
+    raise ExerciseError(
+        f"{exercise.name}: the built-in rule fails the case {case.name!r} too; "
+        "if that is intended, set variant = true"
+    )
+
+
+def _explain(
+    exercise: Write, case: Case, outcome: Outcome, own: Replacement, sheet: Sheet, mistake: str
+) -> None:
+    """Report a failed run, shrunk and beside the run with the built-in rule if possible."""
+    scenario, seed = outcome.scenario, outcome.seed
+    if sheet.explains and not exercise.variant:
+        budget = _SHRINK_RANDOM_EVENTS if case.random else _SHRINK_AIMED_EVENTS
+        scenario = _shrink(own, outcome, budget)
+    if sheet.explains:
+        outcome = _run_with(own, scenario, seed)
+        sheet.result["last_calls"] = list(map(printable, own.recent))
+    harm, hint = failure_of(outcome, exercise.text_of(case), case.hint)
+    place = f"{mistake} The harm shows in the run" if mistake else "The first failed run is"
+    sheet.conclude(f"{place} '{case.name}'. {harm}", hint)
+    sheet.result.update({"scenario": render(scenario), "seed": seed})
+    with own.installed():
+        sheet.record(f"Your {exercise.function}: {case.name}", scenario, seed)
+    if not exercise.variant:
+        sheet.record("The built-in rule", scenario, seed)
+
+
+def _run_with(own: Replacement, scenario: Scenario, seed: int) -> Outcome:
+    own.recent.clear()
+    with own.installed():
+        return Runner().run(scenario, seed, limited_trace())
+
+
+def _shrink(own: Replacement, failed: Outcome, events_max: int) -> Scenario:
+    """Return a smaller scenario that the function fails in the same way.
+
+    The built-in rule must still pass it. Otherwise the faults would simply be removed: "b is
+    promoted" also fails if the primary never crashes.
+    """
+    seed, events = failed.seed, 0
+
+    def run(scenario: Scenario) -> Outcome:
+        nonlocal events
+        if scenario == failed.scenario:
+            return failed
+        if events < events_max:
+            # The verdict is known, so a candidate that cannot run is only a step not taken.
+            with suppress(SubmissionError, Exception):
+                outcome = _run_with(own, scenario, seed)
+                events += outcome.counters["events"] * (1 if outcome.succeeded else 2)
+                if outcome.succeeded or Runner().run(scenario, seed).succeeded:
+                    return outcome
+        return Outcome(seed, scenario)
+
+    return Shrinker(failed.scenario, seed, run, _SHRINK_RUNS_MAX).shrink()

@@ -1,0 +1,194 @@
+"""The mark sheet, which the grader of each kind of exercise fills in, and its result.
+
+An exercise plans its checks, each with its points. A submission gets the points of the checks that
+it passes, whatever happens in the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
+from typing import Final, TypedDict
+
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.exercises.model import Exercise
+from pyredis.lab.exercises.submission import LocalModule, Module, SubmissionError
+from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.simulator import Runner
+from pyredis.lab.story.format import Story
+from pyredis.lab.story.recorder import record
+from pyredis.lab.world.trace import Record, Trace
+from pyredis.lab.world.world import US_PER_S
+
+Loader = Callable[[str, str, str], AbstractContextManager[Module]]
+"""Loads a student's code for a ``with`` block. The arguments are those of ``LocalModule``."""
+
+_RUN_EVENTS_MAX: Final = 60_000  # about ten times as many as a usual run has
+
+
+class Check(TypedDict):
+    """The result of one run, of one question, or of the comparison with a specification."""
+
+    name: str
+    seed: int  # 0 if the check is no run
+    passed: bool
+    points: float
+    max_points: float
+    calls: int  # of the student's function
+    message: str  # what went wrong
+    hint: str  # where to look for the mistake
+    note: str  # a measurement, to be shown beside the name
+
+
+class Grade(TypedDict):
+    """The verdict on one submission. Its texts have no control characters."""
+
+    exercise: str
+    passed: bool  # all checks
+    points: float
+    max_points: float
+    message: str  # what went wrong first, or a summary
+    hint: str
+    score: dict[str, float]  # measurements of a solution, by name; lower is better
+    checks: list[Check]
+    total: int  # how many checks the exercise has
+    last_calls: list[str]  # of the student's function, before the failure
+    scenario: str  # of the first failed run, shrunk if possible; for an attack, of its last run
+    seed: int  # of that run
+    stories: list[Story]  # that run and, if there is one, the reference run
+
+
+def load_locally(source: str, filename: str, library: str = "") -> AbstractContextManager[Module]:
+    """Load a student's code in this process: the default ``Loader``."""
+    return nullcontext(LocalModule(source, filename, library))
+
+
+class Sheet:
+    """The grading of one submission: its settings, and the results so far."""
+
+    def __init__(
+        self,
+        exercise: Exercise,
+        filename: str = "",
+        *,
+        secret: str = "",
+        load: Loader = load_locally,
+        explain: bool = True,
+        on_check: Callable[[Check], object] = len,
+    ) -> None:
+        """Begin a sheet without results.
+
+        Args:
+            filename: Names the student's file in messages.
+            secret: Determines the seeds of the random cases.
+            load: Determines where the student's code runs.
+            explain: Whether to shrink a failure and to record its stories.
+            on_check: Called after each check, to show progress.
+        """
+        self.filename = filename or exercise.name + exercise.suffix
+        self.secret = secret
+        self.explains = explain
+        self._load = load
+        self._on_check = on_check
+        self._plan = exercise.plan(secret)
+        self._conclusion: tuple[str, str] | None = None
+        self.result = Grade(
+            exercise=exercise.name,
+            passed=False,
+            points=0,
+            max_points=round(sum(each.points for each in self._plan), 6),
+            message="",
+            hint="",
+            score={},
+            checks=[],
+            total=len(self._plan),
+            last_calls=[],
+            scenario="",
+            seed=0,
+            stories=[],
+        )
+
+    def load(self, source: str, library: str = "") -> AbstractContextManager[Module]:
+        """Load the student's code anew, for a ``with`` block. Raises SubmissionError."""
+        return self._load(source, self.filename, library)
+
+    def add(self, problem: str = "", hint: str = "", calls: int = 0, note: str = "") -> None:
+        """Enter the result of the next planned check. It has passed if there is no ``problem``."""
+        self._on_check(self._enter(problem, hint, calls, note))
+
+    def conclude(self, message: str, hint: str = "") -> None:
+        """Set the verdict's message and hint. The default is those of the first failed check."""
+        self._conclusion = message, hint
+
+    def record(self, title: str, scenario: Scenario, seed: int, *without: str) -> None:
+        """Add the story of a run to the verdict, if failures are explained."""
+        if self.explains:
+            runner, scenario = Runner(disabled=without), replace(scenario, title=title)
+            self.result["stories"].append(record(scenario, seed, runner, limited_trace()).story)
+
+    def close(self, problem: str = "") -> Grade:
+        """Return the verdict. The checks that have no result fail with ``problem``."""
+        checks = self.result["checks"]
+        while len(checks) < len(self._plan):
+            self._enter(problem or "This check was not made.", "", 0, "")
+        failures = [(each["message"], each["hint"]) for each in checks if not each["passed"]]
+        message, hint = self._conclusion or [*failures, ("All checks passed.", "")][0]
+        self.result["passed"] = not failures
+        self.result.update({"message": printable(message), "hint": " ".join(hint.split())})
+        return self.result
+
+    def _enter(self, problem: str, hint: str, calls: int, note: str) -> Check:
+        name, seed, points = self._plan[len(self.result["checks"])]
+        check = Check(
+            name=name,
+            seed=seed,
+            passed=not problem,
+            points=0 if problem else points,
+            max_points=points,
+            calls=calls,
+            message=printable(problem),
+            hint=" ".join(hint.split()) if problem else "",
+            note=printable(note),
+        )
+        self.result["checks"].append(check)
+        self.result["points"] = round(self.result["points"] + check["points"], 6)
+        return check
+
+
+def printable(text: str) -> str:
+    """Escape line breaks and control characters, which could forge output on a terminal."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+
+
+def limited_trace() -> Trace:
+    """Return a trace that ends a run in which the servers exchange messages without pause."""
+
+    def check(record: Record) -> None:
+        if trace.count > _RUN_EVENTS_MAX:
+            raise SubmissionError(
+                f"The run was stopped at {record[0] / US_PER_S:.3f} s, after {_RUN_EVENTS_MAX:,} "
+                "events: the servers repeat something without pause."
+            )
+
+    trace = Trace(on_record=check)
+    return trace
+
+
+def describe(violation: Violation) -> str:
+    """Return a sentence about a failed check or expectation of a run."""
+    what = "this did not hold" if violation.line else f"the check '{violation.kind}' failed"
+    what = "a server broke down" if violation.kind == "defect" else what
+    return f"At {violation.time_us / US_PER_S:.3f} s {what}: {violation.text}"
+
+
+def failure_of(outcome: Outcome, text: str, hint: str) -> tuple[str, str]:
+    """Return the problem and the hint for a run of the scenario ``text``; "" if it has passed.
+
+    The comment of a failed expectation takes the place of ``hint``.
+    """
+    if outcome.succeeded:
+        return "", ""
+    violation = outcome.violations[0]
+    line = text.split("\n")[violation.line - 1] if violation.line else ""
+    return describe(violation), line.partition(" # ")[2] or hint

@@ -1,0 +1,1 @@
+"""Histories of clients' operations, and the checks of their consistency. Start with search.py."""

@@ -1,0 +1,138 @@
+"""A history: what clients asked, what they were told, and in which order.
+
+Calls and replies are *events*, numbered in the order in which they happened. The checks use only
+these numbers. Times are there for the reader.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from typing import Any, Final, Literal, NamedTuple
+
+NEVER: Final = 1 << 62
+"""The event number of a reply that has not come."""
+_SHOWN_MAX: Final = 40  # characters of a value
+_LISTED_MAX: Final = 20
+
+Status = Literal["ok", "fail", "refused", "info"]
+"""Done; answered with "no"; certainly not carried out; or without a reply. See ``History``."""
+
+
+class JsonText(NamedTuple):
+    """A value other than null, an integer or a string, in a form that can be hashed."""
+
+    text: str
+
+
+@dataclass(eq=False, slots=True)
+class Operation:
+    """One call, and its reply if there was one."""
+
+    process: str
+    f: str  # the function, such as "read"; ``models.py`` lists them
+    value: Any  # its argument, which is hashable
+    key: str  # the object; each has a history of its own
+    call: int
+    call_us: int | None = None
+    status: Status = "info"
+    result: Any = None
+    end: int = NEVER  # the event at which the client stopped waiting, with or without a reply
+    end_us: int | None = None
+    node: str = ""  # the server that replied
+
+    @property
+    def reply(self) -> int:
+        """The event before which the operation has taken effect, if it ever does."""
+        return NEVER if self.status == "info" else self.end
+
+    @property
+    def label(self) -> str:
+        """The call and its outcome, such as ``read -> 3`` or ``cas 1 to 2: no``."""
+        words = self.f
+        if self.f == "cas":
+            words += f" {show(self.value[0])} to {show(self.value[1])}"
+        elif self.value is not None and self.value != self.process:
+            words += f" {show(self.value)}"
+        if self.status != "ok":
+            return words + {"fail": ": no", "refused": ": refused", "info": ": ?"}[self.status]
+        if self.f == "read" or self.result is not None:
+            words += f" -> {show(self.result)}"
+        return words
+
+    def __str__(self) -> str:
+        return f"{self.process}: {self.label}"
+
+
+def show(value: Any) -> str:
+    """Format a value as JSON, shortened if it is long."""
+    text = value.text if isinstance(value, JsonText) else json.dumps(value, default=str)
+    return text if len(text) <= _SHOWN_MAX else text[: _SHOWN_MAX - 3] + "..."
+
+
+class Verdict(NamedTuple):
+    """Whether a history has a guarantee, and the operations that show that it has not."""
+
+    guarantee: str
+    holds: bool | None  # None if the check has reached its limit
+    culprits: tuple[Operation, ...] = ()
+    text: str = ""  # the reason
+
+    def lines(self) -> list[str]:
+        """Return the verdict as text, followed by one line for each culprit."""
+        answer = {True: "yes", False: "no", None: "undecided"}[self.holds]
+        lines = [f"{self.guarantee}: {answer}" + (f". {self.text}" if self.text else "")]
+        if len(self.culprits) > _LISTED_MAX:
+            lines.append(f"  ({len(self.culprits) - _LISTED_MAX} earlier ones are not listed)")
+        for each in self.culprits[-_LISTED_MAX:]:
+            if each.call_us is None or each.end_us is None:
+                when = f"lines {each.call} to {each.end}" if each.end < NEVER else "no reply"
+            else:
+                when = f"{each.call_us / 1e6:.4f} to {each.end_us / 1e6:.4f} s"
+            where = (f", key {each.key}" if each.key else "") + (each.node and f", at {each.node}")
+            lines.append(f"  {each}  ({when}{where})")
+        return lines
+
+
+@dataclass(slots=True)
+class History:
+    """The recorder of a history. Call its methods in the order in which the events happen."""
+
+    operations: list[Operation] = field(default_factory=list)  # in the order of their calls
+    verdict: Verdict | None = None  # the one that pictures mark, if not that of linearizability
+    events: int = 0
+
+    def invoke(
+        self, process: str, f: str, value: Any = None, *, time_us: int | None = None, key: str = ""
+    ) -> Operation:
+        """Record a call. Until it is completed, it counts as one without a reply."""
+        self.events += 1
+        self.operations.append(Operation(process, f, value, key, self.events, time_us))
+        return self.operations[-1]
+
+    def ok(
+        self, op: Operation, result: Any = None, *, time_us: int | None = None, node: str = ""
+    ) -> None:
+        """Record that an operation has taken effect. ``result`` is what it has returned."""
+        self._end(op, "ok", result, time_us, node)
+
+    def fail(self, op: Operation, *, time_us: int | None = None, node: str = "") -> None:
+        """Record the answer "no": a compare-and-set found another value, or a lock was taken."""
+        self._end(op, "fail", None, time_us, node)
+
+    def refuse(
+        self, op: Operation, error: str = "", *, time_us: int | None = None, node: str = ""
+    ) -> None:
+        """Record an error such as READONLY: no effect, and no information about the object."""
+        self._end(op, "refused", error, time_us, node)
+
+    def give_up(self, op: Operation, *, time_us: int | None = None) -> None:
+        """Record that the client stops waiting. The operation may still take effect, or never."""
+        self._end(op, "info", None, time_us, "")
+
+    def _end(
+        self, op: Operation, status: Status, result: Any, time_us: int | None, node: str
+    ) -> None:
+        op.status, op.result, op.node = status, result, node
+        self.events += 1
+        op.end, op.end_us = self.events, time_us

@@ -1,0 +1,115 @@
+"""An exhaustive search for the fewest faults that make a small scenario fail.
+
+A fault is tried at each *decision point* of a run: at the start of the search, just after each step
+and each kind of major decision, and a second after the last of these. The points for a second fault
+come from the run that has the first, so they include each phase of the failover that it set off.
+
+Runs with fewer faults come first, and among these the ones whose last fault is earliest. So the
+first run that fails is the shortest. The order of messages is not varied; ``--seed`` does that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final, NamedTuple
+
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import show_time
+from pyredis.lab.simulator import Runner
+from pyredis.lab.story.format import Story
+from pyredis.lab.story.recorder import record
+from pyredis.lab.world.world import US_PER_S
+
+FAULTS: Final = ("partition", "kill", "promote", "power-off", "restart", "pause", "cut")
+"""The kinds of fault. None is repaired. ``promote`` applies to plain replication only."""
+DEFAULT_FAULTS: Final = FAULTS[:3]
+START_US: Final = 3 * US_PER_S
+"""By then the nodes of a group know each other, and a cluster serves clients."""
+
+
+class Fault(NamedTuple):
+    """Actions that are carried out at one time."""
+
+    time_us: int
+    actions: tuple[str, ...]
+
+
+Placement = tuple[Fault, ...]
+
+
+def lines(placement: Placement) -> list[str]:
+    """Return the faults as lines of a scenario."""
+    return [f"at {show_time(time_us)} {each}" for time_us, actions in placement for each in actions]
+
+
+def failure(outcome: Outcome) -> Violation | None:
+    """Return the first failed expectation or invariant. A fault may well shut a client out."""
+    return next((each for each in outcome.violations if each.kind != "client"), None)
+
+
+def possible_faults(scenario: Scenario, kinds: Collection[str]) -> Iterator[tuple[str, ...]]:
+    """Yield the actions of each fault of these kinds that fits a scenario."""
+    clients = [each.name for each in scenario.loads]
+    for kind in kinds:
+        if kind != "promote":
+            yield from ((f"{kind} {name}",) for name in scenario.servers)
+        elif scenario.kind == "replication":
+            for new in (each for each in scenario.nodes if each in scenario.replicas):
+                others = (f"{each}: REPLICAOF {new}" for each in scenario.nodes if each != new)
+                yield f"{new}: REPLICAOF NO ONE", *others
+        if kind == "partition" and clients:  # a server whose clients still reach it
+            for name in scenario.nodes:
+                yield (f"partition {{{','.join((name, *clients))}}}",)
+
+
+def decision_points(story: Story, start_us: int, end_us: int) -> list[int]:
+    """Return the times from ``start_us`` on at which a fault is tried, in order."""
+    points, seen = {start_us}, set[str]()
+    for event in story["events"]:
+        if event["time"] >= start_us and event["type"] == "fault":
+            points.add(event["time"])  # an added line runs after this one
+            seen.clear()
+        elif event["time"] >= start_us and event["major"] and "rule" in event:
+            if event["rule"] not in seen:
+                points.add(event["time"] + 1)
+            seen.add(event["rule"])
+    return sorted(each for each in {*points, max(points) + US_PER_S} if each < end_us)
+
+
+class Hunt:
+    """The search in one scenario. It goes through rounds, each with one more fault."""
+
+    def __init__(
+        self, text: str, seed: int, runner: Runner, kinds: Collection[str], start_us: int
+    ) -> None:
+        """``text`` is a scenario with an ``end``, and without random faults."""
+        self._text, self._seed, self._runner, self._start_us = text, seed, runner, start_us
+        self._scenario = parse_scenario(text)
+        self.faults = [*possible_faults(self._scenario, kinds)]
+        self._points: dict[Placement, list[int]] = {}  # of the runs of this round
+
+    def text(self, placement: Placement) -> str:
+        """Return the scenario with these faults."""
+        return self._text + "".join(f"{each}\n" for each in lines(placement))
+
+    def run(self, placement: Placement, is_last_round: bool) -> Violation | None:
+        """Run the scenario with these faults, and return its failure."""
+        scenario = parse_scenario(self.text(placement))
+        if is_last_round:
+            return failure(self._runner.run(scenario, self._seed))
+        outcome, story = record(scenario, self._seed, self._runner)
+        start_us = placement[-1].time_us if placement else self._start_us
+        self._points[placement] = decision_points(story, start_us, scenario.end_us)
+        return failure(outcome)
+
+    def next_round(self) -> list[Placement]:
+        """Return all placements that add one fault to a run of this round."""
+        found: dict[frozenset[Fault], Placement] = {}  # simultaneous faults have no order
+        for placement, points in self._points.items():
+            for fault in (Fault(time_us, each) for time_us in points for each in self.faults):
+                if all(fault.actions != each.actions for each in placement):
+                    found.setdefault(frozenset((*placement, fault)), (*placement, fault))
+        self._points = {}
+        return sorted(found.values(), key=lambda placement: placement[-1].time_us)

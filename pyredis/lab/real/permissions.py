@@ -1,0 +1,193 @@
+"""What a scenario may ask of real servers: a scenario is data, and is passed around.
+
+A real server can start programs, write files anywhere, and connect to any host. So only the
+directives and commands that are listed here are allowed, and only the addresses of the scenario's
+own servers. Anything else needs ``--trust``. The simulator needs no such list, since its disks and
+its network are simulated.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+from typing import Final
+
+from pyredis.commands.table import command_table
+from pyredis.config.kinds import Text, decode, encode
+from pyredis.config.table import BY_NAME
+from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS
+from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.protocol.quoting import split_args
+
+_DIRECTIVES: Final = """
+    repl-* replica-* min-replicas-* cluster-* ha-* startup-guard auto-failover-on-shutdown
+    propagation-error-behavior save appendonly appendfsync no-appendfsync-on-rewrite aof-*
+    auto-aof-* rdb* key-load-delay loading-* stop-writes-on-bgsave-error shutdown-* maxmemory*
+    lfu-* lazyfree-* active-expire-effort maxclients timeout tcp-keepalive client-* hz dynamic-hz
+    databases hash-* list-* set-max-* zset-* stream-* slowlog-* latency-* busy-reply-threshold
+    loglevel notify-keyspace-events acl-pubsub-default protected-mode
+""".split()
+"""Patterns for the allowed directives. Those whose value is a port or free text are excluded."""
+_CREDENTIALS: Final = ("requirepass", "masterauth", "masteruser", "user")
+_SENTINEL_OPTIONS: Final = """
+    quorum down-after-milliseconds failover-timeout parallel-syncs master-reboot-down-after-period
+    auth-user auth-pass sentinel-user sentinel-pass myid current-epoch config-epoch leader-epoch
+    resolve-hostnames announce-hostnames ha-extensions ha-data-wait
+""".split()
+_SENTINEL_COMMANDS: Final = """
+    ckquorum config failover flushconfig get-master-addr-by-name info-cache is-master-down-by-addr
+    master masters monitor myid remove replicas reset sentinels set slaves why
+""".split()
+_ADMINISTRATION: Final = """
+    client|* cluster|* slowlog|* latency|* acl|setuser acl|deluser acl|log config|get
+    config|set config|rewrite config|resetstat debug|sleep debug|reload debug|digest
+    debug|set-active-expire debug|change-repl-id save bgsave bgrewriteaof lastsave shutdown info
+    role failover replicaof slaveof migrate keys sort sort_ro swapdb flushall flushdb
+""".split()
+"""Patterns for the allowed commands among those that Redis' ACL calls dangerous."""
+_ADDRESS_AT: Final = {
+    "replicaof": 1,
+    "slaveof": 1,
+    "migrate": 1,
+    "cluster|meet": 2,
+    "sentinel|is-master-down-by-addr": 2,
+    "sentinel|monitor": 3,
+    "sentinel|known-replica": 3,
+    "sentinel|known-sentinel": 3,
+}
+"""The position of the host, which a port follows, in commands and directives."""
+_GROUP_NAME: Final = re.compile(r"[\w.-]{1,100}", re.ASCII)
+
+_CONNECTS: Final = "could make a server connect to another host"
+_UNLISTED: Final = "is not known to be harmless"
+_HAZARDS: Final = {
+    "could start any program": "*-script loadmodule module|*",
+    "could read or write any file": "dir include *file *filename appenddirname tls-* acl|save",
+    "could give a harmless name to a harmful command": "rename-command",
+    "runs a script, which could send any command": "eval* fcall* script|* function|*",
+    "could open a port, or send other servers to another host": "*announce-* *port *bind* unix*",
+    "could crash a server or corrupt its memory": "debug|* restore* *.loadchunk",
+}
+"""Patterns for what is not allowed, to explain why. They take no part in the decision."""
+
+
+def check_harmless(scenario: Scenario) -> None:
+    """Raise ScenarioError if a line could act outside the run; it says what the line could do."""
+    for line, text, hazard in sorted(_hazards(scenario)):
+        if hazard:
+            raise ScenarioError(
+                f"{scenario.source}, line {line}: {text[:80]!r} {hazard}. "
+                "If you have read the scenario and trust it, add --trust."
+            )
+
+
+def _hazards(scenario: Scenario) -> Iterator[tuple[int, str, str]]:
+    """Yield each directive and command with its line, and with its hazard or ""."""
+    rules = _Rules(scenario.servers)
+    for each in scenario.config:
+        yield each.line, each.text, rules.of_line(each.text)
+    commands = [
+        (each.line, each.words[3:]) for each in scenario.steps if each.words[0] == "command"
+    ]
+    commands += [(e.line, e.words[4:]) for e in scenario.expectations if e.words[0] == "command"]
+    for line, argv in dict.fromkeys(commands):
+        is_bare = argv[0].upper() in ADDRESS_COMMANDS  # there, a name stands for its address
+        words = [f"{{{word}}}" if is_bare and word in scenario.nodes else word for word in argv]
+        yield line, " ".join(argv), rules.of_command(words)
+
+
+class _Rules:
+    """The checks for one scenario. Each returns what its argument could do, or "" if nothing."""
+
+    def __init__(self, servers: Sequence[str]) -> None:
+        self._table = command_table()
+        names = (each.name for each in self._table.all(with_families=True))
+        self._containers = {name.partition("|")[0] for name in names if "|" in name}
+        self._pairs = {f"{{{name}}}": [f"{{{name}.host}}", f"{{{name}.port}}"] for name in servers}
+        self._hosts = {f"{{{name}.{form}}}" for name in servers for form in ("host", "ip")}
+        self._ports = {f"{{{name}.port}}" for name in servers}
+
+    def of_line(self, text: str) -> str:
+        """Check a line of a configuration file, split into words as a server would."""
+        if "\\" in text or not text.isprintable():  # it could hide a name, or begin another line
+            return _UNLISTED
+        for placeholder, pair in self._pairs.items():
+            text = text.replace(placeholder, " ".join(pair))
+        try:
+            words = [decode(word) for word in split_args(encode(text))]
+        except ValueError:
+            return _UNLISTED
+        first, second, *_ = *map(str.lower, words), ""
+        if (name := first if first != "sentinel" else f"{first}|{second}") in _ADDRESS_AT:
+            return self._of_connection(name, words)
+        return self._of_option(*words[1:3]) if name != first else self._of_directive(*words[:2])
+
+    def of_command(self, argv: Sequence[str]) -> str:
+        """Check a command."""
+        words = [word for each in argv for word in self._pairs.get(each, [each])]
+        first, second, *_ = *map(str.lower, words), ""
+        entry = self._table.find(list(map(encode, words)))
+        name = f"{first}|{second}" if first in ("debug", "sentinel") or not entry else entry.name
+        if "publish" in first and second.startswith("__sentinel__"):
+            return _CONNECTS  # a forged hello message names any primary
+        if name in self._containers:  # a subcommand that only another server knows
+            return _explained(f"{first}|{second}")
+        if entry and first != "debug" and not entry.spec.categories & {"dangerous", "scripting"}:
+            return _explained(name) if name.endswith(".loadchunk") else ""
+        is_listed = (
+            second in _SENTINEL_COMMANDS if first == "sentinel" else _matches(name, _ADMINISTRATION)
+        )
+        # A server may write an argument to its configuration file, where it could begin a line.
+        if not is_listed or not all(map(str.isprintable, words)):
+            return _explained(name)
+        if name == "cluster|meet" and words[4:]:  # the port of the bus
+            return _CONNECTS
+        if name in _ADDRESS_AT and (name == "migrate" or " ".join(words[1:]).lower() != "no one"):
+            return self._of_connection(name, words)
+        if name == "config|set":
+            return next(filter(None, map(self._of_directive, words[2::2], words[3::2])), "")
+        if name in ("sentinel|set", "sentinel|config") and not _is_get(words):
+            return next(filter(None, map(self._of_option, words[3::2], [*words[4::2], ""])), "")
+        return ""
+
+    def _of_connection(self, name: str, words: Sequence[str]) -> str:
+        """Check a command or directive of ``_ADDRESS_AT``."""
+        # Redis cuts off a long hello message, so a group's name could supply its last fields.
+        if name == "sentinel|monitor" and not _GROUP_NAME.fullmatch("".join(words[2:3])):
+            return _CONNECTS
+        # The port counts too: a server of the user's may listen on all of 127.0.0.0/8.
+        host, port, *_ = *words[_ADDRESS_AT[name] :], "", ""
+        return "" if host in self._hosts and port in self._ports else _CONNECTS
+
+    def _of_directive(self, name: str, value: str = "") -> str:
+        row = BY_NAME.get(name.lower())
+        name = row.name if row else name.lower()
+        if name in _CREDENTIALS or self._announces_own_address(name, value):
+            return ""
+        is_plain = row and not isinstance(row.kind, Text) and not name.endswith("port")
+        return "" if is_plain and _matches(name, _DIRECTIVES) else _explained(name)
+
+    def _of_option(self, name: str = "", value: str = "") -> str:
+        """Check an option of Sentinel."""
+        name = name.lower()
+        is_allowed = name in _SENTINEL_OPTIONS or self._announces_own_address(name, value)
+        return "" if is_allowed else _explained(name)
+
+    def _announces_own_address(self, name: str, value: str) -> bool:
+        return (name.endswith("announce-ip") and value in self._hosts) or (
+            name.endswith("announce-port") and value in self._ports
+        )
+
+
+def _is_get(words: Sequence[str]) -> bool:
+    return [word.lower() for word in words[1:3]] == ["config", "get"]
+
+
+def _matches(name: str, patterns: Sequence[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
+
+
+def _explained(name: str) -> str:
+    found = (text for text, patterns in _HAZARDS.items() if _matches(name, patterns.split()))
+    return next(found, _UNLISTED)

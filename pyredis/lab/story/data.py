@@ -1,0 +1,119 @@
+"""What the data nodes of a simulation hold: the clients' writes, a backlog and some keys.
+
+The page draws each server's stream from this. Which writes a server has is read from its ledgers
+(``clients/client.py``), and not inferred from its offset: a server that restarts from its AOF has
+all writes and the offset 0. All servers are sampled at the same instant, or a replica would seem
+to lag by the age of its sample.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import groupby, islice
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.cluster.server.service import ClusterNode
+from pyredis.lab.checks.losses import bitmap, ledgers
+from pyredis.lab.clients.client import LEDGER
+from pyredis.lab.story.views import ID_DIGITS, State, stream_state
+from pyredis.protocol.client.replies import text
+from pyredis.protocol.hash_slots import slot_of
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.server import SimDataNode
+    from pyredis.lab.story.format import Acks
+    from pyredis.node.node import DataNode
+
+_KEYS_SHOWN: Final = 6
+_KEYS_SEARCHED: Final = 200  # for those of moving slots
+_VALUE_BYTES: Final = 12
+
+
+class DataSampler:
+    """A reader of the servers' data. It has no side effects on them."""
+
+    def __init__(self) -> None:
+        self._named: set[bytes] = set()  # the arguments of the scenario's commands
+        self._moved: set[int] = set()  # the slots that have been migrating
+        self._versions: dict[str, tuple[Any, ...]] = {}  # by node, at its last sample
+
+    def on_command(self, arguments: Iterable[str]) -> None:
+        """Note the arguments of a step's command; keys with these names are shown."""
+        self._named.update(each.encode("utf-8", "surrogateescape") for each in arguments)
+
+    def samples(self, nodes: Iterable[SimDataNode]) -> Iterator[tuple[str, State]]:
+        """Yield the name and the data of each node that has changed since its last sample."""
+        for node in nodes:
+            parts = node.parts
+            if parts.saver.loading is not None:
+                continue  # its writes are neither there nor lost
+            if isinstance(parts, ClusterNode):
+                self._moved.update(parts.service.cluster.migrating)
+            history, engine = parts.replication.history, parts.engine
+            disk = _disk(parts)
+            version = history.replid, history.offset, engine.ks.dirty, disk, len(self._moved)
+            if self._versions.get(node.name) != version:
+                self._versions[node.name] = version
+                yield node.name, self._sample(parts) | disk
+
+    def _sample(self, node: DataNode) -> State:
+        backlog = node.replication.primary.backlog
+        return stream_state(node) | {
+            "backlog": None if backlog is None else backlog.first,
+            "writes": {client: set_bits(bits) for client, bits in ledgers(node.engine).items()},
+            "key_count": len(node.engine.ks.dbs[0].data),
+            "keys": self._keys(node),
+        }
+
+    def _keys(self, node: DataNode) -> list[list[str]]:
+        """Return the keys that commands have named or whose slots move, with short values."""
+        data = node.engine.ks.dbs[0].data
+        keys = self._named & data.keys()
+        if self._moved:
+            keys |= {key for key in islice(data, _KEYS_SEARCHED) if slot_of(key) in self._moved}
+        return [[text(key), _short_value(key, data[key])] for key in sorted(keys)[:_KEYS_SHOWN]]
+
+
+def _short_value(key: bytes, value: object) -> str:
+    if key.startswith(LEDGER) or not isinstance(value, (bytes, bytearray, int)):
+        return ""
+    shown = text(bitmap(value)[: _VALUE_BYTES + 1])
+    return shown if len(shown) <= _VALUE_BYTES and shown.isprintable() else ""
+
+
+def _disk(node: DataNode) -> State:
+    config = node.engine.config
+    return {
+        "synced": node.aof.feed.synced_offset if config.appendonly else None,
+        "snapshots": bool(config.save),
+        "unsaved": None if config.appendonly else node.saver.changes,
+    }
+
+
+def set_bits(bits: bytes) -> list[list[int]]:
+    """Return the first and last number of each run of ones in a bitmap, counted as by SETBIT."""
+    number, size = int.from_bytes(bits), 8 * len(bits)
+    edges, places = number ^ (number << 1), []  # a one wherever a run begins, or has ended
+    while edges:
+        highest = edges.bit_length() - 1
+        places.append(size - highest)
+        edges ^= 1 << highest
+    return [[first, end - 1] for first, end in zip(places[::2], places[1::2], strict=True)]
+
+
+def acknowledgements(clients: Iterable[SimClient]) -> Iterator[Acks]:
+    """Yield the clients' acknowledged writes, in series with one server and replication ID."""
+    for client in clients:
+        for (node, replid), found in groupby(
+            client.acknowledged.items(), lambda each: (each[1].node, each[1].replid)
+        ):
+            numbers, marks = zip(*found, strict=True)
+            yield {
+                "client": client.name,
+                "node": node,
+                "replid": replid[:ID_DIGITS],
+                "numbers": [*numbers],
+                "times": [each.time_us for each in marks],
+                "offsets": [each.offset for each in marks],
+            }

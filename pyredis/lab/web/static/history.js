@@ -1,0 +1,279 @@
+// A history: each operation is a bar from its call to its reply, in the row of its client.
+//
+// The axis shows the order of the events, not their times: an operation takes a millisecond, and
+// only the order decides whether a history is linearizable. The data is that of history/picture.py.
+
+import { clock, count, fill, fit, html, svg, textWidth, zoom } from "./dom.js";
+import { sentence } from "./run.js";
+
+const FONT = 14;
+const GAP = 7; // between two events
+const PITCH = 30;
+const ROWS_Y = 46;
+const CLIENT_ROWS_MAX = 8;
+const NEIGHBORS = [Infinity, 4, 2, 1, 0]; // how many stay on each side of a marked operation
+const OUTCOMES = {
+  ok: "it took effect",
+  fail: 'the answer was "no"',
+  refused: "an error reply, so no effect",
+  info: "no reply: it may take effect at any later time, or never",
+};
+
+export class Operations {
+  static label = "Operations";
+
+  static suits(story) {
+    return Boolean(story.history);
+  }
+
+  /** `onTime(time)` is called for a click on a bar, `onEvent(event)` for one on a fault. */
+  constructor(run, onTime, onEvent) {
+    this.run = run;
+    this.onTime = onTime;
+    this.onEvent = onEvent;
+    this.showsAll = false;
+    this.points = [];
+    this.cursor = svg("path.now");
+    this.scroller = html("div.bars", { tabindex: 0, role: "group", "aria-label": "Operations" });
+    this.element = html("div.operations");
+  }
+
+  /** Draw everything but the cursor. */
+  resize() {
+    const { history, events = [] } = this.run.story;
+    const drawn = [history, this.showsAll, zoom(), this.element.clientWidth];
+    if (!history || this.drawn?.every((each, at) => each === drawn[at])) return;
+    const isUpdate = this.drawn && drawn.every((each, at) => !at || each === this.drawn[at]);
+    const scrolled = this.scroller.scrollLeft;
+    this.drawn = drawn;
+
+    // Fold away more and more of the other operations, until the marked ones are in view, and
+    // the last fault before them.
+    const faults = events.filter((event) => event.type === "fault");
+    const room = this.element.clientWidth / zoom() - 140;
+    let shown, names, marked, start;
+    for (const neighbors of this.showsAll ? [Infinity] : NEIGHBORS) {
+      ({ shown, names, points: this.points } = arrange(history.bars, neighbors, faults));
+      marked = shown.filter((bar) => bar.marked);
+      if (!marked.length) break;
+      start = (this.points.findLast((e) => e.fault && e.x < marked[0].x) ?? marked[0]).x;
+      if (marked.at(-1).until - start <= room) break;
+    }
+    const width = this.points.at(-1).x + 60;
+    this.bottom = ROWS_Y + names.length * PITCH;
+    const box = (wide) => ({
+      viewBox: `0 0 ${wide} ${this.bottom}`,
+      width: wide * zoom(),
+      height: this.bottom * zoom(),
+    });
+    const left = Math.max(0, ...names.map((name) => textWidth(name, FONT, 600))) + 16;
+    const rows = names.map((name, row) => svg("text", { x: 8, y: rowY(row) + 17 }, name));
+    const barShapes = shown.map((bar) => this.#bar(bar, width));
+    fill(this.scroller, svg("svg", box(width), this.#notes(), this.cursor, barShapes));
+    fill(
+      this.element,
+      this.#heading(history, this.showsAll || shown.length < history.bars.length),
+      html("div.rows", {}, this.scroller, svg("svg.names", box(left), rows)),
+      legend(history),
+    );
+    const end = marked.at(-1)?.until ?? 0;
+    const middle = Math.max(((start ?? 0) + end) / 2, end - room / 2);
+    this.scroller.scrollLeft = isUpdate && !marked.length ? scrolled : this.#centered(middle);
+  }
+
+  draw({ time }) {
+    if (!this.points.length) return;
+    const x = (this.points.findLast((point) => point.time <= time)?.x ?? 0) + GAP / 2;
+    this.cursor.setAttribute("d", `M${x} ${ROWS_Y - 4}V${this.bottom}`);
+    const offset = x * zoom() - this.scroller.scrollLeft;
+    const isVisible = offset >= 0 && offset <= this.scroller.clientWidth;
+    // At first the marked operations are in view, wherever the cursor is.
+    if (time !== (this.time ?? time) && !isVisible) this.scroller.scrollLeft = this.#centered(x);
+    this.time = time;
+  }
+
+  #centered(x) {
+    return x * zoom() - this.scroller.clientWidth / 2;
+  }
+
+  #heading({ verdicts, holds, bars, total }, canFold) {
+    const onchange = () => {
+      this.showsAll = !this.showsAll;
+      this.resize();
+      this.draw({ time: this.time });
+      this.element.querySelector("input").focus();
+    };
+    const checked = this.showsAll ? "" : null;
+    const all = bars.length < total ? `${count(bars.length)} of` : "all";
+    return html(
+      "div.verdicts",
+      {},
+      html("strong", { class: holds === false ? "broken" : "" }, verdicts[0][0]),
+      verdicts.slice(1).map((lines) => {
+        const [answer] = lines[0].split(". ");
+        return html("span.chip", { title: lines.join("\n") }, answer);
+      }),
+      canFold
+        ? html(
+            "label",
+            {},
+            html("input", { type: "checkbox", onchange, checked }),
+            ` show ${all} ${count(total)} operations`,
+          )
+        : bars.length < total && html("span", {}, `showing ${all} ${count(total)} operations`),
+    );
+  }
+
+  /** Draw the faults, the folds, and the times of some calls. */
+  #notes() {
+    let free = 0;
+    return this.points.map(({ x, time, fault, folded, isCall, text }) => {
+      const line = svg("path", { d: `M${x} 22V${this.bottom}` });
+      if (fault) {
+        const title = svg("title", {}, `${clock(time)}: ${fault.action}`);
+        const label = svg("text", { x: x + 6, y: 36 }, text);
+        return svg("g.step", { onclick: () => this.onEvent(fault) }, title, line, label);
+      }
+      if (folded) {
+        const height = this.bottom - ROWS_Y - 6;
+        const middle = { x: x + folded / 2, y: ROWS_Y + height / 2 + 5 };
+        const area = svg("rect", { x, y: ROWS_Y, width: folded, height, rx: 4 });
+        return svg("g.fold", {}, area, svg("text", middle, text));
+      }
+      if (!isCall || time === null || x < free) return null;
+      free = x + 110;
+      return svg(
+        "g.when",
+        {},
+        svg("path", { d: `M${x} 4v14` }),
+        svg("text", { x: x + 4, y: 15 }, clock(time)),
+      );
+    });
+  }
+
+  #bar(bar, width) {
+    const { x, until, status, call_time: from, end_time: to } = bar;
+    const y = rowY(bar.row);
+    const times = from === null ? "" : `, ${clock(from, 4)} to ${to === null ? "?" : clock(to, 4)}`;
+    const mayAct = status === "info" && !bar.label.startsWith("read");
+    return svg(
+      "g.operation",
+      {
+        class: `${status} ${bar.marked ? "culprit" : ""}`,
+        onclick: () => from !== null && this.onTime(to ?? from),
+      },
+      svg("title", {}, `${bar.client}: ${bar.label}${times}; ${OUTCOMES[status]}`),
+      mayAct && svg("path", { d: `M${until - 4} ${y + 24}q0 3 4 3H${width}` }),
+      svg("rect", { x, y, width: until - x, height: 24, rx: 4 }),
+      svg("text", { x: x + 6, y: y + 17 }, bar.text),
+    );
+  }
+}
+
+const rowY = (row) => ROWS_Y + row * PITCH;
+
+const byName = (a, b) => a.localeCompare(b, "en", { numeric: true });
+
+/** Return the bars to draw with their texts and places, the names of the rows, and all events. */
+function arrange(bars, neighbors, faults) {
+  const [kept, folds] = fold(bars, neighbors);
+  const hasKeys = new Set(bars.map((bar) => bar.key)).size > 1;
+  const clients = [...new Set(kept.map((bar) => bar.client))].sort(byName);
+  const hasRows = clients.length <= CLIENT_ROWS_MAX;
+  const shown = kept.map((bar) => {
+    const client = `${bar.client.replace(/^process /, "p")}:`;
+    const words = [!hasRows && client, hasKeys && bar.key, bar.label, bar.node && `(${bar.node})`];
+    const text = fit(words.filter(Boolean).join(" ").replace("->", "→"), 320, FONT);
+    return { ...bar, text, width: textWidth(text, FONT, bar.marked ? 600 : 400) + 12 };
+  });
+  const points = place(shown, folds, faults);
+  return { shown, points, names: assignRows(shown, hasRows ? clients : []) };
+}
+
+/** Return the bars to draw, and the runs of bars that are far from all marked ones. */
+function fold(bars, neighbors) {
+  if (neighbors === Infinity || !bars.some((bar) => bar.marked)) return [bars, []];
+  const [shown, folds] = [[], []];
+  let run = [];
+  const endRun = () => {
+    if (run.length > 1) folds.push(run);
+    else shown.push(...run);
+    run = [];
+  };
+  bars.forEach((bar, at) => {
+    if (bars.slice(Math.max(0, at - neighbors), at + neighbors + 1).some((each) => each.marked)) {
+      endRun();
+      shown.push(bar);
+    } else run.push(bar);
+  });
+  endRun();
+  return [shown, folds];
+}
+
+/** Give each bar `x` and `until`, so that its text fits. Return all events, each with its `x`. */
+function place(bars, folds, faults) {
+  const points = [
+    ...bars.flatMap((bar) => [
+      { bar, order: bar.call, time: bar.call_time, isCall: true },
+      { bar, order: bar.end ?? Number.MAX_VALUE, time: bar.end_time ?? Infinity },
+    ]),
+    ...folds.map(({ 0: first, length }) => {
+      const text = `${count(length)} more`;
+      return { order: first.call, time: first.call_time, text, folded: textWidth(text, FONT) + 16 };
+    }),
+  ].sort((a, b) => a.order - b.order);
+  for (const fault of faults) {
+    const at = points.findIndex(({ time, fault: other }) => !other && time >= fault.time);
+    const text = fit(sentence(fault), 320, FONT, 600);
+    points.splice(at < 0 ? points.length : at, 0, { fault, time: fault.time, text });
+  }
+  let [x, labelEnd] = [0, 0];
+  for (const point of points) {
+    const { bar, fault, text } = point;
+    x += GAP;
+    if (fault) {
+      x = Math.max(x, labelEnd);
+      labelEnd = x + textWidth(text, FONT, 600) + 16;
+    } else if (point.isCall) bar.x = x;
+    else if (bar) x = bar.until = Math.max(x, bar.x + bar.width);
+    point.x = x;
+    x += point.folded ?? 0;
+  }
+  return [...points, { x: Math.max(x, labelEnd - 60), time: Infinity }];
+}
+
+/** Give each bar a `row` in which it overlaps no other. Return the client's name for each row. */
+function assignRows(bars, clients) {
+  const names = [];
+  for (const client of clients.length ? clients : [""]) {
+    const ends = [0];
+    for (const bar of bars.filter((each) => !client || each.client === client)) {
+      const free = ends.findIndex((end) => end < bar.x);
+      const row = free < 0 ? ends.length : free;
+      [ends[row], bar.row] = [bar.until, names.length + row];
+    }
+    names.push(...ends.map(() => fit(client, 140, FONT, 600)));
+  }
+  return names;
+}
+
+function legend({ bars }) {
+  const has = (status) => bars.some((bar) => bar.status === status);
+  return html(
+    "p.note",
+    {},
+    "Each bar goes from a call to its reply, in order but not to scale.",
+    bars.some((bar) => bar.marked) && " Red: the operations of the verdict.",
+    has("info") && " Dashed: no reply, so it may take effect at any later time, or never.",
+  );
+}
+
+/** Show a history without a run, with the whole text of its verdicts. */
+export function showHistory(root, { title, history }) {
+  const operations = new Operations({ story: { history } }, Boolean, Boolean);
+  const text = html("pre", {}, history.verdicts.flat().join("\n"));
+  const pane = html("section.pane", {}, operations.element);
+  fill(root, html("div.history-page", {}, html("h1", {}, title), pane, text));
+  operations.resize();
+  addEventListener("resize", () => operations.resize());
+}

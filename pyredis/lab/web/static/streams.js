@@ -1,0 +1,200 @@
+// Each server's stream of writes: which of the acknowledged writes it has, lacks or has discarded.
+//
+// All servers of a group share one row of cells, in the order of acknowledgement, so equal columns
+// are equal writes. What a server has is read from its recorded ledgers. A story of real processes
+// has none; there a cell is a sample of the primary's offset, and no write is counted.
+
+const COLORS = 5;
+const AFTERMATH_US = 1e6; // the scale is constant until this long after the last major event
+
+const inRanges = (ranges, number) =>
+  !!ranges?.some(([first, last]) => first <= number && number <= last);
+const inLedgers = (ledgers, { client, number }) => inRanges(ledgers?.[client], number);
+
+export class Streams {
+  constructor(run) {
+    this.run = run;
+    this.isCounted = !!run.story.acks;
+    this.forks = new Map(); // by replication ID: { parent, offset, time, node }
+    this.drops = new Map(); // by node: { time, before }, whenever its ledgers lost a write
+    for (const name of run.names("data")) this.#scan(name);
+    const writes = (this.isCounted ? this.#acknowledged() : this.#sampled()).sort(
+      (a, b) => a.time - b.time,
+    );
+    this.groups = run.groups.map((names) => {
+      // A client's writes move to another group together with their slot.
+      const states = names.flatMap((name) => run.history(name));
+      const clients = new Set(states.flatMap((state) => Object.keys(state.writes ?? {})));
+      const own = writes.filter((each) => names.includes(each.node) || clients.has(each.client));
+      return { names, writes: own, replids: [...new Set(own.map((each) => each.replid))] };
+    });
+  }
+
+  #scan(name) {
+    const drops = [];
+    let before = {};
+    for (const { time, role, replid, fork, writes = before } of this.run.history(name)) {
+      if (role === "primary" && fork && !this.forks.has(replid)) {
+        this.forks.set(replid, { parent: fork[0], offset: fork[1], time, node: name });
+      }
+      const isKept = ([client, ranges]) =>
+        ranges.every(([from, to]) => writes[client]?.some(([a, b]) => a <= from && to <= b));
+      if (writes !== before && !Object.entries(before).every(isKept)) drops.push({ time, before });
+      before = writes;
+    }
+    this.drops.set(name, drops);
+  }
+
+  #acknowledged() {
+    return this.run.story.acks.flatMap(({ client, node, replid, numbers, times, offsets }) =>
+      numbers.map((number, at) => ({
+        client,
+        node,
+        replid,
+        number,
+        time: times[at],
+        offset: offsets[at],
+      })),
+    );
+  }
+
+  #sampled() {
+    return this.run.names("data").flatMap((node) =>
+      this.run
+        .history(node)
+        .filter((state, at, all) => state.replid && state.offset > all[at - 1]?.offset)
+        .filter((state) => state.role === "primary")
+        .map(({ replid, time, offset }) => ({ node, replid, time, offset })),
+    );
+  }
+
+  #group(name) {
+    return this.groups.find((group) => group.names.includes(name));
+  }
+
+  /** Return whether the stage draws a stream for this server. */
+  has(name) {
+    return this.run.shows("streams") && this.#group(name)?.writes.length > 0;
+  }
+
+  /** Return the class that colors a replication ID in the group of the server `name`. */
+  color(name, replid) {
+    const { replids } = this.#group(name);
+    return `history-${(replids.includes(replid) ? replids.indexOf(replid) : replids.length) % COLORS}`;
+  }
+
+  /** Return whether a write is part of the stream that leads to a server's ID and offset. */
+  #covers({ replid, offset }, write) {
+    for (let depth = 0; replid !== write.replid; depth++) {
+      const fork = this.forks.get(replid);
+      if (!fork || depth > this.forks.size) return false;
+      [replid, offset] = [fork.parent, Math.min(offset, fork.offset)];
+    }
+    return write.offset <= offset;
+  }
+
+  #holds(state, write) {
+    return this.isCounted ? inLedgers(state.writes, write) : this.#covers(state, write);
+  }
+
+  /** Return whether a running server has a write. */
+  isElsewhere(write, time) {
+    const states = this.run.names("data").map((name) => this.run.state(name, time));
+    return states.some((state) => state.status !== "down" && this.#holds(state, write));
+  }
+
+  /** Return the report of the run's end that lists a write as lost, if there is one. */
+  loss({ client, number }) {
+    return this.run.story.losses
+      .flatMap((loss) => loss.writes)
+      .find((each) => each.client === client && inRanges(each.ranges, number));
+  }
+
+  /**
+   * Return a server's relation to the writes of its group until `time`. Each key is a list of them:
+   * it has those in `held`, of which `alone` are on no other running server, `backlog` are in its
+   * backlog, and `unsynced` are not yet fsynced. Its primary has those in `missing`. It once had
+   * those in `gone`, and no running primary has them. `isLast` says that no other server runs.
+   */
+  at(name, time) {
+    const { run } = this;
+    const { names, writes } = this.#group(name);
+    const state = run.state(name, time);
+    const others = run
+      .names("data")
+      .filter((each) => each !== name)
+      .map((each) => run.state(each, time))
+      .filter((each) => each.status !== "down");
+    const primaries = others.filter((each) => each.role === "primary");
+    const source = state.primary ? run.state(state.primary, time) : {};
+    const drops = this.drops.get(name).filter((drop) => drop.time <= time);
+    const isDown = state.status === "down";
+    const isReplaced = isDown && names.some((each) => primaries.includes(run.state(each, time)));
+    const found = { held: [], alone: [], backlog: [], unsynced: [], missing: [], gone: [] };
+    for (const write of writes) {
+      if (write.time > time) break;
+      const isAt = (other) => this.#holds(other, write);
+      const isAlone = () => this.isCounted && names.length > 1 && !others.some(isAt);
+      const wasHere = (drop) =>
+        inLedgers(drop.before, write) || (write.node === name && write.time < drop.time);
+      if (!isAt(state)) {
+        if (drops.some(wasHere) && !primaries.some(isAt)) found.gone.push(write);
+        else if (isAt(source)) found.missing.push(write);
+      } else if (isReplaced && isAlone() && this.loss(write)) found.gone.push(write);
+      else {
+        found.held.push(write);
+        if (isAlone()) found.alone.push(write);
+        if (!this.#covers(state, write)) continue;
+        if (!isDown && write.offset >= (state.backlog ?? Infinity)) found.backlog.push(write);
+        if (write.offset > (state.synced ?? Infinity)) found.unsynced.push(write);
+      }
+    }
+    return { ...found, isLast: !isDown && !others.length };
+  }
+
+  /**
+   * Distribute the writes of a server's group over at most `most` cells. Return the `cell` of each
+   * write, the number of `cells`, the writes in each (`size`), and the `forks` until `time`.
+   */
+  scale(name, time, most) {
+    const { writes } = this.#group(name);
+    const horizon = Math.max(time, (this.run.majorEvents.at(-1)?.time ?? 0) + AFTERMATH_US);
+    const shown = writes.filter((write) => write.time <= horizon);
+    const forks = [...this.forks.values()]
+      .map((fork) => {
+        const isShared = (write) => write.replid === fork.parent && write.offset <= fork.offset;
+        return { ...fork, last: shown.findLast(isShared) };
+      })
+      .filter((fork) => fork.last);
+    const size = Math.max(1, Math.ceil(shown.length / Math.max(most / 2, most - forks.length)));
+    const cell = new Map();
+    let [index, filled] = [0, 0];
+    for (const write of shown) {
+      cell.set(write, index);
+      // A fork point lies between two cells.
+      if (++filled === size || forks.some((fork) => fork.last === write)) {
+        [index, filled] = [index + 1, 0];
+      }
+    }
+    const past = forks.filter((fork) => fork.time <= time);
+    return { cell, size, cells: index + Math.sign(filled), forks: past };
+  }
+
+  /**
+   * Compare the writes that only the server `name` has or had with the history of a primary that
+   * lacks them. Return the writes that both have (`shared`), `ours` and `theirs`, and that `rival`.
+   */
+  histories(name, time) {
+    const { run } = this;
+    const { names, writes } = this.#group(name);
+    const { gone, alone } = this.at(name, time);
+    const ours = gone.length ? gone : alone;
+    const lacks = (state) => state.status === "up" && !this.#holds(state, ours[0]);
+    const candidates = names.filter((each) => lacks(run.state(each, time)));
+    const rival = candidates.find((each) => !run.state(each, time).primary) ?? candidates[0];
+    const state = run.state(rival, time);
+    const kept = writes.filter((write) => write.time <= time && this.#holds(state, write));
+    const shared = kept.filter((write) => write.time < ours[0].time);
+    return { shared, ours, theirs: kept.slice(shared.length), rival, isGone: gone.length > 0 };
+  }
+}

@@ -1,0 +1,228 @@
+"""For each "write" exercise, correct functions of other forms and slightly wrong ones.
+
+``possible`` yields arguments that a server can pass. It is written apart from the grader's lists,
+and yields many more, so that it can judge whether a mutant differs from a solution.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import product
+from random import Random
+from typing import Any
+
+HEADS = {
+    "partial-resync": (
+        "can_continue(replid, offset, my_replid, my_replid2, second_offset, first, last)"
+    ),
+    "quorum-arithmetic": "votes_needed(sentinels, reachable, quorum)",
+    "vote-rule": "may_grant(epoch, voted_epoch, known_epoch)",
+    "replica-choice": "sort_key(host, priority, offset, run_id)",
+    "replica-choice-zones": "sort_key(host, priority, offset, run_id)",
+    "hash-slots": "key_slot(key)",
+    "hash-slots-entities": "key_slot(key)",
+    "ask-or-moved": "route(is_owner, is_migrating, is_importing, is_asking, keys, missing)",
+    "pfail-to-fail": "has_failed(is_pfail, is_voter, report_ages_ms, voters, node_timeout_ms)",
+    "slot-claims": "claim_wins(claim_epoch, owner_epoch, is_released)",
+}
+CRC = """
+    crc = 0
+    for byte in key:
+        crc ^= byte << 8
+        for _ in range(8):
+            crc = (crc << 1 ^ 0x1021 if crc & 0x8000 else crc << 1) & 0xFFFF
+    return crc & 16383"""
+LIBRARY_CRC = "\n    import binascii\n    return binascii.crc_hqx(key, 0) % 2**14"
+TAG = """import re
+    tag = re.match(rb"[^{]*\\{([^}]+)\\}", key)
+    """
+SCAN = """tag, inside = None, None
+    for byte in key:
+        if inside is None and byte == ord("{"):
+            inside = bytearray()
+        elif inside is not None and byte == ord("}"):
+            tag = bytes(inside)
+            break
+        elif inside is not None:
+            inside.append(byte)
+    """
+SPLIT = """parts = key.split(b"{", 1)
+    tag = parts[1].split(b"}")[0] if len(parts) == 2 and b"}" in parts[1] else b""
+    """
+# The bodies of functions
+CORRECT = {
+    "partial-resync": [
+        """if offset < first or offset > last + 1:
+        return False
+    if replid == my_replid:
+        return True
+    return replid == my_replid2 and second_offset != -1 and offset <= second_offset""",
+        """ends = {my_replid2: min(second_offset, last + 1), my_replid: last + 1}
+    return first <= offset <= ends.get(replid, 0)""",
+        """limit = {my_replid: float("inf"), my_replid2: second_offset}.get(replid, -1)
+    return int(offset in range(first, last + 2)) * (offset <= limit)""",
+    ],
+    "quorum-arithmetic": [
+        "return max(quorum, (sentinels - sentinels % 2) / 2 + 1)",
+        "votes = quorum\n    while 2 * votes <= sentinels:\n        votes += 1\n    return votes",
+        "import math\n    return sorted([math.ceil((sentinels + 1) / 2), quorum])[-1]",
+    ],
+    "vote-rule": [
+        "return epoch == known_epoch != voted_epoch",
+        "if epoch < known_epoch:\n        return 0\n    return 1 if voted_epoch < epoch else 0",
+        "return epoch >= max(voted_epoch + 1, known_epoch)",
+    ],
+    "replica-choice": [
+        """import collections
+    return collections.namedtuple("Key", "rank lag id")(priority, -offset, run_id)""",
+        "return ((priority, -offset), run_id)",
+        "return [priority * 2**64 - offset, bytes.fromhex(run_id), host]",
+    ],
+    "replica-choice-zones": [
+        'return (-offset, host.rstrip("0123456789") != "east", priority, int(run_id, 16))',
+        'return ((-offset, "near" if host[:4] == "east" else "remote"), (priority, run_id))',
+        """import fractions
+    zone = 0 if host.startswith("east") else float("inf")
+    return [fractions.Fraction(-offset), zone, priority / 2, run_id]""",
+    ],
+    "hash-slots": [
+        TAG + "key = tag[1] if tag else key" + LIBRARY_CRC,
+        SCAN + "key = tag or key" + CRC,
+        SPLIT + "key = tag or key" + LIBRARY_CRC,
+    ],
+    "hash-slots-entities": [
+        TAG + 'key = tag[1] if tag else re.match(rb"[^:]*(:[^:]*)?", key)[0]' + LIBRARY_CRC,
+        SCAN + 'key = tag or b":".join(key.split(b":", 2)[:2])' + CRC,
+        SPLIT
+        + """colons = [at for at, byte in enumerate(key) if byte == 58]
+    key = tag or (key[: colons[1]] if len(colons) > 1 else key)"""
+        + LIBRARY_CRC,
+    ],
+    "ask-or-moved": [
+        """if is_owner:
+        if not is_migrating or missing == 0:
+            return "SERVE"
+        return "TRYAGAIN" if missing < keys else "ASK"
+    if not (is_importing and is_asking):
+        return "MOVED"
+    return "SERVE" if keys == 1 or missing == 0 else "TRYAGAIN\"""",
+        """import enum
+    Route = enum.StrEnum("Route", {word: word for word in ("SERVE", "ASK", "MOVED", "TRYAGAIN")})
+    if not (is_owner or is_importing and is_asking):
+        return Route.MOVED
+    if not missing or not (is_migrating or is_importing and keys > 1):
+        return Route.SERVE
+    return Route.ASK if is_owner and missing == keys else Route.TRYAGAIN""",
+        """match is_owner, is_migrating, is_importing and is_asking, missing:
+        case False, _, False, _: return "MOVED"
+        case (_, _, _, 0) | (True, False, _, _): return "SERVE"
+        case True, _, _, _: return ["TRYAGAIN", "ASK"][missing == keys]
+    return ["TRYAGAIN", "SERVE"][keys == 1]""",
+    ],
+    "pfail-to-fail": [
+        """votes = 1 if is_voter else 0
+    for age in report_ages_ms:
+        if age > 2 * node_timeout_ms:
+            continue
+        votes += 1
+    return is_pfail and 2 * votes > voters""",
+        """valid = [age for age in report_ages_ms if age / node_timeout_ms <= 2]
+    return is_pfail * (len(valid) + is_voter >= voters // 2 + 1)""",
+        """import bisect
+    valid = bisect.bisect(sorted(report_ages_ms), node_timeout_ms * 2)
+    return all([is_pfail, valid + is_voter > voters / 2])""",
+    ],
+    "slot-claims": [
+        """if is_released or owner_epoch is None:
+        return True
+    return owner_epoch < claim_epoch""",
+        "return claim_epoch > (-1 if is_released or owner_epoch is None else owner_epoch)",
+        "return int(is_released) or owner_epoch is None or claim_epoch - owner_epoch >= 1",
+    ],
+}
+# Changes to the solution, as old and new text, that few arguments reveal
+SLIGHTLY_WRONG = {
+    "partial-resync": [
+        ("last + 1", "last + 1 and first <= last"),
+        ("last + 1", "last + 1 and offset > 1"),
+        ("replid == my_replid ", "replid[:8] == my_replid[:8] "),
+        ("last + 1", "last + 1 and last - offset < 2**20"),
+    ],
+    "quorum-arithmetic": [
+        ("    return", "    if sentinels <= 2: return quorum\n    return"),
+        ("1, quorum)", "1, min(quorum, sentinels))"),
+        ("sentinels // 2", "min(sentinels, 21) // 2"),
+    ],
+    "vote-rule": [
+        (">= known_epoch", ">= known_epoch - (known_epoch > 100)"),
+        (">= known_epoch", ">= known_epoch and epoch - voted_epoch < 50"),
+    ],
+    "replica-choice": [
+        ("-offset, run_id", "-offset, run_id[:8]"),
+        ("-offset", "-float(offset)"),
+        ("(priority,", "(min(priority, 100),"),
+    ],
+    "replica-choice-zones": [('not host.startswith("east")', '"east" not in host')],
+    "hash-slots": [
+        (
+            "    start =",
+            "    import re\n    tag = re.match(rb'.*?\\{(.*?)\\}', key)\n"
+            "    return crc_hqx(tag and tag[1] or key, 0) % 16384\n    start =",
+        ),
+        ("crc_hqx(key,", "crc_hqx(key[:256],"),
+        ("key[start + 1 : end]", "key[start + 1 : end].strip()"),
+    ],
+    "hash-slots-entities": [('key.split(b":")', '[each for each in key.split(b":") if each]')],
+    "ask-or-moved": [("missing and keys > 1", "0 < missing < keys"), ("keys > 1", "1 < keys < 9")],
+    "pfail-to-fail": [("<=", "<"), ("is_pfail and", "is_pfail and reports > 0 and")],
+    "slot-claims": [("> owner_epoch", "> owner_epoch % 2**32")],
+}
+
+
+def correct_forms(name: str) -> list[str]:
+    return [f"def {HEADS[name]}:\n    {body}\n" for body in CORRECT[name]]
+
+
+def possible(function: str) -> Iterator[tuple[Any, ...]]:
+    random, both = Random(1), (False, True)
+    if function == "can_continue":
+        ids = [digit * 40 for digit in "1230"]
+        for replid, offset, second, first, last in product(
+            [*ids, "?"], range(-2, 15), range(-1, 13), range(1, 13), range(12)
+        ):
+            if second and max(first, second) <= last + 1:
+                yield replid, offset, ids[0], ids[1 if second > 0 else 3], second, first, last
+    elif function == "votes_needed":
+        yield from (each for each in product(range(1, 51), repeat=3) if each[1] <= each[0])
+    elif function == "may_grant":
+        yield from (each for each in product(range(40), repeat=3) if max(each) == each[2])
+    elif function == "sort_key":
+        zones = "east", "west", "central", "southeast", "n"
+        for _ in range(20_000):
+            host = random.choice(zones) + str(random.randrange(30))
+            offset = random.randrange(3) + random.choice([0, 10**3, 10**9, 2**60])
+            yield host, random.randint(1, 300), offset, random.randbytes(20).hex()
+    elif function == "key_slot":
+        yield from ((bytes(key),) for size in range(8) for key in product(b"x:{}", repeat=size))
+        for _ in range(20_000):
+            letters = b"{}:" * 20 + random.randbytes(100)
+            yield (bytes(random.choices(letters, k=random.randrange(30))),)
+    elif function == "route":
+        for owner, out, into, asking, keys, missing in product(
+            *[both] * 4, range(1, 60), range(60)
+        ):
+            if missing <= keys and not (into if owner else out):
+                yield owner, out, into, asking, keys, missing
+    elif function == "has_failed":
+        for _ in range(40_000):
+            voters, is_voter, timeout = (
+                random.randint(1, 15),
+                random.choice(both),
+                random.randint(1, 5),
+            )
+            ages = [
+                random.randint(0, 4 * timeout) for _ in range(random.randint(0, voters - is_voter))
+            ]
+            yield random.choice(both), is_voter, tuple(sorted(ages)), voters, timeout
+    else:
+        yield from product(range(100), [None, *range(100)], both)

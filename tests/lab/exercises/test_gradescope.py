@@ -1,0 +1,61 @@
+"""The autograder for Gradescope works from its archive alone."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import zipfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pyredis.base import system
+from pyredis.lab.cli import main
+from pyredis.lab.exercises import gradescope
+from tests.lab.exercises.answers import ANSWERS
+
+pytestmark = pytest.mark.slow
+
+
+def install(root: Path, *arguments: str) -> None:
+    assert main(["autograder", *arguments, str(root / "autograder.zip")]) == 0
+    with zipfile.ZipFile(root / "autograder.zip") as archive:
+        archive.extractall(root / "source")
+        assert archive.getinfo("run_autograder").external_attr >> 16 & 0o111
+    (root / "submission").mkdir()
+    users = [{"email": "ada@example.org", "id": 1, "name": "Ada"}]
+    (root / "submission_metadata.json").write_text(json.dumps({"users": users}))
+
+
+def results(root: Path) -> Any:
+    return json.loads((root / "results/results.json").read_text())
+
+
+@pytest.mark.skipif(not system.IS_LINUX, reason="Gradescope runs Linux")
+def test_the_archive_grades_a_function_with_partial_credit(tmp_path: Path) -> None:
+    install(tmp_path, "hash-slots-entities")
+    python = tmp_path / "source/venv/bin/python"  # in place of setup.sh, which needs a network
+    python.parent.mkdir(parents=True)
+    python.write_text(f'#!/bin/sh\nexec "{sys.executable}" "$@"\n')
+    python.chmod(0o755)
+    wrong = ANSWERS["hash-slots-entities"].mistaken("empty-tag")
+    (tmp_path / "submission/Mine.PY").write_text(wrong)
+    environment = {**os.environ, "AUTOGRADER": str(tmp_path)}
+    subprocess.run(["sh", tmp_path / "source/run_autograder"], env=environment, check=True)
+    found = results(tmp_path)
+    scores = [(each["score"], each["max_score"]) for each in found["tests"]]
+    assert (found["score"], scores) == (3, [(0, 4), (1, 1), (0, 1), (1, 1), (1, 1)])
+    assert "Empty braces" in found["tests"][2]["output"]
+
+
+def test_a_prediction_is_drawn_for_the_address_of_the_student(tmp_path: Path) -> None:
+    install(tmp_path, "--personal", "predict-lag")
+    gradescope.main(tmp_path)
+    assert results(tmp_path)["output"] == "Hand in one file, predict-lag.txt."
+    (tmp_path / "submission/predict-lag.txt").write_text("student bob@example.org\nlost 1")
+    gradescope.main(tmp_path)
+    assert results(tmp_path)["score"] == 0
+    assert "not of ada@example.org" in results(tmp_path)["output"]

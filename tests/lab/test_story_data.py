@@ -1,0 +1,142 @@
+"""What a story says about the servers' data and votes, compared with their own replies."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import pytest
+
+from pyredis.lab.course.document import parse_document
+from pyredis.lab.course.experiments import scenario_text
+from pyredis.lab.scenario.model import ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
+from pyredis.lab.story.data import set_bits
+from pyredis.lab.story.recorder import record
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.replies import text
+
+FORK = """nodes n1 n2 n3
+config {n2,n3}: replicaof {n1}
+config *: repl-diskless-sync-delay 0
+config *: repl-backlog-size 16kb
+load w1 to n1 rate 10 until 4s mix none
+at 2s n1: SETRANGE padding 0 PADDING
+at 2200ms n1: SETRANGE padding 0 PADDING
+at 2400ms n1: SET color red
+at 3s partition {n1,w1} from {n2,n3}
+at 5s n2: REPLICAOF NO ONE
+at 5s n3: REPLICAOF n2
+at 6s heal
+at 6s n1: REPLICAOF n2
+end 8s
+""".replace("PADDING", "x" * 17_000)
+QUESTIONS = {"info": "INFO everything", "ledger": "GET ledger:w1", "keys": "DBSIZE"}
+
+
+def state(story: Any, node: str, time_us: int) -> dict[str, Any]:
+    changes = (each for each in story["states"] if each["node"] == node and each["time"] <= time_us)
+    return {key: value for each in changes for key, value in each["set"].items()}
+
+
+def ones(bits: bytes) -> list[int]:
+    return [at for at in range(8 * len(bits)) if bits[at // 8] & 0x80 >> at % 8]
+
+
+def numbers(ranges: list[list[int]]) -> list[int]:
+    return [number for first, last in ranges for number in range(first, last + 1)]
+
+
+def test_runs_of_ones_are_those_of_the_bitmap() -> None:
+    for bits in (b"", b"\0", b"\xff", *(random.Random(n).randbytes(n % 5) for n in range(100))):
+        assert numbers(set_bits(bits)) == ones(bits)
+    assert set_bits(b"\xff\xc1") == [[0, 9], [15, 15]]
+
+
+def test_streams_agree_with_info_and_the_ledgers() -> None:
+    moments = [(node, time_ms) for node in ("n1", "n2", "n3") for time_ms in (1550, 5550, 7550)]
+    steps = "".join(
+        f"at {time_ms}ms {node}: {command} -> {label}-{node}-{time_ms}\n"
+        for node, time_ms in moments
+        for label, command in QUESTIONS.items()
+    )
+    runs: list[Any] = []
+    story = record(parse_scenario(FORK + steps), 1, on_end=runs.append).story
+    for node, time_ms in moments:
+        raw, ledger, size = (runs[0].replies[f"{each}-{node}-{time_ms}"] for each in QUESTIONS)
+        info, drawn = parse_info(text(raw)), state(story, node, 1000 * time_ms + 10_000)
+        fork = [info["master_replid2"][:8], int(info["second_repl_offset"]) - 1]
+        assert drawn["replid"] == info["master_replid"][:8]
+        assert drawn["offset"] == int(info["master_repl_offset"])
+        assert drawn["fork"] == (fork if fork[0] != "0" * 8 else None)
+        assert drawn["backlog"] == int(info["repl_backlog_first_byte_offset"])
+        assert drawn["unsaved"] == int(info["rdb_changes_since_last_save"])
+        assert drawn["key_count"] == size
+        assert numbers(drawn["writes"]["w1"]) == ones(ledger)
+    promoted = state(story, "n2", story["end"])
+    assert promoted["fork"]
+    assert promoted["backlog"] > 1
+    assert ["color", "red"] in promoted["keys"]
+    (lost,) = story["losses"][0]["writes"]
+    beyond = [
+        number
+        for series in story["acks"]
+        for number, offset in zip(series["numbers"], series["offsets"], strict=True)
+        if offset > promoted["fork"][1]
+    ]
+    assert beyond == numbers(lost["ranges"])
+
+
+def test_a_power_cut_loses_no_write_that_is_shown_as_fsynced() -> None:
+    scenario = """nodes n1
+    config n1: appendonly yes
+    config n1: aof-load-corrupt-tail-max-size 65536
+    load w1 to n1 rate 20 until 3s mix none
+    at 2700ms power-off n1
+    at 3s start n1
+    end 4s"""
+    story = record(parse_scenario(scenario), 1).story
+    synced, series = state(story, "n1", 2_700_000)["synced"], story["acks"][0]
+    safe = {n for n, at in zip(series["numbers"], series["offsets"], strict=True) if at <= synced}
+    assert set() < safe < set(series["numbers"])
+    assert safe <= set(numbers(state(story, "n1", story["end"])["writes"]["w1"]))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "group",
+    [
+        "nodes a1 a2\nconfig a2: replicaof {a1}\nconfig *: repl-diskless-sync-delay 0\n"
+        "sentinels s1 s2 s3\nmonitor m a1 quorum 2 down-after 1s",
+        "cluster 3 x 2\nset node-timeout 1s",
+    ],
+    ids=["sentinels", "cluster"],
+)
+def test_votes_on_a_candidate_were_granted_to_it(group: str) -> None:
+    story: Any = record(parse_scenario(f"{group}\nat 5s kill a1\nend 9s"), 1).story
+    decisions = [each for each in story["events"] if each["type"] == "decision"]
+    ballots = [each for each in story["states"] if each["set"].get("ballot")]
+    assert any(each["set"]["ballot"]["voters"] for each in ballots)
+    for change in ballots:
+        ballot = change["set"]["ballot"]
+        granted = {
+            each["node"]
+            for each in decisions
+            if each["rule"] == "VoteGranted" and each["time"] <= change["time"]
+            if {change["node"], ballot["epoch"]} <= set(each["numbers"].values())
+        }
+        assert set(ballot["voters"]) <= granted
+        assert ballot["needed"] == 2
+    reports = [each["set"]["reports"] for each in story["states"] if each["set"].get("reports")]
+    assert {"about": "a1", "count": 1, "needed": 2} in reports
+
+
+def test_a_lesson_chooses_the_view_of_the_scenarios_that_follow() -> None:
+    blocks = ["scenario one\nnodes n1", "view\nkeys\nvotes", "scenario two from one"]
+    document = parse_document("# T\n\nS.\n\n" + "".join(f"```{b}\n```\n" for b in blocks), "t")
+    one, two = (parse_scenario(scenario_text(document, name)) for name in ("one", "two"))
+    assert (one.view, two.view) == ((), ("keys", "votes"))
+    assert parse_scenario(render(two)).view == two.view
+    with pytest.raises(ScenarioError, match="one of streams, backlog"):
+        parse_scenario("nodes n1\nview colors")
