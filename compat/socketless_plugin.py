@@ -13,7 +13,7 @@ import redis.asyncio.connection
 import redis.connection
 
 from pyredis.testing import FakeServer
-from pyredis.testing.connections import AsyncTransport, SyncTransport
+from pyredis.testing.fakes.connections import AsyncTransport, SyncTransport
 from pyredis.testing.node import InProcessNode
 
 

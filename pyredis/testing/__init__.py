@@ -14,7 +14,7 @@ From fakeredis, change only the import::
 ``SentinelGroup`` and ``Cluster`` are groups of such servers, with failovers and partitions.
 
 Importing this package is cheap: each name is imported when it is first used. The clients need
-redis-py 4.6 or later (``pip install 'pyredis-server[testing]'``), or valkey-py.
+redis-py 4.6 or later (``pip install redis``), or valkey-py.
 """
 
 from __future__ import annotations
@@ -22,52 +22,61 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
+from pyredis.base.starting import importing
+
 if TYPE_CHECKING:
     from pyredis.testing import aioredis as aioredis
+    from pyredis.testing.errors import MissedFault as MissedFault
     from pyredis.testing.errors import UsageError as UsageError
-    from pyredis.testing.fake_server import FakeServer as FakeServer
-    from pyredis.testing.fake_server import TcpFakeServer as TcpFakeServer
+    from pyredis.testing.fakes.redis_clients import FakeAsyncConnection as FakeAsyncConnection
+    from pyredis.testing.fakes.redis_clients import FakeAsyncRedis as FakeAsyncRedis
+    from pyredis.testing.fakes.redis_clients import (
+        FakeAsyncRedisConnection as FakeAsyncRedisConnection,
+    )
+    from pyredis.testing.fakes.redis_clients import FakeConnection as FakeConnection
+    from pyredis.testing.fakes.redis_clients import FakeRedis as FakeRedis
+    from pyredis.testing.fakes.redis_clients import FakeRedisConnection as FakeRedisConnection
+    from pyredis.testing.fakes.redis_clients import FakeStrictRedis as FakeStrictRedis
+    from pyredis.testing.fakes.server import FakeServer as FakeServer
+    from pyredis.testing.fakes.server import TcpFakeServer as TcpFakeServer
+    from pyredis.testing.fakes.valkey_clients import FakeAsyncValkey as FakeAsyncValkey
+    from pyredis.testing.fakes.valkey_clients import FakeStrictValkey as FakeStrictValkey
+    from pyredis.testing.fakes.valkey_clients import FakeValkey as FakeValkey
+    from pyredis.testing.faults import Aim as Aim
     from pyredis.testing.faults import Fault as Fault
     from pyredis.testing.faults import Faults as Faults
     from pyredis.testing.groups.cluster import Cluster as Cluster
     from pyredis.testing.groups.cluster import SlotMove as SlotMove
     from pyredis.testing.groups.group import GroupNode as GroupNode
     from pyredis.testing.groups.sentinel import SentinelGroup as SentinelGroup
+    from pyredis.testing.history import Call as Call
     from pyredis.testing.history import Command as Command
-    from pyredis.testing.redis_clients import FakeAsyncConnection as FakeAsyncConnection
-    from pyredis.testing.redis_clients import FakeAsyncRedis as FakeAsyncRedis
-    from pyredis.testing.redis_clients import FakeAsyncRedisConnection as FakeAsyncRedisConnection
-    from pyredis.testing.redis_clients import FakeConnection as FakeConnection
-    from pyredis.testing.redis_clients import FakeRedis as FakeRedis
-    from pyredis.testing.redis_clients import FakeRedisConnection as FakeRedisConnection
-    from pyredis.testing.redis_clients import FakeStrictRedis as FakeStrictRedis
     from pyredis.testing.runtime import Time as Time
+    from pyredis.testing.search.run import no_faults as no_faults
     from pyredis.testing.server import Server as Server
-    from pyredis.testing.valkey_clients import FakeAsyncValkey as FakeAsyncValkey
-    from pyredis.testing.valkey_clients import FakeStrictValkey as FakeStrictValkey
-    from pyredis.testing.valkey_clients import FakeValkey as FakeValkey
 
 __version__ = "2.42.0"
 """The version of fakeredis whose interface this is. Test suites check it to enable features."""
 
 _NAMES_BY_MODULE = {
     "groups.cluster": "Cluster SlotMove",
-    "errors": "UsageError",
-    "fake_server": "FakeServer TcpFakeServer",
-    "faults": "Fault Faults",
+    "errors": "MissedFault UsageError",
+    "fakes.server": "FakeServer TcpFakeServer",
+    "faults": "Aim Fault Faults",
     "groups.group": "GroupNode",
-    "history": "Command",
-    "redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection FakeRedisConnection "
-    "FakeAsyncConnection FakeAsyncRedisConnection",
+    "history": "Call Command",
+    "fakes.redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection "
+    "FakeRedisConnection FakeAsyncConnection FakeAsyncRedisConnection",
     "runtime": "Time",
     "groups.sentinel": "SentinelGroup",
+    "search.run": "no_faults",
     "server": "Server",
-    "valkey_clients": "FakeValkey FakeStrictValkey FakeAsyncValkey",
+    "fakes.valkey_clients": "FakeValkey FakeStrictValkey FakeAsyncValkey",
 }
 _MODULE_OF = {name: module for module, names in _NAMES_BY_MODULE.items() for name in names.split()}
 
 # Without the Valkey clients, so that ``import *`` does not need valkey-py.
-__all__ = [name for name, module in _MODULE_OF.items() if module != "valkey_clients"]
+__all__ = [name for name, module in _MODULE_OF.items() if module != "fakes.valkey_clients"]
 
 
 def __getattr__(name: str) -> Any:
@@ -75,6 +84,7 @@ def __getattr__(name: str) -> Any:
         return importlib.import_module(f"{__name__}.aioredis")
     if name not in _MODULE_OF:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = getattr(importlib.import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
+    with importing():
+        value = getattr(importlib.import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
     globals()[name] = value
     return value

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Address
     from pyredis.engine.sessions.session import Session
-    from pyredis.protocol.resp import RequestReader
+    from pyredis.testing.faults import NodeFault
     from pyredis.testing.node import InProcessNode
+    from pyredis.testing.proxy import Proxy
 
 
 class Channel:
@@ -26,17 +27,24 @@ class Channel:
         self.is_client = is_client
         self.output = bytearray()  # replies that the client has not read yet
         self.eof = False  # the node has closed the connection; ``output`` is still readable
-        self.on_output: Callable[[], None] | None = None  # called when either of them changes
+        self.resets = False  # the end of ``output`` is a reset, not an orderly close
+        self.on_output: Callable[[], None] | None = None  # called when one of these changes
         # The node's side:
         self.session: Session | None = None  # None until accepted, and after closing
-        self.reader: RequestReader | None = None  # parses the requests for the history
+        self.proxy: Proxy | None = None  # of a client, while it has a session
         self.delayed: deque[tuple[int, bytes | None]] = deque()  # (monotonic ms, data or EOF)
-        self.loses_exec_reply = False
+        self.late: tuple[NodeFault, int] | None = None  # it holds output until this monotonic ms
+        self.in_flight: list[bytes | None] | None = None  # output that waits for ``release``
         self.sendable_chunks: int | None = None  # the rest of ``session.out`` is a lost reply
 
     def write(self, data: bytes) -> None:
         """Queue request bytes. They are executed by the next ``Runtime.run``."""
-        self.node.later(self.node.receive, self, data)
+        node = self.node
+        if not node.is_running:
+            node.notice_waiting_client()
+        if self.is_client:
+            node.runtime.notice_input(node, data)
+        node.later(node.receive, self, data)
 
     def close(self) -> None:
         """Queue the closing of the connection.
@@ -45,7 +53,7 @@ class Channel:
         client's ``__del__`` at any point, even in the middle of a batch.
         """
         self.on_output = None
-        if not self.eof:
+        if not self.eof or self.session is not None:  # after a lost reply, the node still reads
             self.node.later(self.node.disconnect, self)
 
     def is_readable(self) -> bool:
@@ -61,9 +69,19 @@ class Channel:
 
     def deliver(self, data: bytes | None) -> None:
         """Make reply bytes, or EOF if ``data`` is None, visible to the client."""
+        if self.in_flight is not None:
+            self.in_flight.append(data)
+            return
         if data is None:
             self.eof = True
         else:
             self.output += data
         if self.on_output is not None:
             self.on_output()
+
+    def release(self) -> None:
+        """Deliver the output that is in flight."""
+        in_flight, self.in_flight = self.in_flight, None
+        if in_flight:
+            self.eof |= None in in_flight  # a client must not see the last reply without the end
+            self.deliver(b"".join(filter(None, in_flight)))

@@ -17,10 +17,10 @@ Version = tuple[int, ...] | int | str | None
 _PRODUCTS: Final = {"redis": "redis", "redis-stack": "stack", "valkey": "valkey"}
 _REPEATABLE: Final = ("user", "rename-command", "sentinel")
 
-_OF_CLIENTS: Final = ("decode-responses", "db", "protocol", "username", "socket-timeout", "retry")
+OF_CLIENTS: Final = ("decode-responses", "db", "protocol", "username", "socket-timeout", "retry")
 
 _NEED_A_PROCESS: Final = frozenset(
-    "daemonize supervised pidfile logfile syslog-enabled unixsocket include loadmodule "
+    "daemonize supervised pidfile logfile syslog-enabled include loadmodule "
     "log-format log-timestamp-format unixsocketgroup tls-auth-clients-user "
     "tls-auto-reload-interval".split()
 )
@@ -110,7 +110,7 @@ def config_text(directives: Mapping[Any, Any]) -> str:
 def _check_name(name: str) -> None:
     if name in _NEED_A_PROCESS:
         raise UsageError(f"The directive {name!r} needs a server process; see pyredis.local.")
-    if name in _OF_CLIENTS:
+    if name in OF_CLIENTS:
         option = name.replace("-", "_")
         raise UsageError(f"{option!r} is an option of a client: pass it to client() instead.")
     if name not in BY_NAME and name not in _REPEATABLE:

@@ -21,8 +21,12 @@ if TYPE_CHECKING:
 else:
     redis = require("redis", "--pyredis-url")
 
-_IN_PROCESS_ONLY: Final = frozenset("time faults commands log restart kill ca_file".split())
-_IN_PROCESS_OPTIONS: Final = frozenset(("password", "requirepass", "tls", "host", "port", "bind"))
+_IN_PROCESS_ONLY: Final = frozenset(
+    "time faults commands log restart kill pause resume seed ca_file".split()
+)
+_IN_PROCESS_OPTIONS: Final = frozenset(
+    "password requirepass tls host port bind unixsocket seed".split()
+)
 _TIMEOUT_S: Final = 10
 
 
@@ -90,9 +94,7 @@ class ExternalServer:
 
     def client(self, **options: Any) -> redis.Redis:
         """Return a new ``redis.Redis`` for the server. ``options`` override those in the URL."""
-        check_client_options([redis.Redis], options)
-        client = redis.Redis.from_url(self.url, **options)
-        client.connection_pool.connection_kwargs.update(options)
+        client: redis.Redis = self._new_client(redis.Redis, options)
         self._clients.add(client)
         return client
 
@@ -100,11 +102,18 @@ class ExternalServer:
         """Return a new ``redis.asyncio.Redis``, whose sockets close when their event loop ends."""
         from redis.asyncio import Redis
 
-        check_client_options([Redis], options)
-        client: redis.asyncio.Redis = Redis.from_url(self.url, **options)
-        client.connection_pool.connection_kwargs.update(options)
+        client: redis.asyncio.Redis = self._new_client(Redis, options)
         self._async_clients.append(close_with_loop(client))
         return client
+
+    def _new_client(self, client_class: Any, options: dict[str, Any]) -> Any:
+        # A client from ``from_url`` has other defaults than that of a ``Server``: it never retries.
+        check_client_options([client_class], options)
+        given = redis.connection.parse_url(self.url)  # type: ignore[no-untyped-call]
+        given.pop("connection_class", None)
+        if "path" in given:
+            given["unix_socket_path"] = given.pop("path")
+        return client_class(**given | {"ssl": self.url.startswith("rediss:")} | options)
 
     def reset(self) -> None:
         """Delete all data, and return to the settings and users that the test started with."""

@@ -1,43 +1,105 @@
-"""Faults that a test injects into one node: errors, lost replies, refusals, delay, no memory.
+"""Faults that a test injects: errors, lost replies, broken connections, delays, no memory.
 
-Faults are applied inside the node, so they affect every client in the same way, with or without a
-socket. Connections from other nodes of a group are exempt. Faults of single commands are an
-admission check (``engine/gates.py``), which is installed only while one is pending.
+Faults are applied inside the node, so they affect every client in the same way, in any language.
+Connections from other nodes of a group are exempt. This module says which faults exist and what
+they aim at; ``proxy.py`` applies them to the commands of a connection.
 """
 
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable, Iterator
+import enum
+import functools
+import sys
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Self
+from types import FrameType
+from typing import TYPE_CHECKING, Any, Final, Self, TypedDict, Unpack
 
-from pyredis.engine.gates import GateOrder
-from pyredis.protocol.resp import Error
-from pyredis.testing.errors import UsageError
+from pyredis.testing.directives import as_text
+from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.runtime import milliseconds
 
 if TYPE_CHECKING:
-    from pyredis.engine.engine import Engine
-    from pyredis.engine.sessions.session import Session
-    from pyredis.protocol.specs.registry import Entry
-    from pyredis.testing.channel import Channel
+    from pyredis.testing.history import Call
     from pyredis.testing.node import InProcessNode
+    from pyredis.testing.runtime import Runtime
 
-_HANDSHAKE: Final = frozenset(
-    "HELLO,AUTH,SELECT,READONLY,CLIENT SETINFO,CLIENT SETNAME,CLIENT MAINT_NOTIFICATIONS".split(",")
-)
-"""Commands that client libraries send on their own when they connect."""
+_LISTED_COMMANDS: Final = 12
+_NOT_EXECUTED: Final = ("MOVED ", "ASK ", "TRYAGAIN ")
+_OF_A_CLIENT: Final = ("get_connection", "send_packed_command")  # functions of redis-py
 
-_NO_MEMORY: Final = {"maxmemory": "1", "maxmemory-policy": "noeviction"}
+_UNCHECKED: Final[dict[CheckedFault, None]] = {}
+"""The faults of all servers in this process that may still fail a test."""
+
+
+class Kind(enum.Enum):
+    """What a fault does. The value is the method that creates it."""
+
+    ERROR = "fail_next"
+    DROP = "drop_next"
+    BEFORE = "before_next"
+    LOST_REPLY = "lose_next_reply"
+    LATE_REPLY = "delay_next_reply"
+    AFTER = "after_next"
+    RECORD = "record"
+    DROP_ALL = "drop_connections"
+    REFUSE = "refuse_connections"
+    IGNORE = "ignore_connections"
+    DELAY = "delay"
+    NO_MEMORY = "out_of_memory"
+    PAUSE = "hang"
+    LOSS = "kill"  # no effect: it notices whether clients need a primary that a cluster has lost
+
+
+_OF_PORTS: Final = (Kind.REFUSE, Kind.IGNORE, Kind.LOSS)
+"""The faults that an attempt to connect fires."""
+
+
+class Aim(TypedDict, total=False):
+    """The keywords that choose the commands which a fault hits. A command must satisfy them all.
+
+    Commands that client libraries send on their own never match, unless ``command`` names them:
+    handshakes, health checks (PING, INFO), the loading of scripts, and cluster discovery. Nor does
+    an EVALSHA that gets NOSCRIPT, or a command that a script calls.
+
+    Attributes:
+        command: A name as it is sent, such as ``"INCRBY"`` or ``"CONFIG GET"``. ``"EVALSHA"``
+            includes EVAL.
+        key: One of the command's keys.
+        where: A function that gets a ``Call`` and returns whether it matches. It runs inside the
+            server, so it must not use a client.
+        nth: Begin with the n-th matching command; by default the first.
+        times: How many commands to hit; by default one. None means all, until the fault ends.
+        optional: Do not fail the test if the fault fires less than ``times`` times, or never.
+    """
+
+    command: str | None
+    key: str | bytes | None
+    where: Callable[[Call], object] | None
+    nth: int
+    times: int | None
+    optional: bool
 
 
 class Fault:
-    """A fault that is in effect until ``end`` is called, or until its ``with`` block ends."""
+    """A fault that is in effect until it is used up, until ``end``, or until its ``with`` ends.
+
+    Attributes:
+        fired: Whether it has affected a client.
+        hits: The commands that it has hit, oldest first.
+    """
 
     def __init__(self, end: Callable[[Fault], None]) -> None:
         self._end = end
+        self.fired = False
+        self.hits: list[Call] = []
+
+    @property
+    def command(self) -> Call | None:
+        """The first command that the fault has hit, or None."""
+        return self.hits[0] if self.hits else None
 
     def end(self) -> None:
         """End the fault. Does nothing if it has already ended."""
@@ -46,201 +108,434 @@ class Fault:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *exception: object) -> None:
+    def __exit__(self, error_type: object, *exception: object) -> None:
         self.end()
+        if error_type is None:  # otherwise it is judged later, since the test may expect the error
+            _check([each for each in list(_UNCHECKED) if each is self], quietly=False)
 
 
-@dataclass(slots=True)
-class _CommandFault:
-    error: str | None  # None: execute the command and lose its reply
-    command: str | None
-    times: int
+class CheckedFault(Fault):
+    """A fault that fails the test with the sentence ``complaint``, unless it fires."""
 
-    def matches(self, name: str) -> bool:
-        if self.command is None:
-            # After a rejected MULTI, the commands of the transaction would run one by one.
-            return name not in _HANDSHAKE and name != "MULTI"
-        return self.command in (name, name.partition(" ")[0])
+    def __init__(
+        self, end: Callable[[Fault], None], runtime: Runtime, optional: bool, complaint: str = ""
+    ) -> None:
+        super().__init__(end)
+        self.runtime = runtime
+        self.complaint = complaint
+        self.failure: BaseException | None = None  # of ``where`` or of the action
+        if not optional:
+            _UNCHECKED[self] = None
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether it may still fail the test."""
+        return self in _UNCHECKED
+
+    def fire(self) -> None:
+        """Note that the fault has had its effect."""
+        self.fired = True
+        if self.failure is None:
+            _UNCHECKED.pop(self, None)
+
+    def fail(self, error: BaseException) -> None:
+        """Keep an exception of the test's own code, to raise it in the test's thread."""
+        self.failure = self.failure or error
+        _UNCHECKED[self] = None
+
+    def problem(self) -> BaseException | None:
+        """Return the exception that fails the test, for a fault that is still pending."""
+        return self.failure or MissedFault(self.complaint)
+
+
+class NodeFault(CheckedFault):
+    """A fault of ``Faults``.
+
+    ``effect`` is its error, its delay in milliseconds, its action, whether it resets, or the nodes
+    that have been lost.
+    """
+
+    def __init__(self, faults: Faults, kind: Kind, effect: Any, aim: Aim) -> None:
+        super().__init__(faults._end, faults._runtime, aim.get("optional", False))
+        self.nodes = faults._nodes
+        self.kind = kind
+        self.effect = effect
+        self.aim = aim
+        self.has_ended = False
+        self.is_acting = False  # its action is running, whose own commands it must not hit
+        self.seen: deque[Call] = deque(maxlen=_LISTED_COMMANDS + 1)
+        self.last_setup: Call | None = None  # such commands are not in ``seen``
+        self._matches = 0
+
+    def takes(self, call: Call) -> bool:
+        """Return whether the fault hits ``call``, and count that."""
+        try:
+            if self.is_acting or not self._aims_at(call):
+                return False
+        except Exception as error:
+            self.fail(error)
+            return False
+        self._matches += 1
+        if self._matches < self.aim.get("nth", 1):
+            return False
+        self.hit(call)
+        if len(self.hits) == self.aim.get("times", 1):
+            for node in self.nodes:
+                node.armed.remove(self)
+        return True
+
+    def _aims_at(self, call: Call) -> bool:
+        command, key, where = self.aim.get("command"), self.aim.get("key"), self.aim.get("where")
+        parts = (call,) if self.kind is Kind.ERROR else (call, *call.queued)
+        if command is not None:
+            # After NOSCRIPT, some clients send the script itself.
+            names = (command, command.replace("EVALSHA", "EVAL"))
+            if not any(each.name in names or each.full_name in names for each in parts):
+                return False
+        elif call.is_setup or call.name == "MULTI":
+            return False  # after a rejected MULTI, the transaction's commands would run one by one
+        if key is not None and not any(key in each.keys for each in parts):
+            return False
+        if where is not None:
+            return _accepts(where, call)
+        if self.kind not in (Kind.LOST_REPLY, Kind.LATE_REPLY, Kind.AFTER):
+            return True
+        if command is None:
+            return call.changed_data
+        return not (call.error or "").startswith(_NOT_EXECUTED)
+
+    def hit(self, call: Call) -> None:
+        """Note that the fault has affected a command."""
+        self.fired = True
+        self.hits.append(call)
+        if len(self.hits) >= (self.aim.get("times") or 1):
+            self.fire()
+
+    def problem(self) -> BaseException | None:
+        """Return the exception that fails the test, for a fault that is still pending."""
+        if self.failure is not None:
+            return self.failure
+        if self.kind is Kind.LOSS:
+            keyed = [each for each in self.seen if each.keys]
+            if not keyed or any(map(self._aims_at, keyed)):  # one that has not completed
+                return None
+            return MissedFault(self.complaint.format(keyed[-1]))
+        if self.kind is Kind.DROP_ALL:
+            why = "no client was connected"
+        elif self.seen:
+            shown = [str(each) for each in self.seen][-_LISTED_COMMANDS:]
+            more = "..., " if len(self.seen) > _LISTED_COMMANDS else ""
+            why = f"the server saw {more}{', '.join(shown)}"
+        elif self.last_setup:
+            why = f"the server saw only handshakes or health checks, such as {self.last_setup}"
+        elif self.kind in (Kind.REFUSE, Kind.IGNORE):
+            return None  # the kernel does not report the attempts of another process
+        else:
+            why = "the server saw no command"
+        options = ", ".join(
+            f"{name}={'...' if name == 'where' else repr(value)}"
+            for name, value in self.aim.items()
+        )
+        count = f"fired {len(self.hits)} of {self.aim.get('times')} times"
+        outcome = count if self.hits else "never fired"
+        return MissedFault(f"The fault {self.kind.value}({options}) {outcome}; {why}.")
+
+
+def call_plainly(function: Callable[..., object], *args: object) -> object:
+    """Call an action or a ``where``. Raises UsageError if the call has not run its body."""
+    if isinstance(result := function(*args), Coroutine):
+        result.close()
+        raise UsageError("A fault cannot await a coroutine; use a plain function and client.")
+    if isinstance(result, Generator | AsyncGenerator):
+        raise UsageError("A fault does not iterate over a generator; use a plain function.")
+    return result
+
+
+def _accepts(where: Callable[[Call], object], call: Call) -> bool:
+    """Call a ``where``. Raises UsageError if it uses a client, which would wait for this thread."""
+
+    def watch(frame: FrameType, event: str, argument: object) -> None:
+        if event == "call" and frame.f_code.co_name in _OF_A_CLIENT:
+            raise UsageError("The function where runs inside the server; it cannot use a client.")
+
+    is_own = str(getattr(where, "__module__", "")).startswith("pyredis.")
+    if is_own or sys.getprofile() is not None:  # the search is spared the cost
+        return bool(call_plainly(where, call))
+    sys.setprofile(watch)
+    try:
+        return bool(call_plainly(where, call))
+    finally:
+        sys.setprofile(None)
+
+
+def check_faults(runtime: Runtime | None = None, *, quietly: bool = False) -> None:
+    """Raise MissedFault for a fault of this runtime, or of any, that has not fired.
+
+    Also raises the exception of an action. Each fault is judged once. ``quietly`` is for a test
+    that has failed already: a missed fault is not the cause of that, but an action may be.
+    """
+    __tracebackhide__ = True
+    _check([each for each in list(_UNCHECKED) if runtime in (None, each.runtime)], quietly)
+
+
+def _check(faults: list[CheckedFault], quietly: bool) -> None:
+    __tracebackhide__ = True
+    for fault in faults:
+        _UNCHECKED.pop(fault, None)
+    for fault in faults:
+        if problem := fault.failure if quietly else fault.problem():
+            raise problem
+
+
+@functools.cache
+def _observe_connects() -> None:
+    """Notice this process' attempts to connect. The kernel hides those that it does not accept."""
+
+    def observe(event: str, args: tuple[Any, ...]) -> None:
+        if event == "socket.connect":
+            address = args[1][1] if isinstance(args[1], tuple) else args[1]
+            for fault in list(_UNCHECKED):
+                if isinstance(fault, NodeFault) and fault.kind in _OF_PORTS and not fault.has_ended:
+                    nodes = list(fault.effect) if fault.kind is Kind.LOSS else fault.nodes
+                    ports = [port for node in nodes for port in node.ports]
+                    if any(port.name == address and not port.is_filling for port in ports):
+                        fault.fire()
+
+    sys.addaudithook(observe)
 
 
 class Faults:
-    """The faults of one server, available as ``server.faults``.
+    """The faults of a server, available as ``server.faults``.
 
-    Each fault takes effect at once. Methods that return a ``Fault`` can be used in a ``with``
-    statement, which ends the fault. Faults survive ``restart()``, but not ``reset()``.
+    Each method returns a ``Fault``, which takes effect at once and can be used in a ``with``
+    statement. Faults survive ``restart()``, but not ``reset()``.
+
+    A fault that never fires, or fewer than ``times`` times, fails the test with ``MissedFault``,
+    unless it is ``optional``. That is checked at the end of its ``with`` block, of a pytest test
+    and of the server, and by ``check``.
+
+    The methods with ``next`` in their name take the keywords of ``Aim``. To all but ``fail_next``,
+    a transaction is one command, EXEC, which also has the names and keys of the queued commands.
 
     redis-py 6 and later retry after connection errors by default, so a program may see no error,
     only a command that ran twice. Pass ``retry=None`` to ``client()`` to see each error.
     """
 
-    def __init__(self, node: InProcessNode) -> None:
-        self._node = node
-        self._commands: dict[Fault, _CommandFault] = {}
-        self._refusals: set[Fault] = set()
-        self._delays_ms: dict[Fault, int] = {}
-        self._memory_faults: set[Fault] = set()
-        self._memory_settings: dict[str, str] = {}  # to restore when the last of these ends
+    def __init__(self, runtime: Runtime, nodes: Sequence[InProcessNode]) -> None:
+        self._runtime = runtime
+        self._nodes = nodes
 
-    def fail_next(
-        self, error: str = "ERR injected failure", *, command: str | None = None, times: int = 1
-    ) -> Fault:
+    # Faults that come before a command runs
+
+    def fail_next(self, error: str = "ERR injected failure", **aim: Unpack[Aim]) -> Fault:
         """Reject the next command with an error reply, without executing it.
 
         ``error`` is the reply as Redis would send it. Its first word is the error code, from which
         a client chooses the exception::
 
             server.faults.fail_next("READONLY You can't write against a read only replica.")
-            server.faults.fail_next("BUSY Redis is busy running a script.", command="GET", times=3)
+            server.faults.fail_next("ERR no luck", key="cart:7", times=None)  # until it ends
 
-        ``command`` restricts the fault to one command, such as ``"SET"`` or ``"CONFIG GET"``.
-        Without it, any command matches except those of a client's handshake (HELLO, AUTH, SELECT
-        ...) and MULTI. Commands that a script calls never match. As in Redis, a command that is
-        rejected inside a transaction makes EXEC fail. ``times`` is how many commands to reject.
+        As in Redis, a command that is rejected inside a transaction makes EXEC fail.
         """
         if not isinstance(error, str) or not error.strip():
             raise UsageError("The error must be the text of a reply, such as 'ERR out of luck'.")
-        return self._add_command_fault(error.removeprefix("-"), command, times)
+        return self._add(Kind.ERROR, error.removeprefix("-"), aim)
 
-    def lose_next_reply(self, *, command: str | None = None, times: int = 1) -> Fault:
-        """Execute the next command, then close its connection instead of replying.
+    def drop_next(self, *, reset: bool = False, **aim: Unpack[Aim]) -> Fault:
+        """Close the connection of the next command, without executing that or any later one.
+
+        With ``reset``, the client gets ECONNRESET instead of the end of the stream.
+        """
+        return self._add(Kind.DROP, reset, aim)
+
+    def before_next(self, action: Callable[[], object], **aim: Unpack[Aim]) -> Fault:
+        """Call ``action()`` when the next command has arrived, and only then execute that.
+
+        The action runs in a thread of its own. It may restart the server or use other clients::
+
+            server.faults.before_next(lambda: rival.set("lock", "theirs"), command="SET")
+
+        If it raises an exception, the test fails with that. The command's client waits meanwhile,
+        so the action must not need its connection, or a lock that its caller holds. The test fails
+        if the action waits for 15 seconds, or for 3 seconds and until that client gives up.
+        """
+        return self._add(Kind.BEFORE, _checked_action(action), aim)
+
+    # Faults that come after it
+
+    def lose_next_reply(self, **aim: Unpack[Aim]) -> Fault:
+        """Execute the next write, then close its connection instead of replying.
 
         The client cannot tell whether the command ran. If it retries, the command runs twice::
 
-            server.faults.lose_next_reply(command="INCRBY")
-            client.incr("visits")  # redis-py sends INCRBY, and retries: 2
+            server.faults.lose_next_reply()
+            client.incr("visits")  # redis-py retries: 2
 
-        ``command`` and ``times`` are as for ``fail_next``. If the command is part of a transaction,
-        the reply of EXEC is lost. The commands after it in a pipeline are not executed.
+        A write is a command that has changed data or published a message. With ``command`` or
+        ``where``, any command can be hit. The rest of a pipeline is executed, too.
         """
-        return self._add_command_fault(None, command, times)
+        return self._add(Kind.LOST_REPLY, None, aim)
 
-    def drop_connections(self) -> None:
-        """Close all client connections, including blocked and subscribed ones, once."""
-        with self._changing():
-            self._node.drop_clients()
+    def delay_next_reply(
+        self, seconds: datetime.timedelta | float | None = None, **aim: Unpack[Aim]
+    ) -> Fault:
+        """Execute the next write, and hold its reply back; by default until the fault ends.
 
-    def refuse_connections(self) -> Fault:
-        """Refuse new connections (ECONNREFUSED). Existing ones keep working.
+        The delay passes in real time, or by ``time.advance``. See also ``lose_next_reply``.
+        """
+        delay_ms = sys.maxsize if seconds is None else _delay_ms(seconds, {})
+        return self._add(Kind.LATE_REPLY, delay_ms, aim)
 
-        To make the server unreachable, also call ``drop_connections``.
+    def after_next(self, action: Callable[[], object], **aim: Unpack[Aim]) -> Fault:
+        """Execute the next write, and call ``action()`` while its reply is on the way.
+
+        The reply arrives after the action, even if that has killed the server::
+
+            server.faults.after_next(server.kill, command="SET")
+
+        See also ``before_next`` and ``lose_next_reply``.
+        """
+        return self._add(Kind.AFTER, _checked_action(action), aim)
+
+    def record(self, **aim: Unpack[Aim]) -> Fault:
+        """Disturb nothing, but collect all matching commands in ``hits`` as they complete."""
+        return self._add(Kind.RECORD, None, {"times": None, "optional": True, **aim})
+
+    # Faults of the whole server
+
+    def drop_connections(self, *, reset: bool = False, optional: bool = False) -> Fault:
+        """Close all client connections, including blocked and subscribed ones, once.
+
+        With ``reset``, the clients get ECONNRESET instead of the end of the stream.
         """
         with self._changing():
-            self._refusals.add(fault := Fault(self._end))
+            fault = self._add_state(Kind.DROP_ALL, None, optional)
+            for node in self._nodes:
+                if node.drop_clients(reset):
+                    fault.fire()
+            fault.end()
         return fault
 
-    def delay(self, duration: datetime.timedelta | float = 0, /, **units: float) -> Fault:
+    def refuse_connections(self, *, optional: bool = False) -> Fault:
+        """Refuse new connections (ECONNREFUSED). Existing ones keep working.
+
+        To make the server unreachable, also call ``drop_connections``. Only attempts through
+        Python's module ``socket`` in this process can be seen. So the fault counts as missed if
+        there was none, and clients went on sending commands.
+        """
+        return self._add_state(Kind.REFUSE, None, optional)
+
+    def ignore_connections(self, *, optional: bool = False) -> Fault:
+        """Let attempts to connect time out, as behind a firewall; see ``refuse_connections``.
+
+        This fills the port's queue of connections. Windows then refuses further ones instead.
+        """
+        return self._add_state(Kind.IGNORE, None, optional)
+
+    def delay(
+        self, duration: datetime.timedelta | float = 0, /, *, optional: bool = False, **units: float
+    ) -> Fault:
         """Delay everything that the server sends to clients, as in ``delay(seconds=0.2)``.
 
         Commands are still executed at once, so a client that times out has had its effect. The
         delay passes in real time, or by ``time.advance``. Several delays add up. When the fault
         ends, the delayed replies are sent.
         """
-        delay_ms = milliseconds(duration, units)
-        with self._changing():
-            self._delays_ms[fault := Fault(self._end)] = delay_ms
-        return fault
+        return self._add_state(Kind.DELAY, _delay_ms(duration, units), optional)
 
-    def out_of_memory(self) -> Fault:
+    def hang(self, *, optional: bool = False) -> Fault:
+        """Suspend the server, like SIGSTOP. It accepts connections, but executes nothing.
+
+        When the fault ends, the server continues with the commands that have arrived meanwhile.
+        """
+        if not all(node.is_up for node in self._nodes):
+            raise UsageError("The server is not running, so it cannot hang.")
+        return self._add_state(Kind.PAUSE, None, optional)
+
+    def out_of_memory(self, *, optional: bool = False) -> Fault:
         """Reject commands that could use more memory with Redis' OOM error.
 
         Reads and deletions still work, and no key is evicted. This sets ``maxmemory`` to 1 and
         ``maxmemory-policy`` to ``noeviction``, and restores both when the fault ends.
         """
-        with self._changing():
-            self._memory_faults.add(fault := Fault(self._end))
-        return fault
+        return self._add_state(Kind.NO_MEMORY, None, optional)
 
     def clear(self) -> None:
-        """End all faults."""
-        with self._node.runtime.lock:
-            for fault in (*self._commands, *self._refusals, *self._delays_ms, *self._memory_faults):
+        """End all faults. One that has not fired still fails the test."""
+        with self._runtime.lock:
+            for fault in [each for node in self._nodes for each in node.armed]:
                 fault.end()
+            for channel in [each for node in self._nodes for each in node.channels]:
+                if channel.late is not None:  # that fault may be used up
+                    channel.late[0].end()
 
-    def _add_command_fault(self, error: str | None, command: str | None, times: int) -> Fault:
-        if not isinstance(times, int) or times < 1:
-            raise UsageError(f"The option times must be a positive integer, not {times!r}.")
+    def check(self) -> None:
+        """Raise MissedFault if a fault has not fired yet, or the exception of an action."""
+        check_faults(self._runtime)
+
+    def _add_state(self, kind: Kind, effect: Any, optional: bool) -> NodeFault:
+        return self._add(kind, effect, {"optional": True} if optional else {})
+
+    def _add(self, kind: Kind, effect: Any, aim: Aim) -> NodeFault:
         with self._changing():
-            name = None if command is None else self._command_name(command)
-            self._commands[fault := Fault(self._end)] = _CommandFault(error, name, times)
+            fault = NodeFault(self, kind, effect, self._checked_aim(aim))
+            for node in self._nodes:
+                node.armed.append(fault)
+            if kind in _OF_PORTS and fault.is_pending:
+                _observe_connects()
         return fault
 
-    def _command_name(self, command: str) -> str:
-        name = " ".join(str(command).upper().replace("|", " ").split())
-        entries = self._node.engine.table.all(with_families=True)  # lazy: built-in commands first
-        if not any(entry.spec.name == name for entry in entries):
-            raise UsageError(f"There is no command {command!r}.")
-        return name
+    def _checked_aim(self, aim: Aim) -> Aim:
+        for name, value in aim.items():
+            if name not in Aim.__annotations__:
+                known = ", ".join(Aim.__annotations__)
+                raise UsageError(f"A fault has no option {name!r}; its options are {known}.")
+            is_count = name == "nth" or (name == "times" and value is not None)
+            if is_count and (type(value) is not int or value < 1):
+                raise UsageError(f"The option {name} must be a positive integer, not {value!r}.")
+        if not isinstance(key := aim.get("key"), str | bytes | None):
+            raise UsageError(f"The option key must be one key, as str or bytes, not {key!r}.")
+        if isinstance(key, str):
+            aim["key"] = key.encode()
+        if (where := aim.get("where")) is not None and not callable(where):
+            raise UsageError(f"The option where must be a function, not {where!r}.")
+        if (command := aim.get("command")) is not None:
+            name = aim["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
+            table = self._nodes[0].engine.table
+            # The entries are created lazily, those of built-in commands first.
+            if not any(entry.spec.name == name for entry in table.all(with_families=True)):
+                raise UsageError(f"There is no command {command!r}.")
+        return aim
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        runtime = self._node.runtime
+        runtime = self._runtime
         with runtime.lock:
             runtime.check_open()
+            runtime.catch_up()
             yield
-            self._node.faults_changed()
+            for node in self._nodes:
+                node.faults_changed()
             runtime.run()
 
     def _end(self, fault: Fault) -> None:
-        if not self._node.runtime.closed:
+        assert isinstance(fault, NodeFault)
+        if not self._runtime.closed and not fault.has_ended:
             with self._changing():
-                self._commands.pop(fault, None)
-                self._delays_ms.pop(fault, None)
-                self._refusals.discard(fault)
-                self._memory_faults.discard(fault)
+                fault.has_ended = True
+                for node in self._nodes:
+                    if fault in node.armed:
+                        node.armed.remove(fault)
 
-    # The interface for the node
 
-    @property
-    def refuses(self) -> bool:
-        """Whether new client connections are refused."""
-        return bool(self._refusals)
+def _delay_ms(duration: datetime.timedelta | float, units: dict[str, float]) -> int:
+    if not (delay_ms := milliseconds(duration, units)):
+        raise UsageError("A delay needs a duration of at least a millisecond.")
+    return delay_ms
 
-    @property
-    def delay_ms(self) -> int:
-        """The current delay of output to clients, in milliseconds."""
-        return sum(self._delays_ms.values())
 
-    def install(self, engine: Engine, is_new: bool = False) -> None:
-        """Make an engine reflect the current faults. ``is_new`` means that it has just booted."""
-        engine.set_gate(GateOrder.INJECTED, self._gate, bool(self._commands))
-        if is_new:
-            self._memory_settings = {}
-        config = engine.config
-        if self._memory_faults and not self._memory_settings:
-            self._memory_settings = {name: config.show(name) for name in _NO_MEMORY}
-            config.set(list(_NO_MEMORY.items()))
-        elif self._memory_settings and not self._memory_faults:
-            config.set(list(self._memory_settings.items()))
-            self._memory_settings = {}
-
-    def _gate(
-        self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
-    ) -> Error | None:
-        channel: Channel | None = session.wire
-        if channel is None or not channel.is_client:
-            return None
-        name = entry.spec.name
-        if channel.loses_exec_reply:
-            if name in ("EXEC", "DISCARD"):
-                self._lose_reply(engine, session, entry, channel)
-            return None
-        found = next((each for each in self._commands.items() if each[1].matches(name)), None)
-        if found is None:
-            return None
-        handle, fault = found
-        fault.times -= 1
-        if not fault.times:
-            del self._commands[handle]  # the gate stays, since a transaction may still need it
-        if fault.error is not None:
-            return Error(fault.error)
-        if name == "MULTI" or (session.multi is not None and name not in ("EXEC", "DISCARD")):
-            channel.loses_exec_reply = True
-        else:
-            self._lose_reply(engine, session, entry, channel)
-        return None
-
-    @staticmethod
-    def _lose_reply(engine: Engine, session: Session, entry: Entry, channel: Channel) -> None:
-        channel.sendable_chunks = len(session.out)
-        if "blocking" not in entry.spec.flags:  # a closing client would not be unblocked
-            engine.close(session)  # takes effect after the current command
+def _checked_action(action: Callable[[], object]) -> Callable[[], object]:
+    if not callable(action):
+        raise UsageError("An action is a plain function without arguments, such as server.kill.")
+    return action

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, NamedTuple
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
 
-from pyredis.protocol.resp import ProtocolError, RequestReader
 from pyredis.protocol.specs.secrets import redacted
 
 if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Table
-    from pyredis.testing.channel import Channel
 
 COMMANDS_MAX: Final = 100
 _SHOWN_ARGUMENTS: Final = 12
 _SHOWN_BYTES: Final = 60
 
 
-class Command(NamedTuple):
+@dataclass
+class Command:
     """A command that the server received. ``str()`` gives one short line, for reports.
 
     ``client_id`` is the connection's CLIENT ID. ``args`` starts with the command name as the client
@@ -39,6 +39,29 @@ class Command(NamedTuple):
         return " ".join(words)
 
 
+@dataclass(kw_only=True, eq=False)
+class Call(Command):
+    """A command as a fault sees it.
+
+    Attributes:
+        full_name: The name with any subcommand, such as ``"CONFIG GET"``.
+        keys: The keys among its arguments.
+        port: The port of the server that received it.
+        queued: For EXEC, the transaction's commands from MULTI on.
+        is_setup: Whether it is of a kind that client libraries send on their own; see ``Aim``.
+        changed_data: Whether it has changed data or published a message. False until it has run.
+        error: Its error reply. None if it has succeeded, or has not run yet.
+    """
+
+    full_name: str
+    keys: tuple[bytes, ...]
+    port: int
+    queued: tuple[Call, ...]
+    is_setup: bool
+    changed_data: bool = False
+    error: str | None = None
+
+
 def _shown(argument: bytes) -> str:
     start = argument[:_SHOWN_BYTES]
     text = repr(start)[1:]
@@ -53,15 +76,9 @@ class History:
     def __init__(self) -> None:
         self._requests: deque[tuple[int, list[bytes]]] = deque(maxlen=COMMANDS_MAX)
 
-    def record(self, channel: Channel, client_id: int, data: bytes) -> None:
-        """Add the requests that ``data`` completes on a connection."""
-        reader = channel.reader = channel.reader or RequestReader()
-        reader.receive(data)
-        try:
-            while (argv := reader.next()) is not None:
-                self._requests.append((client_id, argv))
-        except ProtocolError:
-            channel.reader = None  # the engine finds the same error and closes the connection
+    def record(self, client_id: int, argv: list[bytes]) -> None:
+        """Add a request."""
+        self._requests.append((client_id, argv))
 
     def commands(self, table: Table) -> list[Command]:
         """Return the commands, oldest first. ``table`` says which arguments are secret."""

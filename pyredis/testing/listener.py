@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import gc
+import os
 import selectors
 import socket
 import ssl
 import threading
 import weakref
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from pyredis.base.interfaces.machine import (
     Address,
@@ -41,13 +43,15 @@ if TYPE_CHECKING:
 
 _READ_BYTES: Final = 256 * 1024
 _BACKLOG: Final = 511
+_FILLERS: Final = 3  # more connections than any system queues for a backlog of 1
+_THREAD_NAME: Final = "pyredis.testing"
+_HANDICAP_ROUNDS: Final = 60  # of the loop; see ``Listener.handicap``
+_QUIET_ROUNDS: Final = 6  # what a round counts in which nothing arrives for a millisecond
 _NO_TLS: Final = "a server inside a test cannot connect to others with TLS"
 _WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
-NODES_BY_PORT: Final[weakref.WeakValueDictionary[int, InProcessNode]] = (
-    weakref.WeakValueDictionary()
-)
-"""The nodes that this process serves. A client can reach them without a socket."""
+SERVERS: Final[weakref.WeakValueDictionary[int | str, Any]] = weakref.WeakValueDictionary()
+"""The servers of this process by port or path, for clients without a socket that get a URL."""
 
 
 class Listener:
@@ -63,16 +67,20 @@ class Listener:
         self._wake_writer.setblocking(False)
         self._selector.register(self._wake_reader, selectors.EVENT_READ)
         self._wakes_ms = 0  # the monotonic time at which ``select`` times out; 0 while awake
+        self.held: _Bridge | None = None  # see ``handicap``
+        self._held_rounds = 0
+        self._known_threads = set(threading.enumerate())
         self._stopped = False
-        # A daemon, so that a server that was never closed does not keep the interpreter alive.
-        self._thread = threading.Thread(target=self._loop, name="pyredis.testing", daemon=True)
+        self._threads: list[threading.Thread] = []  # the last one serves; see ``_hand_over``
+        self._wake_reader.setblocking(False)
+        gc.callbacks.append(self._hand_over)
 
     @classmethod
     def of(cls, runtime: Runtime) -> Listener:
         """Return the runtime's listener, starting it if necessary."""
         if runtime.listener is None:
             runtime.listener = cls(runtime)
-            runtime.listener._thread.start()
+            runtime.listener._start_thread()
         return runtime.listener
 
     def watch(self, sock: socket.socket, events: int, handler: Port | _Bridge | _Link) -> None:
@@ -89,10 +97,28 @@ class Listener:
             if node.due_ms < self._wakes_ms and node.is_running:
                 self._wake()
 
+    def handicap(self, bridge: _Bridge) -> None:
+        """Hold a connection's reply back for some 10 ms, if several threads have just started.
+
+        The thread that finds a connection in the pool would otherwise finish before the others
+        have connected, and no race between them could show. The time is counted in rounds of the
+        loop, so that it stretches on a busy machine.
+        """
+        known, self._known_threads = self._known_threads, set(threading.enumerate())
+        started = [each for each in self._known_threads - known if each.name != _THREAD_NAME]
+        if len(started) > 1 and self.held is None:
+            self.held, self._held_rounds = bridge, _HANDICAP_ROUNDS
+
     def serve_nested(self) -> None:
         """Read the sockets during a slow script. Does nothing outside the listener thread."""
-        if threading.current_thread() is self._thread and not self._stopped:
-            self._serve(self._selector.select(0))
+        if self._is_serving():
+            self.catch_up()
+
+    def catch_up(self) -> None:
+        """Serve, in the calling thread, what has already arrived at the sockets."""
+        for _ in range(2):  # the input of a new connection shows only after it has been accepted
+            if not self._stopped:
+                self._serve(self._selector.select(0))
 
     def close(self) -> None:
         """Close all sockets and join the thread. Call this without the runtime's lock."""
@@ -103,8 +129,9 @@ class Listener:
             for bridge in list(self.bridges):
                 bridge.close()
             self._wake()
-        if self._thread.is_alive():
-            self._thread.join()
+        for thread in self._threads:
+            if thread.is_alive() and thread.ident != threading.get_ident():
+                thread.join()
         self._close_own()
 
     def abandon(self) -> None:
@@ -120,6 +147,7 @@ class Listener:
         self._close_own()
 
     def _close_own(self) -> None:
+        gc.callbacks.remove(self._hand_over)
         self._selector.close()
         self._wake_reader.close()
         self._wake_writer.close()
@@ -129,21 +157,46 @@ class Listener:
             self._wakes_ms = 0
             self._wake_writer.send(b"!")
 
+    def _start_thread(self) -> None:
+        # A daemon, so that a server that was never closed does not keep the interpreter alive.
+        thread = threading.Thread(target=self._loop, name=_THREAD_NAME, daemon=True)
+        self._threads = [*filter(threading.Thread.is_alive, self._threads), thread]
+        thread.start()
+
+    def _is_serving(self) -> bool:
+        return bool(self._threads) and self._threads[-1].ident == threading.get_ident()
+
+    def _hand_over(self, phase: str, info: object) -> None:
+        """Let a new thread serve if the garbage collector starts in the serving one.
+
+        A finalizer may send a command, and would then wait for its own thread. The collector does
+        not start under the lock (``Lock``), so the thread is between two batches.
+        """
+        if phase == "start" and self._is_serving() and not self._stopped:
+            with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
+                self._start_thread()
+
     def _loop(self) -> None:
         runtime = self.runtime
         events: list[tuple[selectors.SelectorKey, int]] = []
         while True:
             with runtime.lock:
-                self._wakes_ms = 0
-                if self._stopped:
+                if self._stopped or not self._is_serving():
                     return
+                self._wakes_ms = 0
                 self._serve(events)
                 if self._stopped:
                     return  # closed during a slow script
                 idle_s = runtime.idle_s()
+                if (held := self.held) is not None:
+                    idle_s = min(idle_s, 0.001)
+                    self._held_rounds -= 1 if events else _QUIET_ROUNDS
+                    if self._held_rounds <= 0:
+                        self.held = None
+                        held.on_ready(selectors.EVENT_WRITE)
                 self._wakes_ms = runtime.clock.monotonic_ms() + round(idle_s * 1000)
             try:
-                events = self._selector.select(idle_s)
+                events = self._selector.select(idle_s if self._is_serving() else 0)
             except (OSError, ValueError):
                 events = []  # select(2) fails if another thread closes one of its sockets
 
@@ -152,14 +205,17 @@ class Listener:
         # the clock only below this method keeps this thread on the same time as the test.
         for key, mask in events:
             if key.data is None:
-                self._wake_reader.recv(4096)
+                # Another thread must leave the signal to the one that it is meant to wake.
+                if self._is_serving():
+                    with contextlib.suppress(BlockingIOError):
+                        self._wake_reader.recv(4096)
             else:
                 key.data.on_ready(mask)
         self.runtime.poll()
 
 
 class Port:
-    """A node's TCP port. It stays reserved, and refuses connections, while the node is down.
+    """A node's TCP port or Unix socket. It refuses connections while the node is down.
 
     ``sock`` is a bound socket, as from ``bind``. With ``tls``, clients must use TLS. Without
     ``owns_address``, ``sock`` is a duplicate of a listening socket that the caller keeps. The port
@@ -178,47 +234,74 @@ class Port:
         self._sock = sock
         self._owns_address = owns_address
         self._address = sock.getsockname()
-        self.number: int = self._address[1]
-        self._accepting = False
+        self._is_unix = isinstance(self._address, str)
+        self.name: int | str = self._address if self._is_unix else self._address[1]
+        self.is_filling = False  # it is connecting to itself; see ``_fill_backlog``
+        self._fillers: list[socket.socket] = []
+        self._mode = "refuse"
         self._listener = Listener.of(node.runtime)
         self._listener.ports.append(self)
-        node.port = self
-        NODES_BY_PORT[self.number] = node
+        node.ports.append(self)
 
-    def set_accepting(self, wanted: bool) -> None:
-        """Start or stop accepting connections."""
-        wanted = wanted or not self._owns_address
-        if wanted == self._accepting:
+    def set_mode(self, mode: Literal["accept", "refuse", "ignore"]) -> None:
+        """Set what happens to an attempt to connect."""
+        mode = mode if self._owns_address else "accept"
+        if mode == self._mode:
             return
-        self._accepting = wanted
-        if wanted:
+        if self._mode != "refuse":
+            # A socket cannot stop listening. One that is only bound refuses, and keeps the port.
+            self._unbind()
+            if not self.node.runtime.closed:
+                self._sock = bind_unix(self._address) if self._is_unix else bind(*self._address[:2])
+        self._mode = mode
+        if self._is_unix and (permissions := self.node.engine.config.unixsocketperm):
+            with contextlib.suppress(FileNotFoundError):  # the server is being closed
+                os.chmod(self._address, permissions)
+        if mode == "accept":
             self._sock.setblocking(False)
             self._sock.listen(_BACKLOG)
             self._listener.watch(self._sock, selectors.EVENT_READ, self)
-            return
-        # A socket cannot stop listening. One that is only bound refuses, and keeps the port.
-        self._listener.watch(self._sock, 0, self)
-        self._sock.close()
-        if not self.node.runtime.closed:
-            self._sock = bind(*self._address[:2])
+        elif mode == "ignore":
+            self._fill_backlog()
+
+    def _fill_backlog(self) -> None:
+        """Listen with a full queue of connections, so that the kernel answers no new one."""
+        self._sock.listen(1)
+        self.is_filling = True
+        for _ in range(_FILLERS):
+            self._fillers.append(filler := socket.socket(self._sock.family))
+            filler.setblocking(False)
+            filler.connect_ex(self._address)
+        self.is_filling = False
 
     def close(self) -> None:
         """Release the port."""
-        if self._accepting:
-            self._accepting = False
-            self._listener.watch(self._sock, 0, self)
-        self._sock.close()
-        self.node.port = None
+        self._mode = "refuse"
+        SERVERS.pop(self.name, None)
+        if self._sock.fileno() >= 0:
+            self._unbind()
+        self.forget()
+
+    def _unbind(self) -> None:
+        self._listener.watch(self._sock, 0, self)
+        self._close_sockets()
+        if self._is_unix:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(self._address)
 
     def forget(self) -> None:
-        """Leave the port to the parent process, so that this child's clients connect to it."""
+        """Close the sockets without touching the selector, which a forked child shares."""
+        self._close_sockets()
+        self.node.ports.remove(self)
+
+    def _close_sockets(self) -> None:
         self._sock.close()
-        self.node.port = None
-        NODES_BY_PORT.pop(self.number, None)
+        while self._fillers:
+            self._fillers.pop().close()
 
     def on_ready(self, events: int) -> None:
         """Accept one connection."""
-        if not self._accepting:
+        if self._mode != "accept":
             return
         try:
             sock, peer = self._sock.accept()
@@ -226,13 +309,15 @@ class Port:
             return
         try:
             sock.setblocking(False)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._is_unix:
+                address = Address(f"{self.name}:0", f"{self.name}:0", sock.fileno(), unix=True)
+            else:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                own = _joined(sock.getsockname())
+                address = Address(_joined(peer), own, sock.fileno(), tls=bool(self.tls))
             if self.tls is not None:
                 # The handshake then happens inside the first reads.
                 sock = self.tls.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
-            address = Address(
-                _joined(peer), _joined(sock.getsockname()), sock.fileno(), tls=bool(self.tls)
-            )
             _Bridge(self._listener, sock, self.node.connect(address))
         except OSError:
             sock.close()
@@ -263,6 +348,8 @@ class _Bridge:
         if self.sock.fileno() >= 0:
             self._listener.watch(self.sock, 0, self)
             self._listener.bridges.discard(self)
+            if self.channel.resets:
+                sockets.reset_on_close(self.sock)
             self.sock.close()
             self.channel.close()
 
@@ -275,6 +362,7 @@ class _Bridge:
             self.close()
             return
         if data:
+            self._listener.handicap(self)
             self.channel.write(data)
         else:
             self._reads = False
@@ -283,6 +371,10 @@ class _Bridge:
 
     def _flush(self) -> None:
         channel = self.channel
+        if self._listener.held is self and not channel.eof:
+            return
+        if channel.eof and not channel.resets:
+            sockets.send_with_close(self.sock)
         try:
             while channel.output:
                 del channel.output[: self.sock.send(channel.output[:_READ_BYTES])]
@@ -292,9 +384,13 @@ class _Bridge:
             self.close()
             return
         if channel.eof and not channel.output:
-            self.close()
-        else:
-            self._watch()
+            if channel.session is None or not self._reads:
+                self.close()
+                return
+            with contextlib.suppress(OSError):
+                # The method of a TLS socket would also end the decryption of input.
+                socket.socket.shutdown(self.sock, socket.SHUT_WR)
+        self._watch()
 
     def _watch(self) -> None:
         events = selectors.EVENT_READ if self._reads else 0
@@ -446,6 +542,18 @@ def bind(host: str, port: int = 0) -> socket.socket:
         sock.close()
         reason = getattr(error, "strerror", None) or "it is not a port number"
         raise UsageError(f"Cannot listen on {host}:{port}: {reason}.") from None
+    return sock
+
+
+def bind_unix(path: str) -> socket.socket:
+    """Return a Unix socket bound to a path. Raises UsageError if that is taken or impossible."""
+    with contextlib.ExitStack() as cleanup:
+        try:
+            sock = cleanup.enter_context(sockets.unix_socket())
+            sock.bind(path)
+        except OSError as error:
+            raise UsageError(f"Cannot listen on {path}: {error.strerror or error}.") from None
+        cleanup.pop_all()
     return sock
 
 

@@ -8,12 +8,11 @@ outlive the engine, so a node can be killed and started again.
 from __future__ import annotations
 
 import errno
-import os
 import random
 import time
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.base.interfaces.machine import Address, Connect, Lost
 from pyredis.base.system.sockets import error_text
@@ -23,6 +22,8 @@ from pyredis.engine.host import Host
 from pyredis.engine.hotpath import serve
 from pyredis.engine.limits import TOO_MANY_CLIENTS, check_output
 from pyredis.node.node import DataNode, Node
+from pyredis.node.shutdown import ShutdownOptions
+from pyredis.protocol.resp import Error
 from pyredis.server.assembly import (
     DataKind,
     NodeKind,
@@ -37,8 +38,9 @@ from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.inmemory.files import MemoryFiles
 from pyredis.testing.channel import Channel
 from pyredis.testing.errors import UsageError
-from pyredis.testing.faults import Faults
+from pyredis.testing.faults import Faults, Kind, NodeFault
 from pyredis.testing.history import Command, History
+from pyredis.testing.proxy import Proxy
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -51,6 +53,7 @@ CONFIG_PATH: Final = "/redis.conf"
 _OF_THE_PORT: Final = (
     "port tls-port bind tls-cert-file tls-key-file tls-ca-cert-file tls-auth-clients".split()
 )
+_NO_MEMORY: Final = {"maxmemory": "1", "maxmemory-policy": "noeviction"}
 _LOG_LINES: Final = 200
 _LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 
@@ -74,6 +77,8 @@ class InProcessNode:
     server for each start. With ``records``, the node keeps a history of client commands.
     """
 
+    on_any_start: ClassVar[list[Callable[[InProcessNode], None]]] = []  # for the search
+
     def __init__(
         self,
         runtime: Runtime,
@@ -88,10 +93,12 @@ class InProcessNode:
         self.initial_files: dict[str, bytes] = {}  # more files to install, by path
         self.host = host or InProcessHost()
         self.history = History() if records else None
-        self.faults = Faults(self)
+        self.faults = Faults(runtime, [self])
+        self.armed: list[NodeFault] = []  # the faults in effect, oldest first
+        self.blocked: list[Proxy] = []  # those that wait for the reply of a blocking command
         self.log: deque[str] = deque(maxlen=_LOG_LINES)
-        self.port: Port | None = None  # its real port, if it has one
-        self.owner: object = None  # a weak reference; see ``disposal.py``
+        self.ports: list[Port] = []  # its real TCP port and Unix socket, if it has any
+        self.owner: object = None  # a weak reference; see ``fakes/disposal.py``
         self.after_batch: list[Callable[[], None]] = [self._refuse_links]
         self.on_stop: list[Callable[[], None]] = []
         self.is_up = False
@@ -103,9 +110,11 @@ class InProcessNode:
         self.disk: SimDisk
         self.files: MemoryFiles
         self._is_installed = False
+        self._starts = 0  # since the files were installed
         self._inbox: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._delayed: dict[Channel, None] = {}  # channels with delayed output
-        self._delay_ms = 0
+        self._memory_settings: dict[str, str] = {}  # to restore after ``out_of_memory``
+        self._is_hung = False  # paused by a fault
         self._cron_ms = self._cron_wall_ms = 0  # the next cron tick, on both clocks
         self._connections = 0
         runtime.nodes.append(self)
@@ -119,11 +128,12 @@ class InProcessNode:
             return
         if not self._is_installed:
             self._install()
+        self._starts += 1
         self._inbox.clear()
         kind, config = self.make_kind(), Config("/data")
         ports = Ports(
             self.runtime.clock,
-            random.Random(int.from_bytes(os.urandom(8))),
+            random.Random(self.runtime.seed_of(self, self._starts)),
             self.disk,
             InlineChildren(self.later),
             self.files,
@@ -142,6 +152,8 @@ class InProcessNode:
             if isinstance(self.parts, DataNode):
                 # Even when empty, it must exceed the one byte of ``Faults.out_of_memory``.
                 self.parts.memory.startup_bytes = 2
+                if self.runtime.order is not None:
+                    self.runtime.order.install(self.parts.engine.table)
             engine = self.engine = self.parts.engine
             engine.poll_clients = lambda: self._serve_while_busy(engine)
             load_and_start(self.parts)
@@ -153,38 +165,87 @@ class InProcessNode:
         except StartError as error:
             raise UsageError(f"The server cannot start: {str(error).rstrip('.')}.") from None
         config.subscribe(_OF_THE_PORT, self._refuse_port_change)
-        self.faults.install(engine, is_new=True)
+        self._memory_settings = {}
+        self._limit_memory()
         self.is_up = self.is_running = True
         self._schedule_cron()
         self._update_port()
         self.runtime.ready.append(self)
+        for callback in self.on_any_start:
+            callback(self)
 
     def kill(self) -> None:
         """Stop at once, like SIGKILL: connections close, and only the files remain."""
         if not self.is_up:
             return
-        self.is_up = self.is_running = False
+        self.is_up = self.is_running = self._is_hung = False
+        self.armed = [each for each in self.armed if each.kind is not Kind.PAUSE]
         self._update_port()
         for channel in list(self.channels):
             self._drop(channel)
         self._inbox.clear()
+        self.blocked.clear()
         self.disk.kill()
         for callback in self.on_stop:
             callback()
+
+    def restart(self) -> None:
+        """Save and stop if the node is up, and start again. Raises UsageError if either fails."""
+        if self.is_up:
+            self.resume()
+            # A server does not exit before its first AOF is complete. One cron tick starts a
+            # scheduled rewrite, and the next one collects it.
+            for _ in range(2):
+                self.runtime.advance(0)
+            self.later(self._save_and_exit)
+            self.runtime.run()
+            self.kill()
+        self.start()
+        self.runtime.run()
+
+    def _save_and_exit(self) -> None:
+        try:
+            self.parts.prepare_exit(ShutdownOptions(save=True))
+        except Error:
+            raise UsageError("The server cannot save its data; see its log.") from None
 
     def erase(self) -> None:
         """Kill the node, and give it an empty disk and its initial configuration file."""
         self.kill()
         self._is_installed = False
 
-    def reset(self) -> None:
-        """Start again like a new node: without data, faults, history or log."""
-        self.erase()
+    def reset(self, keep_connections: bool = False) -> None:
+        """Become like a new node: without data, faults, history or log."""
+        is_kept = keep_connections and self._starts == 1 and self.is_running
+        if not is_kept:
+            self.erase()
         self.faults.clear()
+        if is_kept and not self._flush():
+            self.erase()
         self.log.clear()
+        if self.runtime.order is not None:
+            self.runtime.order.rewind()
         if self.history is not None:
             self.history.clear()
         self.start()
+
+    def _flush(self) -> bool:
+        """Delete data, scripts and statistics. Return False if more than that may have changed."""
+        engine = self.engine
+        entries = [each for top in engine.table.in_use for each in (top, *top.children.values())]
+        used = {each.spec.name for each in entries if each.calls and "admin" in each.spec.flags}
+        if used - {"CONFIG GET", "CLIENT LIST"}:
+            return False
+        session = engine.connect(Address(f"{HOST}:0", f"{HOST}:0"))
+        session.user, session.authenticated = None, True
+        engine.refresh(session)
+        requests = b"FLUSHALL SYNC\nSCRIPT FLUSH\nFUNCTION FLUSH\nCONFIG RESETSTAT\n"
+        engine.feed(session, requests)
+        replies = b"".join(session.out)
+        engine.disconnect(session)
+        engine.table.entries["CONFIG"].children[b"RESETSTAT"].reset()
+        self.runtime.ready.append(self)
+        return replies == b"+OK\r\n" * 4
 
     def pause(self) -> None:
         """Suspend the node, like SIGSTOP. Connections and input are accepted and queued."""
@@ -203,13 +264,16 @@ class InProcessNode:
         for path, content in self.initial_files.items():
             self.files.install(path, content)
         self._is_installed = True
+        self._starts = 0
 
     def _update_port(self) -> None:
-        if self.port is not None:
-            self.port.set_accepting(self.is_up and not self.faults.refuses)
+        refuses = not self.is_up or bool(self.armed_of(Kind.REFUSE))
+        ignores = bool(self.armed_of(Kind.IGNORE))
+        for port in self.ports:
+            port.set_mode("refuse" if refuses else "ignore" if ignores else "accept")
 
     def _refuse_port_change(self) -> None:
-        if self.port is not None:
+        if self.ports:
             raise ConfigError("a server inside a test cannot change its port or TLS settings")
 
     def _log(self, config: Config, level: str, text: str) -> None:
@@ -224,9 +288,14 @@ class InProcessNode:
     # Connections
 
     def connect(self, address: Address | None = None, is_client: bool = True) -> Channel:
-        """Open a connection. Raises ConnectionRefusedError if the node is down or refuses it."""
-        if not self.is_up or (is_client and self.faults.refuses):
+        """Open a connection. Raises ConnectionRefusedError or TimeoutError if that fails."""
+        obstacles = self.armed_of(Kind.REFUSE, Kind.IGNORE) if is_client else []
+        for fault in obstacles:
+            fault.fire()
+        if not self.is_up or any(each.kind is Kind.REFUSE for each in obstacles):
             raise ConnectionRefusedError(errno.ECONNREFUSED, error_text(errno.ECONNREFUSED))
+        if obstacles:
+            raise TimeoutError("timed out")
         if address is None:
             # CLIENT KILL needs distinct addresses. These ports are below the ephemeral range.
             self._connections += 1
@@ -248,14 +317,19 @@ class InProcessNode:
             return
         channel.session = engine.connect(channel.address)
         channel.session.wire = channel
+        if channel.is_client:
+            channel.proxy = Proxy(channel, channel.session)
 
     def receive(self, channel: Channel, data: bytes) -> None:
-        """Execute a connection's input. Runs inside a batch."""
-        session, engine = channel.session, self.engine
-        if session is None:
-            return
-        if self.history is not None and channel.is_client:
-            self.history.record(channel, session.id, data)
+        """Handle a connection's input. Runs inside a batch."""
+        if channel.proxy is not None:
+            channel.proxy.receive(data)
+        elif channel.session is not None:
+            self.execute(channel.session, data)
+
+    def execute(self, session: Session, data: bytes) -> None:
+        """Give input to the engine. Runs inside a batch."""
+        engine = self.engine
         engine.stats.reads += 1
         engine.stats.input_bytes += len(data)
         try:
@@ -272,16 +346,21 @@ class InProcessNode:
     def disconnect(self, channel: Channel) -> None:
         """Handle a client's closing of its connection. Runs inside a batch."""
         session = channel.session
-        if session is not None and session.queued:
+        if channel.proxy is not None and channel.proxy.is_held:
+            channel.proxy.closes = True  # what it has sent is executed first
+        elif session is not None and session.queued:
             self.engine.close(session)  # it may have closed only its sending side
         else:
             self._drop(channel)
 
-    def drop_clients(self) -> None:
-        """Close all client connections, discarding their delayed output."""
-        for channel in [each for each in self.channels if each.is_client]:
+    def drop_clients(self, reset: bool) -> bool:
+        """Close all client connections without their delayed output; return if there were any."""
+        clients = [each for each in self.channels if each.is_client]
+        for channel in clients:
+            channel.resets = reset
             self._drop(channel)
         self.runtime.ready.append(self)
+        return bool(clients)
 
     def _drop(self, channel: Channel) -> None:
         self._end_session(channel)
@@ -290,7 +369,7 @@ class InProcessNode:
             channel.deliver(None)
 
     def _end_session(self, channel: Channel) -> None:
-        session, channel.session = channel.session, None
+        session, channel.session, channel.proxy = channel.session, None, None
         if session is not None:
             session.wire = None
             if self.is_up:
@@ -336,6 +415,10 @@ class InProcessNode:
             return
         if not self.is_up:
             return
+        if self.blocked:
+            waiting, self.blocked = self.blocked, []
+            for proxy in waiting:
+                proxy.proceed()
         if self.disk.pending:
             self.disk.finish_syncs()
         self._send_output()
@@ -347,18 +430,51 @@ class InProcessNode:
         deadline_ms = engine.deadline_ms()
         self.due_ms = self._cron_ms if deadline_ms is None else min(deadline_ms, self._cron_ms)
         for channel in self._delayed:
-            self.due_ms = min(self.due_ms, channel.delayed[0][0])
+            late_ms = 0 if channel.late is None else channel.late[1]
+            self.due_ms = min(self.due_ms, max(channel.delayed[0][0], late_ms))
 
     def request_full_expiry(self) -> None:
         """Schedule a batch that deletes all expired keys; a cron tick checks only a sample."""
         self._cron_wall_ms = 0
 
+    # Faults
+
+    def armed_of(self, *kinds: Kind) -> list[NodeFault]:
+        """Return the faults of these kinds that are in effect, oldest first."""
+        return [each for each in self.armed if each.kind in kinds]
+
     def faults_changed(self) -> None:
-        """Apply the current ``faults`` to the port, the output and the engine."""
+        """Apply ``armed`` to the ports, the output and the engine."""
         self._update_port()
-        self._delay_ms = self.faults.delay_ms
+        if self._is_hung != bool(self.armed_of(Kind.PAUSE)):
+            self._is_hung = not self._is_hung
+            self.pause() if self._is_hung else self.resume()
+            if any(each.blocked or each.kind == "pubsub" for each in self.engine.sessions.values()):
+                self.notice_waiting_client()
         if self.is_up:
-            self.later(self.faults.install, self.engine)
+            self.later(self._apply_faults)
+
+    def notice_waiting_client(self) -> None:
+        """Note that a client waits for output, so that a hang has affected it."""
+        for fault in self.armed_of(Kind.PAUSE):
+            fault.fire()
+
+    def _apply_faults(self) -> None:
+        self._limit_memory()
+        for channel in list(self.channels) if self.armed else ():
+            if channel.proxy is not None:
+                channel.proxy.adopt_blocked()
+
+    def _limit_memory(self) -> None:
+        config, is_wanted = self.engine.config, bool(self.armed_of(Kind.NO_MEMORY))
+        if is_wanted and not self._memory_settings:
+            self._memory_settings = {name: config.show(name) for name in _NO_MEMORY}
+            config.set(list(_NO_MEMORY.items()))
+        elif self._memory_settings and not is_wanted:
+            config.set(list(self._memory_settings.items()))
+            self._memory_settings = {}
+
+    # Timers
 
     def _schedule_cron(self) -> None:
         engine = self.engine
@@ -420,13 +536,14 @@ class InProcessNode:
                     continue
                 data = b"".join(session.out[: channel.sendable_chunks])
                 session.out.clear()
-                if channel.sendable_chunks is not None:
-                    channel.sendable_chunks = 0
-                    if session.blocked is None:  # otherwise, the reply to lose is still to come
-                        engine.close(session)
                 engine.stats.writes += 1
                 engine.stats.output_bytes += len(data)
+                session.sent_bytes += len(data)
                 self._send(channel, data)
+                if channel.sendable_chunks is not None:
+                    # Only the sending side closes: the rest of a pipeline may still be on its way.
+                    channel.sendable_chunks = 0
+                    self._send(channel, None)
                 if session.refill is not None:
                     engine.refill(session)
         if engine.to_close:
@@ -442,23 +559,29 @@ class InProcessNode:
 
     def _send(self, channel: Channel, data: bytes | None) -> None:
         """Deliver data, or EOF if it is None, after the current delay."""
-        if channel.delayed or (self._delay_ms and channel.is_client):
-            channel.delayed.append((self.engine.ks.monotonic_ms + self._delay_ms, data))
+        delays = self.armed_of(Kind.DELAY) if self.armed and channel.is_client else ()
+        if delays or channel.delayed or channel.late:
+            for fault in delays:
+                fault.fire()
+            due_ms = self.engine.ks.monotonic_ms + sum(fault.effect for fault in delays)
+            channel.delayed.append((due_ms, data))
             self._delayed[channel] = None
-        elif data is None:
+        else:
+            self._deliver(channel, data)
+
+    def _deliver(self, channel: Channel, data: bytes | None) -> None:
+        if data is None and channel.session is None:
             self._drop(channel)
         else:
             channel.deliver(data)
 
     def _release_delayed(self) -> None:
-        now_ms = self.engine.ks.monotonic_ms
+        now_ms, is_delayed = self.engine.ks.monotonic_ms, bool(self.armed_of(Kind.DELAY))
         for channel in list(self._delayed):
+            if channel.late and (channel.late[0].has_ended or channel.late[1] <= now_ms):
+                channel.late = None
             queue = channel.delayed
-            while queue and (queue[0][0] <= now_ms or not self._delay_ms):
-                data = queue.popleft()[1]
-                if data is None:
-                    self._drop(channel)
-                else:
-                    channel.deliver(data)
+            while queue and not channel.late and (queue[0][0] <= now_ms or not is_delayed):
+                self._deliver(channel, queue.popleft()[1])
             if not queue:
                 self._delayed.pop(channel, None)

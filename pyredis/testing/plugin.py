@@ -2,17 +2,20 @@
 
 pytest loads this module in every environment in which pyredis is installed. It therefore imports
 nothing of the server or of redis-py until a fixture is used, and all its names start with
-``pyredis``.
+``pyredis``. It uses only what pytest 6.2 has. PYTEST_DONT_REWRITE
 """
 
 from __future__ import annotations
 
 import contextlib
 import functools
+import sys
 from collections.abc import Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import pytest
+
+from pyredis.testing import current
 
 if TYPE_CHECKING:
     import redis
@@ -20,17 +23,28 @@ if TYPE_CHECKING:
 
     from pyredis.testing import Cluster, SentinelGroup, Server
     from pyredis.testing.external import ExternalServer
+    from pyredis.testing.session import SessionServer
 
 T = TypeVar("T")
 
 _REPORTED_COMMANDS: Final = 20
-_OF_SENTINEL_GROUPS: Final = ("sentinels", "name", "quorum", "sentinel-password", "sentinel-config")
-_HISTORIES: Final = pytest.StashKey[dict[str, Any]]()
-"""The servers of a test by name. Each has ``commands``, for the report of a failure."""
+_OF_SENTINEL_GROUPS: Final = (
+    "sentinels name quorum sentinel-port sentinel-password sentinel-config".split()
+)
+_SESSION_OPTIONS: Final = ("pyredis_env", "pyredis_config")
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add ``--pyredis-url`` and ``--pyredis-flush``."""
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    """Add the options of the command line and of the configuration file."""
+    # pytest would rewrite the assertions of every module in a plugin's distribution, which takes
+    # seconds. It has no public way to exempt a package.
+    getattr(pluginmanager.rewrite_hook, "_must_rewrite", set()).discard("pyredis")
+    parser.addini(
+        "pyredis_env",
+        "environment variables that get the URL of the session's server: NAME or NAME={url}/1",
+        type="linelist",
+    )
+    parser.addini("pyredis_config", "lines of redis.conf for the session's server", type="linelist")
     group = parser.getgroup("pyredis", "Redis fixtures of pyredis")
     group.addoption(
         "--pyredis-url",
@@ -39,26 +53,100 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "all its databases are flushed after each test",
     )
     group.addoption(
+        "--pyredis-seed",
+        type=int,
+        metavar="N",
+        help="repeat the random choices, such as the order of KEYS, that a failure reports",
+    )
+    group.addoption(
         "--pyredis-flush",
         action="store_true",
         help="allow deleting the data that the server at --pyredis-url already holds",
     )
+    group.addoption(
+        "--pyredis-fault",
+        metavar="FAULT:COMMAND:N",
+        help="repeat one run of a test marked pyredis_search, as its failure has named it",
+    )
+
+
+@pytest.hookimpl(hookwrapper=True)  # to precede pytest-django, which reads the settings here
+def pytest_load_initial_conftests(early_config: pytest.Config) -> Iterator[None]:
+    """Put the URL of the session's server into the environment, before anything is imported."""
+    if lines := early_config.getini("pyredis_env"):
+        from pyredis.testing.errors import UsageError
+        from pyredis.testing.session import export
+
+        early_config.add_cleanup((cleanup := contextlib.ExitStack()).close)
+        try:
+            url = early_config.known_args_namespace.pyredis_url
+            export(lines, url or _session_server(early_config).url, cleanup)
+        except UsageError as error:
+            raise pytest.UsageError(str(error)) from None
+    yield
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the marker."""
+    """Register the markers."""
     config.addinivalue_line(
         "markers",
         "pyredis(**options): options and redis.conf directives for the pyredis_* fixtures, "
-        "such as maxmemory='1mb' or password='secret'",
+        "such as appendonly=True or decode_responses=True",
     )
+    config.addinivalue_line(
+        "markers",
+        "pyredis_search(accept=(), faults=None, max_runs=200, timeout=None): repeat the test with "
+        "each fault at each of its Redis commands",
+    )
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Load the search if a test needs it."""
+    searched = [item for item in items if item.get_closest_marker("pyredis_search")]
+    if config.getoption("pyredis_url") is not None:
+        for item in searched:
+            item.add_marker(
+                pytest.mark.skip("the search cannot run on the server of --pyredis-url")
+            )
+    elif searched:
+        from pyredis.testing.search.plugin import Search
+
+        config.pluginmanager.register(Search())
+    elif config.getoption("pyredis_fault") is not None:
+        raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_search.")
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """Report how many runs each search has made."""
+    lines = [
+        f"{report.nodeid}: {value}"
+        for outcome in ("passed", "failed", "xfailed", "xpassed")
+        for report in terminalreporter.stats.get(outcome, ())
+        for name, value in getattr(report, "user_properties", ())
+        if name == "pyredis_search"
+    ]
+    lines = list(dict.fromkeys(lines))  # each subtest has a report
+    if lines:
+        terminalreporter.section("search for faults")
+        terminalreporter.line("\n".join(lines))
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Refuse a ``--pyredis-url`` that is unreachable or holds data, before any test runs."""
+    """Refuse options that cannot work, such as the URL of a server that holds data."""
     config = session.config
     url, flush = config.getoption("pyredis_url"), config.getoption("pyredis_flush")
+    if url is None and (workers := len(config.getoption("tx", None) or ())):
+        # With pyredis_env, the controller of xdist has a server, too.
+        is_shared = workers > 1 or config.getini("pyredis_env")
+        for line in config.getini("pyredis_config") if is_shared else ():
+            name, *values = line.lower().split()
+            if name in ("port", "tls-port", "unixsocket") and values != ["0"]:
+                raise pytest.UsageError(
+                    f"Each process of xdist has its own server, so pyredis_config cannot fix "
+                    f"the {name}."
+                )
     if flush and url is None:
         raise pytest.UsageError("--pyredis-flush needs --pyredis-url.")
     # Under xdist only the controller checks, because a worker could see the keys of another.
@@ -75,53 +163,120 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
-    """Add the last commands that each server received to the report of a failing test."""
+def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
+    """Give the test a seed, which stays the same if another plugin repeats the test."""
+    outer, seed = current.seed, item.config.option.pyredis_seed
+    current.seed = current.random_seed() if seed is None else abs(seed)
+    yield
+    current.seed = outer
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: Any) -> None:
+    """Have the session's server reset before the test's first fixture of function scope."""
+    current.shuffled.clear()
+    if hasattr(item, "_fixtureinfo") and _shares_server(item):
+        # An autouse fixture would slow down the tests of all who do not use this plugin.
+        names, definitions = item.fixturenames, item._fixtureinfo.name2fixturedefs
+        wide = [x for x in names if x in definitions and definitions[x][-1].scope != "function"]
+        names[:] = dict.fromkeys([*wide, "_pyredis_server", *names])
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, Any, None]:
+    """Fail a test whose fault never fired, and add the last commands to a failure's report."""
+    # The server is not imported unless the tests use it.
+    faults = sys.modules.get("pyredis.testing.faults")
+    if faults is not None and call.when == "teardown":
+        sys.modules["pyredis.testing.runtime"].await_actions()
+    if faults is not None and (call.when != "setup" or call.excinfo):
+        check = functools.partial(faults.check_faults, quietly=call.excinfo is not None)
+        if failure := type(call).from_call(check, call.when).excinfo:
+            call.excinfo = failure
     report = (yield).get_result()
-    if report.failed:
-        for name, server in item.stash.get(_HISTORIES, {}).items():
+    if report.failed and not hasattr(report, "pyredis_is_of_search"):  # that shows another run
+        for name, server in _histories(item).items():
             if commands := server.commands[-_REPORTED_COMMANDS:]:
                 report.sections.append((f"Last commands of {name}", "\n".join(map(str, commands))))
+        if current.shuffled:
+            advice = f"The servers have made random choices: --pyredis-seed={current.seed}"
+            report.sections.append(("Seed of pyredis", advice))
     if report.when == "teardown":
-        item.stash[_HISTORIES] = {}  # pytest keeps all items until the end of the session
+        _histories(item).clear()  # pytest keeps all items until the end of the session
+        while current.cleanups:
+            current.cleanups.pop()()
+
+
+@pytest.fixture(scope="session")
+def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Server | ExternalServer]:
+    """One ``Server`` with a stable URL, for fixtures that outlive a test.
+
+    It is reset for each test that depends on it, and is that test's ``pyredis_server``.
+    """
+    if (url := request.config.getoption("pyredis_url")) is None:
+        yield _plainly(lambda: _session_server(request.config))
+    else:
+        from pyredis.testing.external import ExternalServer
+
+        with _exclusive(request):
+            external = ExternalServer(url)
+        yield external
+        with _exclusive(request):
+            external.close()
 
 
 @pytest.fixture
-def pyredis_server(request: pytest.FixtureRequest) -> Iterator[Server | ExternalServer]:
+def pyredis_server(_pyredis_server: Server) -> Server:
     """A new ``pyredis.testing.Server``, configured by the ``pyredis`` marker.
 
     With ``--pyredis-url`` it stands for that server instead, and a test that moves time or injects
     faults is skipped.
     """
-    url = request.config.getoption("pyredis_url")
-    if url is None:
-        from pyredis.testing import Server
-
-        with _create(Server, "pyredis_server", request) as server:
-            _histories(request)["pyredis_server"] = server
-            yield server
-    else:
-        from pyredis.testing.external import ExternalServer
-
-        connect = functools.partial(ExternalServer, url)
-        with _exclusive(request), _create(connect, "pyredis_server", request) as external:
-            yield external
+    return _pyredis_server
 
 
 @pytest.fixture
-def pyredis_client(pyredis_server: Server) -> Iterator[redis.Redis]:
+def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Server | ExternalServer]:
+    """The server of ``pyredis_server``, under a name that no project overrides."""
+    url = request.config.getoption("pyredis_url")
+    kind: Callable[..., Any]
+    if url is not None:
+        from pyredis.testing.external import ExternalServer
+
+        kind = functools.partial(ExternalServer, url)
+    elif _shares_server(request.node):
+        kind = _plainly(lambda: _session_server(request.config)).for_test
+    else:
+        from pyredis.testing import Server
+
+        kind = Server
+    with contextlib.ExitStack() as stack:
+        if url is not None:
+            stack.enter_context(_exclusive(request))
+        server: Any = _create(lambda **x: stack.enter_context(kind(**x)), "pyredis_server", request)
+        if url is None:
+            _histories(request.node)["pyredis_server"] = server
+        yield server
+
+
+@pytest.fixture
+def pyredis_client(request: pytest.FixtureRequest, pyredis_server: Server) -> Iterator[redis.Redis]:
     """A ``redis.Redis`` connected to ``pyredis_server``."""
-    with _plainly(pyredis_server.client) as client:
+    with _create(pyredis_server.client, "pyredis_client", request) as client:
         yield client
 
 
 @pytest.fixture
-def pyredis_async_client(pyredis_server: Server) -> redis.asyncio.Redis:
+def pyredis_async_client(
+    request: pytest.FixtureRequest, pyredis_server: Server
+) -> redis.asyncio.Redis:
     """A ``redis.asyncio.Redis`` connected to ``pyredis_server``.
 
     The fixture itself is synchronous, so it works with pytest-asyncio, anyio and ``asyncio.run``.
     """
-    return _plainly(pyredis_server.async_client)
+    return _create(pyredis_server.async_client, "pyredis_async_client", request)
 
 
 @pytest.fixture
@@ -144,13 +299,31 @@ def _group(kind: Callable[..., Any], request: pytest.FixtureRequest) -> Iterator
     if request.config.getoption("pyredis_url") is not None:
         pytest.skip(f"{request.fixturename} cannot run on the single server of --pyredis-url")
     with _create(kind, str(request.fixturename), request) as group:
-        _histories(request).update({node.name: node for node in group.nodes})
+        _histories(request.node).update({node.name: node for node in group.nodes})
         yield group
 
 
-def _histories(request: pytest.FixtureRequest) -> dict[str, Any]:
-    histories: dict[str, Any] = request.node.stash.setdefault(_HISTORIES, {})
+def _histories(item: pytest.Item) -> dict[str, Any]:
+    """Return a test's servers by name. Each has ``commands``, for the report of a failure."""
+    histories: dict[str, Any] = vars(item).setdefault("_pyredis_histories", {})
     return histories
+
+
+def _shares_server(item: Any) -> bool:
+    """Return whether a test uses the session's server."""
+    is_configured = any(map(item.config.getini, _SESSION_OPTIONS))
+    return is_configured or "pyredis_session_server" in item.fixturenames
+
+
+def _session_server(config: pytest.Config) -> SessionServer:
+    """Return the session's server, which the first call starts."""
+    from pyredis.testing.session import SessionServer
+
+    if "_pyredis_server" not in vars(config):
+        vars(config)["_pyredis_server"] = started = SessionServer(config.getini("pyredis_config"))
+        config.add_cleanup(super(SessionServer, started).close)
+    server: SessionServer = vars(config)["_pyredis_server"]
+    return server
 
 
 def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest) -> T:
@@ -163,25 +336,28 @@ def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest
     for marker in reversed(list(request.node.iter_markers("pyredis"))):
         if marker.args:
             pytest.fail("The pyredis marker takes only keyword arguments.", pytrace=False)
+        is_own = marker in request.node.own_markers
         for name, value in marker.kwargs.items():
             takers = _fixtures_that_take(name)
-            if not takers or fixture in takers:
+            if fixture in takers or not (takers or fixture.endswith("_client")):
                 options[name] = value
-            elif marker in request.node.own_markers and not set(takers) & {*request.fixturenames}:
+            elif takers and is_own and not set(takers) & {*request.fixturenames}:
                 message = f"The option {name!r} is for {' and '.join(takers)}, not for {fixture}."
                 pytest.fail(message, pytrace=False)
     return _plainly(lambda: kind(**options))
 
 
 def _fixtures_that_take(option: str) -> tuple[str, ...]:
-    """Return the only fixtures to which an option applies, or () if it applies to all."""
+    """Return the only fixtures to which an option applies, or () if it is for all servers."""
     from pyredis.sentinel.configuration import DIRECTIVES
-    from pyredis.testing.directives import directive_name
+    from pyredis.testing.directives import OF_CLIENTS, directive_name
 
     name = directive_name(option)
-    if name in ("host", "port"):
+    if name in OF_CLIENTS and name != "username":  # a user would need a password, too
+        return ("pyredis_client", "pyredis_async_client")
+    if name in ("host", "seed", "unixsocket"):
         return ("pyredis_server",)
-    if name == "replicas":
+    if name in ("replicas", "speed"):
         return ("pyredis_sentinel", "pyredis_cluster")
     if name == "shards":
         return ("pyredis_cluster",)

@@ -12,15 +12,17 @@ thread for all of them (``listener.py``), which polls in the same way.
 from __future__ import annotations
 
 import datetime
+import gc
 import os
 import threading
 import weakref
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, ClassVar, Final
 
 from pyredis.testing.clock import MovableClock, real_ns
 from pyredis.testing.errors import UsageError
+from pyredis.testing.order import Order
 
 if TYPE_CHECKING:
     from pyredis.testing.listener import Listener
@@ -29,6 +31,52 @@ if TYPE_CHECKING:
 IDLE_MAX_MS: Final = 100
 """The longest sleep between two polls. A patched wall clock is noticed within this time."""
 
+_NEVER: Final = 2**31 - 1  # a threshold that the garbage collector does not reach
+
+
+class Lock:
+    """A reentrant lock that keeps the garbage collector from starting while any thread holds it.
+
+    The collector runs finalizers in whichever thread allocates. One that sends a command would wait
+    for a server that cannot go on until the finalizer returns. The threshold is raised instead of
+    calling ``gc.disable``, which tests use themselves.
+    """
+
+    _holders: ClassVar[list[None]] = []  # of all locks; a list changes atomically
+    _threshold: ClassVar[list[int]] = [0]  # to restore; assigning to a class would be slow
+
+    def __init__(self) -> None:
+        self.bare = threading.RLock()  # faster, for code that creates no object with references
+        self.changed = threading.Condition(self.bare)
+
+    def __enter__(self) -> None:
+        self.stop_collector()
+        try:
+            self.bare.acquire()
+        except BaseException:
+            self.allow_collector()
+            raise
+
+    def __exit__(self, *exception: object) -> None:
+        self.bare.release()
+        self.allow_collector()
+
+    @staticmethod
+    def stop_collector() -> None:
+        """Keep the collector from starting until the matching ``allow_collector``."""
+        Lock._holders.append(None)
+        if (threshold := gc.get_threshold()[0]) != _NEVER:
+            Lock._threshold[0] = threshold
+            gc.set_threshold(_NEVER)
+
+    @staticmethod
+    def allow_collector() -> None:
+        """Undo ``stop_collector``."""
+        is_stopped = gc.get_threshold()[0] == _NEVER  # otherwise the test has set its own
+        Lock._holders.pop()
+        if is_stopped and not Lock._holders:
+            gc.set_threshold(Lock._threshold[0])
+
 
 class Runtime:
     """The state that the nodes of one server or group share.
@@ -36,17 +84,18 @@ class Runtime:
     Unless stated otherwise, methods of the runtime and of its nodes require ``lock``.
     """
 
-    def __init__(self) -> None:
-        self.lock = threading.RLock()
+    def __init__(self, shuffles: bool = True) -> None:
+        self.lock = Lock()
         self.clock = MovableClock()
         self.nodes: list[InProcessNode] = []
         self.ready: deque[InProcessNode] = deque()  # nodes with queued work; may repeat
         self.listener: Listener | None = None
+        self.order = Order() if shuffles else None
         self.closed = False
-        self._changed = threading.Condition(self.lock)
+        self._changed = self.lock.changed
         self._sleepers = 0
         self._running = 0  # the identifier of the thread that is inside ``run``, if any
-        _RUNTIMES.add(self)
+        RUNTIMES.add(self)
 
     @property
     def time(self) -> Time:
@@ -84,6 +133,18 @@ class Runtime:
         if self.ready:
             self.run()
 
+    def catch_up(self) -> None:
+        """Execute what clients have already sent, so that it precedes the test's next step."""
+        if self.listener is not None and not self._running:
+            self.listener.catch_up()
+
+    def seed_of(self, node: InProcessNode, starts: int) -> bytes:
+        """Return the seed for a node's IDs and timers. Servers must not share a replication ID."""
+        return os.urandom(8)
+
+    def notice_input(self, node: InProcessNode, data: bytes) -> None:
+        """Look at what a client sends to a node. Only a group has a use for that."""
+
     def due_ms(self) -> int | None:
         """Return the monotonic time of the next timer or cron tick of any node, or None."""
         return min((node.due_ms for node in self.nodes if node.is_running), default=None)
@@ -117,9 +178,11 @@ class Runtime:
                     return False
                 sleep_s = min(sleep_s, left_s)
             self._sleepers += 1
+            self.lock.allow_collector()  # a command may block for long
             try:
                 self._changed.wait(sleep_s)
             finally:
+                self.lock.stop_collector()
                 self._sleepers -= 1
 
     def admit_input(self) -> None:
@@ -139,11 +202,13 @@ class Runtime:
 
     def close(self) -> None:
         """Stop all nodes, close all sockets and join the thread. Call this without the lock."""
+        await_actions(self)
         with self.lock:
             self.closed = True
             for node in self.nodes:
                 node.kill()
             self.run()
+            self.clock.rewind()
         self.stop_listening()
 
     def stop_listening(self) -> None:
@@ -167,7 +232,7 @@ class Time:
         self._runtime = runtime
 
     def advance(self, duration: datetime.timedelta | float = 0, /, **units: float) -> None:
-        """Move the server's time forward without sleeping.
+        """Move the time of the server and of the program forward, without sleeping.
 
         Give a ``timedelta``, a number of seconds, or the keywords of ``timedelta``::
 
@@ -176,14 +241,23 @@ class Time:
 
         When this returns, expired keys have been deleted and their ``expired`` events published,
         and blocking commands whose timeout has passed have their reply. TTLs, idle times, TIME and
-        new stream IDs reflect the new time. The clock of the test's own process does not move.
+        new stream IDs reflect the new time. So do ``time.time`` and ``datetime.now`` in this
+        process, until the server is closed or reset; ``time.monotonic`` and other processes do not.
+        This needs the package time-machine. A clock that the test has frozen or mocked is moved.
 
         The resolution is one millisecond. Raises UsageError for a negative duration.
         """
+        duration_ms = milliseconds(duration, units)
         runtime = self._runtime
         with runtime.lock:
             runtime.check_open()
-            runtime.advance(milliseconds(duration, units))
+            runtime.catch_up()
+            runtime.advance(duration_ms)
+
+    def rewind(self) -> None:
+        """Return to real time, as closing the server does. Keys that have expired stay deleted."""
+        with self._runtime.lock:
+            self._runtime.clock.rewind()
 
     def now(self) -> datetime.datetime:
         """Return the server's current time, in UTC."""
@@ -209,24 +283,39 @@ def milliseconds(duration: datetime.timedelta | float, units: dict[str, float]) 
     return round(total_s * 1000)
 
 
+ACTIONS: Final[dict[threading.Thread, Runtime]] = {}
+"""The threads that watch running actions of faults. Each ends with its action, or gives it up."""
+ACTION_THREAD: Final = "pyredis.testing action"
+
+
+def await_actions(runtime: Runtime | None = None) -> None:
+    """Wait for the actions of this runtime, or of all, so that their own test gets their errors."""
+    if threading.current_thread().name != ACTION_THREAD:  # an action may close its server
+        for thread, owner in list(ACTIONS.items()):
+            if runtime in (None, owner):
+                thread.join()
+
+
 # A fork must not copy a node in the middle of another thread's batch, or a lock that this thread
 # holds: the thread does not exist in the child. So all locks are held across the fork.
 
-_RUNTIMES: Final[weakref.WeakSet[Runtime]] = weakref.WeakSet()
+RUNTIMES: Final[weakref.WeakSet[Runtime]] = weakref.WeakSet()
 _forking = threading.local()
 
 
 def _before_fork() -> None:
-    _forking.runtimes = list(_RUNTIMES)
+    _forking.runtimes = list(RUNTIMES)
     for runtime in _forking.runtimes:
-        runtime.lock.acquire()
+        runtime.lock.__enter__()
 
 
 def _after_fork(in_child: bool) -> None:
     for runtime in vars(_forking).pop("runtimes", ()):
         if in_child:
             runtime._after_fork_in_child()
-        runtime.lock.release()
+        runtime.lock.__exit__()
+    while in_child and Lock._holders:  # these threads were waiting for a lock
+        Lock.allow_collector()
 
 
 if hasattr(os, "register_at_fork"):

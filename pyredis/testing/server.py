@@ -3,30 +3,34 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 import ssl
 import tempfile
+import weakref
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import quote
 
 from pyredis.node.node import Node
-from pyredis.node.shutdown import ShutdownOptions
-from pyredis.protocol.resp import Error
 from pyredis.server.assembly import DataKind, NodeKind
 from pyredis.server.net.tls import TLSError, server_context
+from pyredis.testing import current
+from pyredis.testing.connections import check_client_options, close_with_loop
 from pyredis.testing.directives import config_text, settings_of
 from pyredis.testing.errors import UsageError, require
-from pyredis.testing.faults import Faults
+from pyredis.testing.faults import Fault, Faults, Kind, check_faults
 from pyredis.testing.history import Command
-from pyredis.testing.listener import Port, SocketLinks, bind
+from pyredis.testing.listener import SERVERS, Port, SocketLinks, bind, bind_unix
 from pyredis.testing.node import HOST, InProcessNode
 from pyredis.testing.runtime import Runtime, Time
 
 if TYPE_CHECKING:
     import redis
     import redis.asyncio
+
+    from pyredis.testing.order import Order
 
 
 class ServerHandle:
@@ -45,8 +49,8 @@ class ServerHandle:
         self._sock = sock
         self._host = HOST if host in ("0.0.0.0", "", "localhost") else host
         self._port: int = sock.getsockname()[1]
-        self._tls_clients: list[Any] = []
-        self._async_tls_clients: list[Any] = []
+        self._clients: weakref.WeakSet[redis.Redis] = weakref.WeakSet()
+        self._async_clients: list[Any] = []  # kept, because they cannot close when collected
         self._uses_tls = "tls-cert-file" in settings
         settings = {**settings, "bind": host or "*", "port": self._port}
         if self._uses_tls:
@@ -68,7 +72,8 @@ class ServerHandle:
                     context = server_context(config)
                 except TLSError as error:
                     raise UsageError(f"{str(error).rstrip('!.')}.") from None
-            Port(node, self._sock, context).set_accepting(True)
+            Port(node, self._sock, context).set_mode("accept")
+            SERVERS[self._port] = self
 
     # Address
 
@@ -105,48 +110,33 @@ class ServerHandle:
     def client(self, **options: Any) -> redis.Redis:
         """Return a new ``redis.Redis`` for this server. ``options`` are those of that class.
 
-        The client has redis-py's defaults, including its timeouts and retries, and logs in with the
-        server's password unless ``username`` or ``password`` is given. It uses no socket, except
-        with TLS and in a child process, where it connects to the port and so sees the same data.
+        It is a plain client on the server's port, with redis-py's defaults, including its timeouts
+        and retries. It logs in with the server's password unless ``username`` or ``password`` is
+        given, and is closed with the server.
 
         Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
         """
-        from pyredis.testing.redis_clients import Redis, ServerConnection
-
-        client: redis.Redis = self._new_client(Redis, ServerConnection, options)
-        if self._uses_tls:
-            self._tls_clients.append(client)
+        client: redis.Redis = self._new_client("redis.client", options)
+        self._clients.add(client)
         return client
 
     def async_client(self, **options: Any) -> redis.asyncio.Redis:
         """Return a new ``redis.asyncio.Redis`` for this server; see ``client``.
 
-        Each command lets other tasks run before it returns, as over a network, so races between
-        tasks show. The client can be used in one event loop after another, and needs no closing.
+        Its sockets close when their event loop ends, so it needs no closing.
         """
-        from pyredis.testing.connections import close_with_loop
-        from pyredis.testing.redis_clients import AsyncRedis, AsyncServerConnection
-
-        client: redis.asyncio.Redis = self._new_client(AsyncRedis, AsyncServerConnection, options)
-        if self._uses_tls:
-            self._async_tls_clients.append(close_with_loop(client))
+        client: redis.asyncio.Redis = self._new_client("redis.asyncio.client", options)
+        self._async_clients.append(close_with_loop(client))
         return client
 
-    def _new_client(self, client_class: Any, connection: type, options: dict[str, Any]) -> Any:
-        from pyredis.testing.connections import initialize
-
+    def _new_client(self, module: str, options: dict[str, Any]) -> Any:
+        # The class comes from its own module, because a test may have patched ``redis.Redis``.
+        client_class = require(module, "A client").Redis
         options = self._client_options([client_class], options)
-        options |= {"host": self._host, "port": self._port}
-        if self._uses_tls:
-            return client_class(**options)
-        client = client_class.__new__(client_class)
-        initialize(client, client_class, connection, options, {})
-        return client
+        return client_class(host=self._host, port=self._port, **options)
 
     def _client_options(self, classes: list[Any], options: dict[str, Any]) -> dict[str, Any]:
         """Check that one of ``classes`` accepts each option, and add the password and TLS."""
-        from pyredis.testing.connections import check_client_options
-
         self._runtime.check_open()
         check_client_options(classes, options)
         defaults: dict[str, Any] = {}
@@ -180,6 +170,7 @@ class ServerHandle:
         Commands that a script calls are not listed. The list is still available after ``close``.
         """
         with self._runtime.lock:
+            self._runtime.catch_up()
             return self._node.commands
 
     @property
@@ -196,27 +187,12 @@ class ServerHandle:
         loaded again; without, the server comes back empty. After SHUTDOWN or ``kill``, it loads
         what is on its disk.
         """
-        node = self._node
         with self._runtime.lock:
             self._runtime.check_open()
+            self._runtime.catch_up()
             if not keep_data:
-                node.erase()
-            elif node.is_up:
-                # A server does not exit before its first AOF is complete. One cron tick starts a
-                # scheduled rewrite, and the next one collects it.
-                for _ in range(2):
-                    self._runtime.advance(0)
-                node.later(self._save_and_exit)
-                self._runtime.run()
-                node.kill()
-            node.start()
-            self._runtime.run()
-
-    def _save_and_exit(self) -> None:
-        try:
-            self._node.parts.prepare_exit(ShutdownOptions(save=True))
-        except Error:
-            raise UsageError("The server cannot save its data; see its log.") from None
+                self._node.erase()
+            self._node.restart()
 
     def kill(self) -> None:
         """Crash the server. It refuses connections until ``restart``.
@@ -225,14 +201,15 @@ class ServerHandle:
         """
         with self._runtime.lock:
             self._runtime.check_open()
+            self._runtime.catch_up()
             self._node.kill()
 
     def _close_clients(self) -> None:
-        for client in self._tls_clients:
+        for client in list(self._clients):
             client.close()
 
     async def _close_async_clients(self) -> None:
-        for client in self._async_tls_clients:
+        for client in self._async_clients:
             await client.connection_pool.disconnect()
 
 
@@ -260,8 +237,10 @@ class Server(ServerHandle):
             certificate unless ``tls_auth_clients`` is given.
         host: The address to listen on.
         port: The port to listen on; by default a free one.
+        seed: Decides the order of unordered replies, such as those of KEYS; by default random.
         config: Directives of redis.conf, as ``{"maxmemory-policy": "allkeys-lru"}``.
-        **directives: More directives, with underscores for hyphens: ``appendonly=True``.
+        **directives: More directives, with underscores for hyphens: ``appendonly=True``. With
+            ``unixsocket=path``, the server listens there, too.
 
     Raises:
         UsageError: An option or a directive is unknown or invalid, or the port is taken.
@@ -275,6 +254,7 @@ class Server(ServerHandle):
         tls: bool = False,
         host: str = HOST,
         port: int = 0,
+        seed: int | None = None,
         config: Mapping[str, Any] | None = None,
         **directives: Any,
     ) -> None:
@@ -286,6 +266,8 @@ class Server(ServerHandle):
             raise UsageError(f"A server listens on one address, not on {host!r}.")
         if isinstance(port, str) and port.isdecimal():
             port = int(port)
+        if seed is not None and (type(seed) is not int or not 0 <= seed < 2**63):
+            raise UsageError(f"A seed is an integer of 0 or more, not {seed!r}.")
         with contextlib.ExitStack() as cleanup:
             sock = cleanup.enter_context(bind(host, port))
             if tls and "tls-cert-file" not in settings:
@@ -296,40 +278,78 @@ class Server(ServerHandle):
             cleanup.callback(self._runtime.close)
             with self._runtime.lock:
                 self._start()
+                if path := settings.get("unixsocket"):
+                    path = os.path.abspath(os.fsdecode(path))
+                    Port(self._node, bind_unix(path)).set_mode("accept")
+                    SERVERS[path] = self
                 self._runtime.run()
             self._cleanup = cleanup.pop_all()
+        self._order.given_seed = seed
 
-    def reset(self) -> None:
+    @property
+    def _order(self) -> Order:
+        assert self._runtime.order is not None
+        return self._runtime.order
+
+    @property
+    def seed(self) -> int:
+        """The seed that decides the order of unordered replies, such as those of KEYS."""
+        return self._order.seed
+
+    def pause(self, *, optional: bool = False) -> Fault:
+        """Make the server hang until ``resume``; the same as ``faults.hang``."""
+        return self.faults.hang(optional=optional)
+
+    def resume(self) -> None:
+        """Continue after ``pause``, starting with the commands that have arrived meanwhile."""
+        for fault in self._node.armed_of(Kind.PAUSE):
+            fault.end()
+
+    def reset(self, *, keep_connections: bool = False) -> None:
         """Return to the state of a new server with the same options and port.
 
         Unlike FLUSHALL, this also discards scripts, functions, users, changed settings, statistics,
-        faults, the command history and advanced time. Existing clients reconnect by themselves.
+        faults, the command history and advanced time. Connections are closed. With
+        ``keep_connections`` they stay open, with their subscriptions, unless the server has been
+        restarted or has executed an administrative command such as CONFIG SET.
+
+        Raises MissedFault afterwards if a fault has never fired.
         """
         with self._runtime.lock:
             self._runtime.check_open()
-            self._runtime.clock.wall_offset_us = 0
-            self._node.reset()
+            self._runtime.catch_up()
+            self._runtime.clock.rewind()
+            self._node.reset(keep_connections)
             self._runtime.run()
+        self.faults.check()
 
     def close(self) -> None:
-        """Stop the server and release its port, thread and files. A second call does nothing."""
+        """Stop the server and release its port, thread and files. A second call does nothing.
+
+        Raises MissedFault afterwards if a fault has never fired.
+        """
         self._cleanup.close()
+        self.faults.check()
 
     def __enter__(self) -> Self:
         self._runtime.check_open()
         return self
 
-    def __exit__(self, *exception: object) -> None:
-        self.close()
+    def __exit__(self, error_type: Any, error: Any, traceback: object) -> None:
+        if isinstance(error, AssertionError) and self._order.has_shuffled and current.seed is None:
+            error.add_note(f"Server(seed={self.seed}) repeats the order of unordered replies.")
+        with contextlib.closing(self):
+            if error is not None:
+                check_faults(self._runtime, quietly=True)
 
     async def __aenter__(self) -> Self:
         return self.__enter__()
 
-    async def __aexit__(self, *exception: object) -> None:
+    async def __aexit__(self, *exception: Any) -> None:
         try:
             await self._close_async_clients()
         finally:
-            self.close()
+            self.__exit__(*exception)
 
     def __repr__(self) -> str:
         state = "closed" if self._runtime.closed else f"{self._host}:{self._port}"

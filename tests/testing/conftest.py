@@ -6,10 +6,11 @@ import os
 import subprocess
 import sys
 import textwrap
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+import time_machine
 
 from pyredis.testing import clock
 
@@ -17,10 +18,11 @@ RunPytest = Callable[..., subprocess.CompletedProcess[str]]
 
 
 @pytest.fixture
-def stopped_clocks(monkeypatch: pytest.MonkeyPatch) -> None:
+def stopped_clocks(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Stop both clocks of all servers, so that only ``time.advance`` moves them."""
-    monkeypatch.setattr("time.time", lambda: 1_800_000_000.0)
     monkeypatch.setattr(clock, "real_ns", lambda: 10**12)
+    with time_machine.travel(1_800_000_000.0, tick=False):
+        yield
 
 
 @pytest.fixture
@@ -50,9 +52,10 @@ def run_pytest_here(
 def run_pytest(tmp_path: Path) -> RunPytest:
     """Run pytest on a file with the given source. Any warning, such as a leaked socket, fails."""
 
-    def run(source: str, *options: str) -> subprocess.CompletedProcess[str]:
+    def run(source: str, *options: str, first_plugin: str = "") -> subprocess.CompletedProcess[str]:
         (tmp_path / "test_program.py").write_text(textwrap.dedent(source))
-        command = [sys.executable, "-m", "pytest", "-p", "pyredis.testing.plugin", "-W", "error"]
+        (tmp_path / "first.py").write_text(first_plugin)
+        command = [sys.executable, "-m", "pytest", "-pfirst", "-ppyredis.testing.plugin", "-Werror"]
         return subprocess.run(
             [*command, "--strict-markers", "-rs", f"--basetemp={tmp_path / 'temp'}", *options],
             cwd=tmp_path,

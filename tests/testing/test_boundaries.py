@@ -13,7 +13,7 @@ import redis
 from pyredis.local import wait_until
 from pyredis.protocol.client.blocking import Client, Target
 from pyredis.testing import Command, Server, UsageError
-from pyredis.testing.transport import MemorySocket, MemoryStream
+from pyredis.testing.fakes.transport import MemorySocket, MemoryStream
 
 pytestmark = pytest.mark.usefixtures("stopped_clocks")
 
@@ -81,8 +81,12 @@ def test_dropping_a_connection_discards_its_delayed_output(server: Server) -> No
 @pytest.mark.parametrize(
     ("options", "requests", "replies"),
     [
-        ({}, "SELECT 1;CLIENT SETNAME a;PING;PING", "+OK +OK -NO +PONG"),
-        ({"times": 2}, "PING;PING;PING", "-NO -NO +PONG"),
+        ({}, "SELECT 1;CLIENT SETNAME a;PING;DBSIZE;DBSIZE", "+OK +OK +PONG -NO :0"),
+        ({"times": 2}, "DBSIZE;DBSIZE;DBSIZE", "-NO -NO :0"),
+        ({"nth": 2}, "INCR n;PING;INCR n;INCR n", ":1 +PONG -NO :2"),
+        ({"key": "b", "times": None}, "DEL a;DEL a b;DEL b;DEL c", ":0 -NO -NO :0"),
+        ({"where": lambda call: b"2" in call.args}, "SET a 1;SET a 2", "+OK -NO"),
+        ({"command": "PING"}, "DBSIZE;PING", ":0 -NO"),
         ({"command": "select"}, "PING;SELECT 1;SELECT 1", "+PONG -NO +OK"),
         ({"command": "CONFIG"}, "CONFIG RESETSTAT", "-NO"),
         ({"command": "config|rewrite"}, "CONFIG RESETSTAT;CONFIG REWRITE", "+OK -NO"),
@@ -96,10 +100,12 @@ def test_which_commands_fail(server: Server, options: dict, requests: str, repli
 @pytest.mark.parametrize(
     ("command", "requests", "replies", "count"),
     [
-        ("INCR", "PING;INCR n;INCR n", "+PONG EOF", b"1"),
-        ("MULTI", "MULTI;INCR n;EXEC;INCR n", "+OK +QUEUED EOF", b"1"),
-        ("EXEC", "MULTI;INCR n;EXEC;INCR n", "+OK +QUEUED EOF", b"1"),
-        ("INCR", "MULTI;INCR n;DISCARD;INCR n", "+OK +QUEUED EOF", None),
+        ("INCR", "PING;INCR n;INCR n", "+PONG EOF", b"2"),
+        ("MULTI", "MULTI;INCR n;EXEC;INCR n", "+OK +QUEUED EOF", b"2"),
+        ("EXEC", "MULTI;INCR n;EXEC;INCR n", "+OK +QUEUED EOF", b"2"),
+        ("INCR", "MULTI;INCR n;DISCARD;INCR n", "+OK +QUEUED +OK EOF", b"1"),
+        (None, "GET n;DEL n;SET n 1 XX;INCR n", "$-1 :0 $-1 EOF", b"1"),
+        (None, "MULTI;GET n;EXEC;PUBLISH a b", "+OK +QUEUED *1 $-1 EOF", None),
         ("BLPOP", "RPUSH list a;BLPOP list 0", ":1 EOF", None),
     ],
 )
@@ -113,13 +119,13 @@ def test_which_reply_is_lost(
 def test_faults_survive_a_restart_and_clear_ends_them_all(server: Server) -> None:
     faults = server.faults
     faults.fail_next("FIRST")
-    faults.fail_next("ENDED").end()
+    faults.fail_next("ENDED", optional=True).end()
     faults.out_of_memory()
     server.restart()
-    assert Wire(server, "PING;SET a 1").arrived().startswith("-FIRST -OOM ")
-    faults.fail_next()
-    faults.refuse_connections()
-    faults.delay(seconds=1)
+    assert Wire(server, "GET a;SET a 1").arrived().startswith("-FIRST -OOM ")
+    faults.fail_next(optional=True)
+    faults.refuse_connections(optional=True)
+    faults.delay(seconds=1, optional=True)
     faults.clear()
     assert Wire(server, "SET a 1").arrived() == "+OK"
 
@@ -132,13 +138,16 @@ def test_new_server_that_is_out_of_memory_rejects_its_first_write(server: Server
 def test_overlapping_faults_last_until_the_last_one_ends() -> None:
     with Server(maxmemory=10**9) as server:
         client = server.client()
+        client.ping()
         with server.faults.out_of_memory(), server.faults.refuse_connections():
-            server.faults.out_of_memory().end()
-            server.faults.refuse_connections().end()
+            server.faults.out_of_memory(optional=True).end()
+            server.faults.refuse_connections(optional=True).end()
+            with pytest.raises(redis.OutOfMemoryError):
+                client.set("key", 1)
             with pytest.raises(ConnectionRefusedError):
                 Wire(server)
         assert client.config_get("maxmemory") == {"maxmemory": "1000000000"}
-        fault = server.faults.delay(1)
+        fault = server.faults.delay(1, optional=True)
     fault.end()  # after the server's end, this does nothing
 
 

@@ -36,9 +36,11 @@ def test_a_failover_happens_after_the_timeout_and_not_before(cluster: Cluster) -
     (replica,) = cluster.replicas_of(old)
     client.set("key", "value")
     old.kill()
-    cluster.time.advance(seconds=10)
+    cluster.time.advance(seconds=14)
     assert cluster.primary_of("key") is old
-    cluster.time.advance(seconds=10)
+    # The node timeout is 15 s. The primaries then need up to half of it to exchange their
+    # suspicions, and the replica waits up to a second before it asks for votes.
+    cluster.time.advance(seconds=16)
     assert cluster.primary_of("key") is replica
     assert client.get("key") == b"value"
     old.restart(keep_data=False)
@@ -81,7 +83,7 @@ def test_a_paused_primary_is_replaced(cluster: Cluster) -> None:
 def test_a_shard_without_a_replica_cannot_recover() -> None:
     with Cluster(replicas=0, cluster_node_timeout=5000) as cluster:
         with pytest.raises(UsageError, match="no replica has replaced node2"):
-            cluster.failover("node2")
+            cluster.failover("node2", optional=True)
         cluster.node("node2").restart()
         cluster.settle()
         assert cluster.primaries[0].client().set("b", 1)

@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -45,7 +46,7 @@ def shares(first: redis.Redis, second: redis.Redis) -> bool:
 
 def wait_until_blocked(client: redis.Redis) -> None:
     while not client.info("clients")["blocked_clients"]:
-        os.sched_yield()
+        time.sleep(0)  # lets other threads run
 
 
 def pooled(**options: Any) -> redis.Redis:
@@ -321,6 +322,7 @@ def test_a_slow_script_can_be_killed_from_another_thread() -> None:
             script.result()
 
 
+@pytest.mark.unix("uses a timer signal")
 def test_ctrl_c_ends_a_script_and_leaves_the_server_usable() -> None:
     client = FakeRedis()
     client.eval("return 1", 0)
@@ -335,6 +337,7 @@ def test_ctrl_c_ends_a_script_and_leaves_the_server_usable() -> None:
     assert client.blpop("list", 0.001) is None
 
 
+@pytest.mark.unix("forks")
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 def test_a_forked_child_has_a_working_copy() -> None:
     client = FakeRedis()
@@ -424,6 +427,4 @@ def test_the_import_is_lazy_and_a_missing_client_is_explained() -> None:
         "with testing.Server() as server: server.client()"
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert result.stderr.endswith(
-        "needs the package redis: run pip install 'pyredis-server[testing]'.\n"
-    )
+    assert result.stderr.endswith("needs the package redis: run pip install redis.\n")

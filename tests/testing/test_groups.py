@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import os
 import socket
 import threading
 from collections.abc import Callable
@@ -16,12 +15,13 @@ from unittest import mock
 import pytest
 
 from pyredis.testing import Cluster, SentinelGroup, Server, UsageError
+from tests.support.systems import descriptors
 
 both = pytest.mark.parametrize("make", [SentinelGroup, Cluster])
 
 
 def resources() -> tuple[int, int]:
-    return threading.active_count(), len(os.listdir("/dev/fd"))
+    return threading.active_count(), descriptors()
 
 
 def check_sentence(call: Callable[[], object], start: str) -> None:
@@ -54,7 +54,9 @@ def test_no_thread_port_or_file_is_left(make: Any) -> None:
         (Cluster, {"max_memory": 1}, "There is no option or directive 'max-memory'; did you mean"),
         (Cluster, {"maxmemory": "much"}, "Invalid directive 'maxmemory'"),
         (Cluster, {"shards": 0}, "The option shards must be an integer of 1 or more"),
-        (Cluster, {"port": 7000}, "The directive 'port' cannot be given"),
+        (Cluster, {"port": "any"}, "The option port must be an integer of 0 or more"),
+        (Cluster, {"port": 65536}, "Cannot listen on 127.0.0.1:65536"),
+        (Cluster, {"speed": 0}, "The option speed must be an integer of 1 or more"),
         (SentinelGroup, {"shards": 3}, "There is no option or directive 'shards'"),
         (SentinelGroup, {"down_after_milliseconds": -1}, "The server cannot start"),
         (SentinelGroup, {"notification_script": "x"}, "The option 'notification-script' needs"),
@@ -123,7 +125,7 @@ def test_async_clients_close_their_sockets_with_each_event_loop(make: Any) -> No
 
 def test_a_fault_from_before_a_reset_does_not_end_a_later_one() -> None:
     with SentinelGroup(replicas=0, sentinels=1) as group:
-        with group.primary.pause():
+        with group.primary.pause(optional=True):
             group.reset()
-            group.primary.pause()
+            group.primary.pause(optional=True)
         assert not group.primary.is_running

@@ -1,35 +1,57 @@
-"""The examples in docs/testing.md pass as they are printed, each section in its own pytest."""
+"""The manual's examples of tests pass as they are printed, each framework in its own pytest."""
 
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import pytest
 
 from tests.support import ROOT
 from tests.testing.conftest import RunPytest
 
+TEXTS = {
+    section.partition("\n")[0]: section
+    for page in ("testing.md", "fakeredis.md", "frameworks.md")
+    for section in re.split(r"(?m)^## ", (ROOT / "docs" / page).read_text())
+}
 SECTIONS = {
-    section.partition("\n")[0]: "\n\n".join(blocks)
-    for section in re.split(r"(?m)^## ", (ROOT / "docs/testing.md").read_text())
+    title: "\n\n".join(blocks)
+    for title, section in TEXTS.items()
     if (blocks := re.findall(r"(?ms)^```python\n(.*?)^```", section))
 }
 FRAMEWORKS = ("Django", "FastAPI", "Celery", "rq")
 
 
 def assert_all_pass(run_pytest: RunPytest, source: str, *options: str) -> None:
-    assert f" {source.count('def test_')} passed" in run_pytest(source, *options).stdout
+    result = run_pytest(source, *options)
+    assert f" {source.count('def test_')} passed" in result.stdout, result.stdout
+    assert result.returncode == 0, result.stdout
 
 
 @pytest.mark.slow
 def test_examples_without_a_framework(run_pytest: RunPytest) -> None:
-    readme = re.findall(r"(?ms)^```python\n(.*?)^```", (ROOT / "README.md").read_text())
     sources = [source for title, source in SECTIONS.items() if title not in FRAMEWORKS]
-    assert_all_pass(run_pytest, "\n\n".join([*sources, *readme]))
+    assert_all_pass(run_pytest, "\n\n".join(sources))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page", ["README.md", "docs/search.md"])
+def test_the_search_finds_what_a_page_shows(run_pytest: RunPytest, page: str) -> None:
+    text = (ROOT / page).read_text()
+    source = "\n\n".join(re.findall(r"(?ms)^```python\n(.*?)^```", text))
+    output = run_pytest(source).stdout.replace("test_program.py", "test_orders.py")
+    shown = re.findall(r"(?m)^(?:The test fails if|Repeat this run) .*", text)
+    assert shown
+    assert set(shown) <= set(output.splitlines())
+    assert f" {len(shown) // 2} failed" in output.splitlines()[-1]
+    assert "error" not in output.splitlines()[-1]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("framework", FRAMEWORKS)
-def test_example_of_a_framework(run_pytest: RunPytest, framework: str) -> None:
+def test_example_of_a_framework(run_pytest: RunPytest, framework: str, tmp_path: Path) -> None:
     pytest.importorskip(framework.lower(), reason="make test-all installs it")
+    configuration = re.findall(r"(?ms)^```toml\n(.*?)^```", TEXTS[framework])
+    (tmp_path / "pyproject.toml").write_text("".join(configuration))
     assert_all_pass(run_pytest, SECTIONS[framework], "-W", "default")  # their warnings are not ours

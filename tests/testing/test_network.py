@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 import redis
 
-from pyredis.testing import Cluster, GroupNode, SentinelGroup
+from pyredis.testing import Cluster, GroupNode, MissedFault, SentinelGroup, current
 from tests.testing.test_groups import check_sentence
 
 pytestmark = pytest.mark.usefixtures("stopped_clocks")
@@ -44,10 +44,71 @@ def test_lags_add_up_and_heal_ends_them(group: SentinelGroup) -> None:
     assert sizes(group.replicas) == [1, 1]
 
 
+def test_a_lag_must_hold_back_a_write(group: SentinelGroup) -> None:
+    client = group.primary.client()
+    client.set("key", 1)
+    with pytest.raises(MissedFault, match="The lag of node2 never fired"), group.replicas[0].lag():  # noqa: PT012
+        group.time.advance(11)  # for a PING, and the messages of the Sentinel
+        client.get("key")
+    with group.replicas[0].lag() as lag:
+        client.publish("news", 1)
+    assert lag.fired
+
+
+def test_a_partition_or_a_pause_must_meet_a_client_or_time(group: SentinelGroup) -> None:
+    node, client = group.replicas[0], group.primary.client()
+    for begin, end in (lambda: group.partition(node), group.heal), (node.pause, node.resume):
+        begin()
+        end()
+        client.ping()
+        with pytest.raises(MissedFault, match="of node2 never fired; no client has sent"):
+            group.faults.check()
+        for step in client.ping, lambda: group.time.advance(0.001):
+            with begin():
+                step()
+
+
+@pytest.mark.slow
+def test_the_loss_of_a_shard_that_no_client_uses_is_missed(cluster: Cluster) -> None:
+    other, own = cluster.primaries
+    client = own.client()
+    for lose in other.kill, other.pause, lambda: cluster.partition(other):
+        lose()
+        client.get("key")
+        with pytest.raises(MissedFault, match=r"loss of node1 never affected .* as in GET key\."):
+            cluster.reset()
+    other.kill(optional=True)
+    client.get("key")
+    cluster.reset()
+    other.kill()
+    with pytest.raises(redis.ConnectionError):
+        other.client(retry=None).ping()
+    client.get("key")
+    cluster.reset()
+    for node in other, own:
+        node.kill()
+        node.restart()
+        cluster.settle()
+        client.get("key")
+
+
+@pytest.mark.slow
+def test_the_seed_repeats_the_ids_of_a_group(monkeypatch: pytest.MonkeyPatch) -> None:
+    def ids(seed: int) -> list[str]:
+        monkeypatch.setattr(current, "seed", seed)
+        current.shuffled.clear()
+        with SentinelGroup(replicas=1, sentinels=1) as group:
+            return [each.client().info()["run_id"] for each in group.nodes]
+
+    first = ids(1)
+    assert first == ids(1)
+    assert len({*first, *ids(2)}) == 6
+
+
 def test_partition_holds_data_back_and_a_kill_loses_it(group: SentinelGroup) -> None:
     primary, replicas = group.primary, group.replicas
     with group.partition(primary, replicas[0]):
-        group.partition("node1", "node3").end()
+        group.partition("node1", "node3", optional=True).end()
         primary.client().set("delayed", 1)
         assert sizes(replicas) == [1, 0]
     assert sizes(replicas) == [1, 1]
@@ -76,7 +137,7 @@ def test_paused_node_continues_with_its_input(group: SentinelGroup) -> None:
 def test_client_faults_spare_the_other_nodes(group: SentinelGroup) -> None:
     primary, client = group.primary, group.primary.client()
     client.ping()
-    with primary.faults.refuse_connections():
+    with primary.faults.refuse_connections(optional=True):
         group.replicas[0].restart(keep_data=False)
         group.settle()
         assert client.set("key", 1)
@@ -129,8 +190,10 @@ def test_names_roles_and_addresses(group: SentinelGroup) -> None:
     assert group.replica_client().info()["role"] == "slave"
     finder = group.sentinel_client(sentinel_kwargs={"client_name": "finder"})
     options = finder.sentinels[0].get_connection_kwargs()
-    assert (options["socket_timeout"], options["client_name"]) == (1, "finder")
-    assert (options["retry"].get_retries(), finder.min_other_sentinels) == (0, 0)
+    plain = redis.Redis().get_connection_kwargs()
+    assert options["socket_timeout"] == plain["socket_timeout"]
+    assert options["retry"].get_retries() == plain["retry"].get_retries()
+    assert (options["client_name"], finder.min_other_sentinels) == ("finder", 0)
     group.close()
     assert repr(group) == "<pyredis.testing.SentinelGroup closed>"
     for call in (lambda: group.sentinel_addresses, lambda: group.node("node1"), group.__enter__):
@@ -139,7 +202,7 @@ def test_names_roles_and_addresses(group: SentinelGroup) -> None:
 
 def test_impossible_operations_of_a_sentinel_group(group: SentinelGroup) -> None:
     check_sentence(lambda: group.partition(*group.nodes), "A partition needs")
-    with group.partition("sentinel1"):
+    with group.partition("sentinel1", optional=True):
         check_sentence(group.switch_primary, "No Sentinel reaches node1")
     for replica in group.replicas:
         replica.lag()
@@ -200,9 +263,9 @@ def test_slot_move_step_by_step(cluster: Cluster) -> None:
     assert sorted(target.client().keys()) == [b"{key}0", b"{key}1", b"{key}2"]
     cluster.begin_slot_move("key", to=target, keys="{key}4").move("{key}missing")
     assert source.client().keys() == [b"{key}3"]
-    with cluster.partition(target):
+    with cluster.partition(target, optional=True):
         check_sentence(move.finish, "MIGRATE 127.0.0.1 has failed on node2: IOERR")
-    with target.pause():
+    with target.pause(optional=True):
         check_sentence(move.finish, "node1 is not running.")
     move.finish()
     move.finish()

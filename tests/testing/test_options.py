@@ -135,8 +135,8 @@ def test_missing_package_is_explained_but_not_one_that_it_imports(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(ImportError) as caught:
-        require("absent.module", "A test", "extra")
-    assert str(caught.value) == "A test needs the package absent: run pip install 'extra'."
+        require("absent.module", "A test")
+    assert str(caught.value) == "A test needs the package absent: run pip install absent."
     (tmp_path / "present.py").write_text("import absent")
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(ImportError, match=r"^No module named 'absent'$"):

@@ -91,7 +91,7 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
         def test_modules():
             ours = {name for name in sys.modules if name.startswith(("pyredis", "redis", "lupa"))}
             light = {"pyredis", "pyredis.base", "pyredis.base.version", "pyredis.testing"}
-            assert ours - light == {PLUGIN}
+            assert ours - light == {PLUGIN, "pyredis.testing.current", "pyredis.base.starting"}
     """
     assert " 1 passed in " in run_pytest(source).stdout
 
@@ -154,6 +154,22 @@ def test_url_that_cannot_be_used_is_reported_in_one_sentence(
     ]:
         (line,) = run_pytest_here(ISOLATED, f"--pyredis-url={url}").stdout.strip().splitlines()
         assert expected in line
+
+
+def test_clients_of_the_url_are_like_those_of_a_server(server: Server) -> None:
+    with ExternalServer(f"{server.url.removesuffix('/0')}/2?client_name=app") as external:
+        for make in "client", "async_client":
+            own, usual = (getattr(each, make)(max_connections=3) for each in (external, server))
+            assert own.get_retry() == usual.get_retry()
+        info = external.client(db=1).client_info()
+        assert (info["db"], info["name"]) == (1, "app")
+
+
+def test_a_fixed_address_is_refused_under_xdist(run_pytest_here: RunPytest) -> None:
+    options = "-pxdist.plugin", "-n2", "-o", "pyredis_config=port 6379"
+    result = run_pytest_here("", *options)
+    assert result.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "so pyredis_config cannot fix the port." in result.stdout
 
 
 def test_xdist_workers_take_turns_on_redis(run_pytest: RunPytest, redis_server: str) -> None:
@@ -262,3 +278,138 @@ def test_option_that_an_external_server_cannot_take_changes_nothing(
     with pytest.raises(outcome, match=text):
         ExternalServer(server.url, **options)
     assert server.client().config_get("hz") == {"hz": "10"}
+
+
+@pytest.mark.slow
+def test_a_missed_fault_fails_its_test_and_a_failure_reports_the_seed(
+    run_pytest: RunPytest,
+) -> None:
+    source = """
+        import time
+        import pytest
+        from pyredis.testing import FakeServer
+
+        START, FAKE = time.time(), FakeServer()
+
+        def test_missed(pyredis_server, pyredis_client):
+            pyredis_server.faults.lose_next_reply(command="INCR")
+            assert pyredis_client.incr("n") == 1
+
+        def test_missed_without_a_fixture():
+            FAKE.time.advance(days=1)
+            FAKE.faults.fail_next()
+
+        def test_real_time_has_returned():
+            assert time.time() - START < 86400
+
+        @pytest.mark.pyredis(decode_responses=True)
+        def test_order(pyredis_client):
+            pyredis_client.mset(dict.fromkeys("abcdefghijklmnop", 1))
+            pytest.fail("order " + "".join(pyredis_client.keys()), pytrace=False)
+    """
+    output = run_pytest(source).stdout
+    assert " 3 failed, 1 passed in " in output
+    assert "lose_next_reply(command='INCR') never fired; the server saw INCRBY n 1." in output
+    (option,) = re.findall(r"--pyredis-seed=\d+", output)
+    assert re.findall(r"order \w{16}", output)[0] in run_pytest(source, option).stdout
+
+
+def test_the_seed_repeats_the_order_of_an_older_server(run_pytest_here: RunPytest) -> None:
+    source = """
+        import pytest
+        from pyredis.testing import Server
+
+        @pytest.fixture(scope="module")
+        def client():
+            with Server() as server:
+                yield server.client(decode_responses=True)
+
+        def test_first(client):
+            client.keys()
+
+        def test_order(client):
+            client.mset(dict.fromkeys("abcdefghijklmnop", 1))
+            pytest.fail("order " + "".join(client.keys()))
+        """
+    output = run_pytest_here(source).stdout
+    (option,) = re.findall(r"--pyredis-seed=\d+", output)
+    repeated = run_pytest_here(source, option, "-ktest_order").stdout
+    assert re.findall(r"order \w{16}", output)[0] in repeated
+
+
+def test_closing_the_sessions_server_spares_the_next_test(run_pytest_here: RunPytest) -> None:
+    source = """
+        import pytest
+
+        @pytest.mark.parametrize("number", range(2))
+        def test_it(pyredis_session_server, number):
+            with pyredis_session_server as server:
+                assert server.client().incr("n") == 1
+        """
+    assert " 2 passed in " in run_pytest_here(source).stdout
+
+
+SHARED = """
+import os, time
+import pytest, redis
+
+START = time.time()
+
+@pytest.fixture(scope="session")
+def program({fixture}):
+    with redis.Redis.from_url({url}) as client:
+        yield client
+        assert client.ping()
+
+@pytest.fixture(autouse=True)
+def prepared(program):
+    program.set("prepared", 1, ex=60)
+
+@pytest.mark.parametrize("number", range(2))
+def test_state_is_fresh(program, number):
+    assert (program.incr("prepared"), program.incr("n")) == (2, 1)
+
+@pytest.mark.pyredis(hz=20)
+def test_time_and_faults(program, pyredis_server):
+    assert program.config_get("hz") == {{"hz": "20"}}
+    pyredis_server.time.advance(days=1)
+    assert program.get("prepared") is None
+    pyredis_server.faults.fail_next(times=None, optional=True)
+
+def test_nothing_is_left(program, pyredis_server):
+    assert (program.config_get("hz"), program.dbsize()) == ({{"hz": "10"}}, 1)
+    assert time.time() - START < 86400
+    pyredis_server.kill()
+
+@pytest.mark.pyredis(password="secret")
+def test_url_cannot_change(): ...
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fixture", "url", "options"),
+    [
+        ("pyredis_session_server", "pyredis_session_server.url", []),
+        ("", "URL", ["-opyredis_env=URL={url}/2", "-pxdist", "-n2"]),
+    ],
+)
+def test_the_server_of_the_session_is_reset_for_each_test(
+    run_pytest: RunPytest, fixture: str, url: str, options: list[str]
+) -> None:
+    source = SHARED.format(fixture=fixture, url=url) + "URL = os.environ.get('URL')"
+    output = run_pytest(source, *options).stdout
+    assert " 4 passed, 1 error in " in output, output
+    assert "A test cannot set 'password' of the session's server; use pyredis_config." in output
+
+
+@pytest.mark.slow
+def test_the_server_is_not_rewritten_by_pytest(run_pytest: RunPytest) -> None:
+    source = """
+        def test_loader():
+            from pyredis.testing import node
+            assert "pytest" not in type(node.__loader__).__module__
+    """
+    # pytest marks the package like this, as it does when it finds the plugin in a wheel.
+    plugin = "import pytest; pytest.register_assert_rewrite('pyredis')"
+    assert " 1 passed in " in run_pytest(source, first_plugin=plugin).stdout

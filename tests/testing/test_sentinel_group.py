@@ -183,8 +183,8 @@ def test_reset_restores_data_roles_and_network(group: SentinelGroup) -> None:
     client = group.client()
     client.set("key", "value")
     group.failover()
-    group.partition("sentinel2")
-    group.replicas[1].pause()
+    group.partition("sentinel2", optional=True)
+    group.replicas[1].pause(optional=True)
     group.reset()
     assert (group.primary.name, client.dbsize()) == ("node1", 0)
     assert client.set("key", "value")
@@ -226,7 +226,7 @@ def test_an_async_client_follows_a_failover(tls: bool) -> None:
         async with SentinelGroup(password="secret", tls=tls) as group:
             client = group.async_client()
             await client.set("key", "value")
-            group.failover()
+            await group.async_failover()
             return await client.get("key")
 
     assert asyncio.run(main()) == b"value"

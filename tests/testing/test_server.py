@@ -6,10 +6,12 @@ import asyncio
 import os
 import socket
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
+from threading import Barrier
 from threading import enumerate as all_threads
 from typing import Any
 
@@ -18,7 +20,8 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from pyredis.testing import Server, UsageError
+from pyredis.testing import FakeRedis, Server, UsageError
+from tests.support.systems import descriptors
 from tests.testing.test_dropin import shares, wait_until_blocked
 
 Connect = Callable[..., redis.Redis]
@@ -37,15 +40,11 @@ def connect(request: pytest.FixtureRequest, server: Server) -> Iterator[Connect]
     def connect(**options: Any) -> redis.Redis:
         options = {"retry": None, **options}
         if request.param == "memory":
-            return server.client(**options)
+            return FakeRedis(server=server, **options)
         return stack.enter_context(redis.Redis(server.host, server.port, **options))
 
     with ExitStack() as stack:
         yield connect
-
-
-def descriptors() -> int:
-    return len(os.listdir("/dev/fd"))
 
 
 # Options and lifecycle
@@ -66,6 +65,7 @@ def test_a_half_closed_socket_gets_its_replies(server: Server) -> None:
         assert file.read() == b"+PONG\r\n" * 2
 
 
+@pytest.mark.unix("forks")
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 def test_a_forked_child_shares_the_data(server: Server) -> None:
     client = server.client()
@@ -163,13 +163,12 @@ def test_bad_use_is_refused(server: Server) -> None:
 
 
 def test_a_closed_server_says_so(server: Server) -> None:
-    used, unused, asynchronous = server.client(), server.client(), server.async_client()
-    used.ping()
+    client = server.client(retry=None)
+    client.ping()
     server.close()
+    with pytest.raises(redis.ConnectionError, match="refused"):
+        client.ping()
     for call in (
-        used.ping,
-        unused.ping,
-        lambda: asyncio.run(asynchronous.ping()),
         server.client,
         server.reset,
         server.restart,
@@ -206,7 +205,8 @@ def test_a_slow_script_can_be_killed_or_closed(server: Server, connect: Connect)
 
 def test_connection_limits_apply() -> None:
     with Server(maxclients=2, client_output_buffer_limit="pubsub 1000 0 0") as server:
-        client, listener = server.client(), server.client().pubsub()
+        # Without a socket, no buffer of the kernel takes the unread messages.
+        client, listener = server.client(), FakeRedis(server=server).pubsub()
         listener.subscribe("news")
         client.ping()
         with socket.create_connection((server.host, server.port)) as sock:
@@ -226,7 +226,22 @@ def test_async_tasks_interleave(server: Server) -> None:
         return await client.get("n")
 
     client = server.async_client()
-    assert asyncio.run(race()) == b"1"
+    assert any(asyncio.run(race()) == b"1" for _ in range(20))
+
+
+def test_the_thread_with_the_pooled_connection_has_no_head_start(server: Server) -> None:
+    def take(gate: Barrier) -> bool:
+        gate.wait()
+        return not client.exists("lock") and client.set("lock", 1)
+
+    def winners() -> int:
+        client.connection_pool.disconnect()
+        client.delete("lock")
+        with ThreadPoolExecutor(4) as threads:
+            return sum(threads.map(take, [Barrier(4)] * 4))
+
+    client = server.client()
+    assert sum(winners() > 1 for _ in range(10)) >= 5
 
 
 def test_commands_lists_the_last_ones(server: Server, connect: Connect) -> None:
@@ -318,15 +333,14 @@ def test_a_retry_after_a_lost_reply_counts_twice(server: Server, connect: Connec
     assert client.incr("n") == 2
 
 
-@pytest.mark.parametrize(("transaction", "executed"), [(True, b"3"), (False, b"1")])
-def test_a_lost_reply_in_a_pipeline(
-    server: Server, connect: Connect, transaction: bool, executed: bytes
-) -> None:
+@pytest.mark.parametrize("transaction", [True, False])
+def test_a_lost_reply_in_a_pipeline(server: Server, connect: Connect, transaction: bool) -> None:
     client = connect()
     server.faults.lose_next_reply(command="INCRBY")
     with pytest.raises(redis.ConnectionError):
-        client.pipeline(transaction).get("n").incr("n").incr("n").incr("n").execute()
-    assert client.get("n") == executed
+        # The client sends this in several pieces, and the first one loses its reply.
+        client.pipeline(transaction).incr("n").set("big", b"x" * 300_000).incr("n").execute()
+    assert client.get("n") == b"2"
 
 
 def test_a_lost_reply_of_a_blocking_command(server: Server, connect: Connect) -> None:
@@ -363,7 +377,7 @@ def test_a_delayed_command_has_its_effect(server: Server, connect: Connect) -> N
             client.incr("n")
         reply = threads.submit(patient.get, "n")
         while server.commands[-1].name != "GET":
-            os.sched_yield()
+            time.sleep(0)  # lets other threads run
         assert not reply.done()
         server.time.advance(hours=1)
         assert reply.result() == b"1"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
@@ -70,6 +71,28 @@ def test_socket_clients_see_the_patched_clock(freeze: Freezer) -> None:
         assert client.get("key") is None
 
 
+def test_the_server_takes_no_value_from_the_list_of_a_mock() -> None:
+    with Server() as server, mock.patch("time.time", side_effect=[1, 2]):
+        client = FakeRedis(server=server)
+        client.set("key", 1, ex=10)
+        server.time.advance(11)
+        assert (client.get("key"), time.time(), time.time()) == (None, 1, 2)
+
+
+def test_the_server_survives_a_clock_that_fails() -> None:
+    with Server() as server, mock.patch("time.time", iter([]).__next__):
+        assert FakeRedis(server=server).time()[0] > START.timestamp()
+
+
+def test_closing_a_server_does_not_end_a_later_journey() -> None:
+    server = Server()
+    server.time.advance(days=1)
+    with with_time_machine():
+        server.close()
+        assert time.time() == START.timestamp()
+    assert not time_machine.escape_hatch.is_travelling()
+
+
 @pytest.mark.slow
 def test_the_import_may_happen_under_freezegun() -> None:
     program = (
@@ -112,9 +135,13 @@ def test_advance_publishes_every_expiry_in_order() -> None:
             pipeline.execute()
         listener = client.pubsub()
         listener.subscribe("__keyevent@0__:expired")
-        listener.get_message()
+        listener.get_message(timeout=None)
         server.time.advance(hours=1)
-        assert [listener.get_message()["data"] for _ in range(3)] == [b"100", b"200", b"300"]
+        assert [listener.get_message(timeout=None)["data"] for _ in range(3)] == [
+            b"100",
+            b"200",
+            b"300",
+        ]
 
 
 def test_advance_ends_blocking_commands_and_idle_connections() -> None:

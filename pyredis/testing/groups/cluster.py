@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.model.slots import SLOTS, slot_of
+from pyredis.cluster.model.slots import SLOTS, of, slot_of
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import decode, encode
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError, require
-from pyredis.testing.groups.group import Group, GroupNode, check_count
+from pyredis.testing.faults import Kind, NodeFault
+from pyredis.testing.groups.group import Group, GroupNode, check_count, ports_from
 from pyredis.testing.node import HOST
 
 if TYPE_CHECKING:
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.server.assembly import Ports
     from pyredis.testing.groups.network import Links
+    from pyredis.testing.history import Call
+    from pyredis.testing.node import InProcessNode
 
 _NODES_CONF: Final = "nodes.conf"
 _FIRST_BUS_PORT: Final = 16379
@@ -48,7 +51,11 @@ class Cluster(Group):
     The nodes are named ``node1``, ``node2`` and so on, the first primaries first; see
     ``GroupNode``. The slots are divided evenly. Unless a fault is in the way, a write has reached
     the replicas before the next command runs. The cluster bus is in memory, so other servers cannot
-    join.
+    join. The nodes use Redis' algorithms, unless ``ha_extensions`` is given.
+
+    It is easy to hit the wrong shard. So a test that kills, pauses or cuts off primaries fails with
+    ``MissedFault`` if its clients then use only the keys of other shards, and notice nothing. To
+    test just that, pass ``optional=True``.
 
     Args:
         shards: The number of primaries. A failover needs at least three.
@@ -56,6 +63,8 @@ class Cluster(Group):
         password: The password of all nodes. The nodes, ``client()`` and ``url`` use it.
         users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
+        port: The port of ``node1``; the other nodes get the next ones. By default free ports.
+        speed: How many times faster time passes, at most, while clients wait for a failover.
         config: Directives of redis.conf for all nodes, as ``{"cluster-node-timeout": 5000}``.
         **directives: More directives, with underscores for hyphens.
 
@@ -71,28 +80,34 @@ class Cluster(Group):
         password: str | None = None,
         users: Mapping[str, str] | None = None,
         tls: bool = False,
+        port: int = 0,
+        speed: int = 100,
         config: Mapping[str, Any] | None = None,
         **directives: Any,
     ) -> None:
         check_count("shards", shards, 1)
         check_count("replicas", replicas, 0)
         self._shards = shards
-        self._size = shards * (1 + replicas)
-        super().__init__(settings_of(password, users, {**(config or {}), **directives}), tls)
+        self._loss: NodeFault | None = None
+        self._lost_ports: set[int] = set()  # of all nodes in the shards of that fault
+        self._ports = ports_from("port", port, shards * (1 + replicas))
+        settings = settings_of(password, users, {**(config or {}), **directives})
+        super().__init__(settings, tls, speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
         # A node without peers would otherwise not know its address.
         common = {"cluster-enabled": True, "cluster-announce-ip": HOST} | settings
         common["tls-cluster"] = "tls-cert-file" in settings
-        for index in range(self._size):
+        for index, port in enumerate(self._ports):
             bus_port = _FIRST_BUS_PORT + index
             own = common | {"cluster-port": bus_port}
-            node = self._add(f"node{index + 1}", own, _InProcessClusterNode)
+            node = self._add(f"node{index + 1}", port, own, _InProcessClusterNode)
             self._network.bus_ports[bus_port] = node._links
 
     def _form(self) -> None:
         """Create the cluster with the commands that ``redis-cli --cluster create`` sends."""
         nodes, shards = self._nodes, self._shards
+        self._loss = None  # after a reset
         for index, node in enumerate(nodes[:shards]):
             first, end = (round(each * SLOTS / shards) for each in (index, index + 1))
             node._call("CLUSTER", "ADDSLOTSRANGE", first, end - 1)
@@ -109,7 +124,7 @@ class Cluster(Group):
             node._node.later(partial(_parts(node).replication.request_acks, urgent=True))
 
     def _why_incomplete(self) -> str:
-        knows_all = all(len(_view(node).nodes) == self._size for node in self._nodes)
+        knows_all = all(len(_view(node).nodes) == len(self._nodes) for node in self._nodes)
         return "" if knows_all else "the nodes do not know each other"
 
     # Nodes
@@ -172,17 +187,52 @@ class Cluster(Group):
 
     # Failovers and resharding
 
-    def failover(self, primary: GroupNode | str) -> GroupNode:
+    def failover(self, primary: GroupNode | str, *, optional: bool = False) -> GroupNode:
         """Kill a primary, and advance time until it has been replaced. Return the new primary.
 
         This is ``primary.kill()`` and ``settle()``: about 16 simulated seconds by default.
         """
         with self._changing():
-            old = self._primary(primary)
-            slot = self._owners()[old].bit_length() - 1
-            old.kill()
+            slot = self._kill_primary(primary, optional)
             self.settle()
             return self.primary_of(slot)
+
+    async def async_failover(
+        self, primary: GroupNode | str, *, optional: bool = False
+    ) -> GroupNode:
+        """Like ``failover``, but the event loop runs meanwhile, as it does in production."""
+        slot = self._kill_primary(primary, optional)
+        await self.async_settle()
+        return self.primary_of(slot)
+
+    def _kill_primary(self, primary: GroupNode | str, optional: bool) -> int:
+        """Kill a primary, and return one of its slots."""
+        old = self._primary(primary)
+        old.kill(optional=optional)
+        return self._owners()[old].bit_length() - 1
+
+    def _lose(self, nodes: Iterable[GroupNode]) -> None:
+        owners, loss = self._owners(), self._loss
+        if not (lost := [each for each in nodes if each in owners]):
+            return
+        # One fault stands for all losses, since a test may well go through all primaries.
+        if loss is None or loss.has_ended or not (loss.fired or loss.is_pending):
+            self._lost_ports.clear()
+            loss = self._loss = self.faults._add(Kind.LOSS, {}, {"where": self._meets_loss})
+        for node in lost:
+            self._lost_ports.update(each.port for each in (node, *self.replicas_of(node)))
+            loss.effect[node._node] = node.name
+        loss.complaint = (
+            f"The loss of {', '.join(loss.effect.values())} never affected a client; "
+            "they have used only other shards, as in {}."
+        )
+
+    def _meets_loss(self, call: Call) -> bool:
+        return call.port in self._lost_ports or (call.error or "").startswith("CLUSTERDOWN")
+
+    def _notice_client(self, node: InProcessNode) -> None:
+        if self._loss is not None and node in self._loss.effect:
+            self._loss.fire()
 
     def switch_primary(
         self, primary: GroupNode | str, to: GroupNode | str | None = None
@@ -257,9 +307,10 @@ class Cluster(Group):
         Its sockets close at the end of ``async with``, or when their event loop ends.
         """
         library = require("redis.asyncio.cluster", "A client")
-        from pyredis.testing.groups.async_clients import ClusterClient  # it imports redis-py
-
-        client = ClusterClient(**self._client_options(library, [], options))
+        client: redis.asyncio.RedisCluster = library.RedisCluster(
+            **self._client_options(library, [], options)
+        )
+        _close_with_loop(client)
         self._async_clients.append(client)
         return client
 
@@ -268,9 +319,7 @@ class Cluster(Group):
     ) -> dict[str, Any]:
         """Complete the options of a cluster client, which passes some on to other classes."""
         options = self._nodes[0]._client_options([library.RedisCluster, *passed_to], options)
-        # A paused node would make the client wait for its timeout before it tries the next one.
-        nodes = [node for node in self._nodes if node.is_running] or self._nodes
-        startup_nodes = [library.ClusterNode(node.host, node.port) for node in nodes]
+        startup_nodes = [library.ClusterNode(node.host, node.port) for node in self._nodes]
         return {"startup_nodes": startup_nodes} | options
 
     # The state of the cluster
@@ -278,12 +327,18 @@ class Cluster(Group):
     def _failure_timeout_ms(self) -> int:
         return max(_view(node).node_timeout_ms for node in self._nodes)
 
-    def _why_unsettled(self) -> str:
+    def _why_down(self) -> str:
         owners = self._owners()
         for primary in owners:
             if 2 * sum(primary._reaches(each) for each in owners) <= len(owners):
                 failed = next((each for each in owners if not each.is_running), primary)
                 return f"no replica has replaced {failed.name}"
+        return ""
+
+    def _why_unsettled(self) -> str:
+        if reason := self._why_down():
+            return reason
+        owners = self._owners()
         near = [node for node in self._nodes if all(node._reaches(each) for each in owners)]
         by_id = {_id(node): node for node in near}
         for node in near:
@@ -291,14 +346,18 @@ class Cluster(Group):
             followed = by_id.get(view.myself.shard.id)
             if node not in owners and not (followed in owners and node._follows(followed)):
                 return f"{node.name} does not replicate a primary"
-            if not view.is_ok:
+            # As in Redis, a node ignores who owns a slot that it imports. It is down if that slot's
+            # primary has been replaced, until the move continues.
+            ignored = of(view.importing)
+            if not view.is_ok and not any(each.slots & ignored for each in view.fail_nodes):
                 return f"{node.name} reports that the cluster is down"
             for other in near:
                 seen, actual = view.nodes.get(_id(other)), _view(other).myself
                 if (
                     seen is None
                     or seen.health is not Health.OK
-                    or (seen.slots, seen.shard.id) != (actual.slots, actual.shard.id)
+                    or (seen.slots ^ actual.slots) & ~ignored
+                    or seen.shard.id != actual.shard.id
                     or (other is not node and _view(other).server.offset() and not seen.offset)
                 ):
                     return f"{node.name} does not see {other.name} in its role"
@@ -343,14 +402,17 @@ class SlotMove:
                 self._is_finished = True
 
     def _open(self) -> None:
-        """Mark the slot as moving. A replica that has taken over meanwhile does not know that."""
+        """Mark the slot as moving. A replica that has taken over knows nothing of the move."""
         cluster = self._cluster
         self.source = cluster.primary_of(self.slot)
         self.target = next(
             (each for each in cluster.primaries if self.target in cluster.replicas_of(each)),
             self.target,
         )
-        self.target._call("CLUSTER", "SETSLOT", self.slot, "IMPORTING", _id(self.source))
+        if cluster._loss and cluster._lost_ports & {self.source.port, self.target.port}:
+            cluster._loss.fire()  # clients may find the keys of that shard elsewhere
+        for action in ("NODE", "IMPORTING"):
+            self.target._call("CLUSTER", "SETSLOT", self.slot, action, _id(self.source))
         self.source._call("CLUSTER", "SETSLOT", self.slot, "MIGRATING", _id(self.target))
 
     def _remaining_keys(self) -> list[bytes]:
@@ -396,6 +458,27 @@ class _InProcessClusterNode(ClusterKind):
 
     def give_up(self, link: int, reason: str) -> None:
         self._links.give_up(link, reason)
+
+
+def _close_with_loop(client: Any) -> None:
+    """Do for a cluster client what ``close_with_loop`` does for that of a server."""
+    initialize = client.initialize  # redis-py calls it before the first command, and after a close
+    guards: list[AsyncIterator[None]] = []
+
+    async def close_at_shutdown() -> AsyncIterator[None]:
+        try:
+            yield
+        finally:
+            guards.clear()
+            await (getattr(client, "aclose", None) or client.close)()  # redis-py 4 has no aclose
+
+    async def guard_and_initialize(*args: Any, **kwargs: Any) -> Any:
+        if not guards:
+            guards.append(close_at_shutdown())
+            await anext(guards[0])
+        return await initialize(*args, **kwargs)
+
+    client.initialize = guard_and_initialize
 
 
 def _parts(node: GroupNode) -> ClusterNode:

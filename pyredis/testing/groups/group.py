@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import datetime
+import re
 import secrets
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Self
 
@@ -17,11 +19,12 @@ from pyredis.protocol.resp import encode_command
 from pyredis.replication.attached_replica import Phase
 from pyredis.server.assembly import DataKind, NodeKind
 from pyredis.server.inmemory.disk import SimDisk
+from pyredis.testing.clock import real_ns
 from pyredis.testing.errors import UsageError
-from pyredis.testing.faults import Fault
+from pyredis.testing.faults import CheckedFault, Fault, Faults, check_faults
 from pyredis.testing.groups.network import FOREVER_MS, Lag, Links, Network, primary_address
 from pyredis.testing.listener import bind
-from pyredis.testing.node import HOST
+from pyredis.testing.node import HOST, InProcessNode
 from pyredis.testing.runtime import Runtime, Time, milliseconds
 from pyredis.testing.server import ServerHandle, issue_certificate
 
@@ -29,29 +32,88 @@ if TYPE_CHECKING:
     import socket
 
 _MANAGED: Final = (
-    "port tls-port bind replicaof slaveof cluster-enabled cluster-port cluster-config-file".split()
+    "port tls-port bind replicaof slaveof cluster-enabled cluster-port cluster-config-file "
+    "unixsocket".split()
 )
 """The directives that make the nodes a group, which a test therefore cannot give."""
 
 _INTERNAL_USER: Final = "pyredis-group"
 _CHECK_MS: Final = 100  # the step between two checks of ``settle``
+_FELT_MS: Final = 1000  # a partition or a pause of this length has held back heartbeats
 _SIMULATED_MIN_MS: Final = 60_000  # of a long ``advance``, at its start
 _SIMULATED_END_MS: Final = 3000  # and at its end
+_WHILE_FORMING: Final = {"repl_diskless_sync_delay": 0, "cluster_ping_interval": 2000}
+"""Settings that form a group sooner. A slow machine could not keep up with many more pings."""
+_DISCOVERY: Final = re.compile(
+    rb"(?i)sentinel\s+(\$\d+\s+)?(masters|get-master)|cluster\s+(\$\d+\s+)?(slots|shards|nodes)"
+)
+"""The requests with which a client looks for a primary."""
+
+_Undo = Callable[[CheckedFault], object]
 
 
 class GroupRuntime(Runtime):
-    """A runtime whose nodes exchange heartbeats, so that its clock cannot simply jump."""
+    """A runtime whose nodes exchange heartbeats, so that its clock cannot simply jump.
 
-    def __init__(self) -> None:
+    While clients wait for a failover, it hurries: ``poll`` adds simulated time to the real one.
+    """
+
+    def __init__(self, group: Group, speed: int) -> None:
         super().__init__()
+        self.group = group
+        self._speed = speed
+        self._lookups = 0  # of a failed primary, since the test last acted on the group
+        self._hurry: Iterator[None] | None = None  # each item simulates one step
+        self._step_ns = 0  # the real time of its next step
         self.network = Network(self.clock)
         self.horizon_ms = _SIMULATED_MIN_MS  # the time in which the group reacts to any fault
+        self.unfelt: dict[CheckedFault, int] = {}  # partitions and pauses, and when they began
+
+    def seed_of(self, node: InProcessNode, starts: int) -> bytes:
+        """Return a seed that follows from the test's, since IDs decide which replica is chosen."""
+        assert self.order is not None
+        return f"{self.order.seed} {self.nodes.index(node)} {starts}".encode()
+
+    def _fire_cuts(self, min_age_ms: int = 0) -> None:
+        """Note that the partitions and pauses of this age have met a client, or some time."""
+        for fault, start_ms in list(self.unfelt.items()):
+            if self.clock.monotonic_ms() - start_ms >= min_age_ms:
+                del self.unfelt[fault]
+                fault.fire()
+
+    def notice_input(self, node: InProcessNode, data: bytes) -> None:
+        """Begin to hurry if a client looks for a primary again, or waits for a paused one."""
+        self._fire_cuts()
+        self.group._notice_client(node)
+        is_lookup = node.is_running and _DISCOVERY.search(data)
+        if self._speed > 1 and (is_lookup or not node.is_running) and self.group._why_down():
+            self._lookups += 1
+            if self._hurry is None and (self._lookups > 1 or not node.is_running):
+                self._hurry = self.group._steps(self.group._why_unsettled)
+
+    def stop_hurrying(self) -> None:
+        """Leave the clock to the test, until clients wait again."""
+        self._lookups, self._hurry = 0, None
 
     def poll(self) -> None:
-        """Deliver lagging data that is due, then run queued work and timers."""
+        """Deliver lagging data that is due, run queued work and timers, and hurry on."""
         if self.network.lags:
             self.network.release()
+        if self.unfelt:
+            self._fire_cuts(_FELT_MS)
         super().poll()
+        if self._hurry is not None and not self._running and real_ns() >= self._step_ns:
+            self._step_ns = real_ns() + _CHECK_MS * 1_000_000 // (self._speed - 1)
+            steps, self._hurry = self._hurry, None  # a step polls, too
+            with contextlib.suppress(StopIteration, UsageError):  # recovered, or unable to
+                next(steps)
+                self._hurry = steps
+
+    def idle_s(self) -> float:
+        """Return how long a waiting client may sleep before it must call ``poll``, in seconds."""
+        if self._hurry is None:
+            return super().idle_s()
+        return max(0, min(super().idle_s(), (self._step_ns - real_ns()) / 1e9))
 
     def due_ms(self) -> int | None:
         """Return the monotonic time of the next timer, cron tick or lagging data, or None."""
@@ -62,6 +124,7 @@ class GroupRuntime(Runtime):
 
     def advance(self, duration_ms: int) -> None:
         """Move the clock forward. The middle of a long duration is skipped: it changes nothing."""
+        self.stop_hurrying()
         skipped_ms = duration_ms - self.horizon_ms - _SIMULATED_END_MS
         if skipped_ms > 0:
             self.simulate(self.horizon_ms)
@@ -74,6 +137,7 @@ class GroupRuntime(Runtime):
         """Move the clock forward, stopping at every deadline and cron tick of every node."""
         self.poll()
         while duration_ms > 0:
+            self._fire_cuts()
             due_ms = self.due_ms()
             wait_ms = duration_ms if due_ms is None else due_ms - self.clock.monotonic_ms()
             step_ms = max(1, min(wait_ms, duration_ms))
@@ -109,6 +173,7 @@ class GroupNode(ServerHandle):
         super().__init__(group._runtime, sock, HOST, settings, lambda: make_kind(self._links))
         self._name = name
         self._group = group
+        self._pauses: list[Fault] = []
         self._links = Links(group._network, self._node)
         group._network.client_ports[self.port] = self._links
 
@@ -133,29 +198,53 @@ class GroupNode(ServerHandle):
             return "sentinel"
         return "primary" if engine.role == "master" else "replica"
 
-    def pause(self) -> Fault:
+    def kill(self, *, optional: bool = False) -> None:
+        """Crash the node. It refuses connections until ``restart``.
+
+        Only what it has persisted survives. For ``optional``, see ``Cluster``.
+        """
+        with self._runtime.lock:
+            super().kill()
+            if not optional:
+                self._group._lose([self])
+
+    def pause(self, *, optional: bool = False) -> Fault:
         """Suspend the node, like SIGSTOP, until ``resume`` or the end of the returned fault.
 
         Its port accepts connections, but nothing is answered: give clients a ``socket_timeout``.
+        The fault fires under the same conditions as a ``partition``.
         """
         with self._group._changing():
             if not self._node.is_up:
                 raise UsageError(f"{self.name} is not running, so it cannot be paused.")
             self._node.pause()
-        return self._group._fault(self._node.resume)
+            fault = self._group._cut("pause", [self], lambda _: self._node.resume(), optional)
+            self._pauses.append(fault)
+        return fault
 
     def resume(self) -> None:
         """Continue after ``pause``, starting with the input that has arrived meanwhile."""
         with self._group._changing():
+            while self._pauses:
+                self._pauses.pop().end()
             self._node.resume()
 
-    def lag(self, duration: datetime.timedelta | float | None = None, /, **units: float) -> Fault:
+    def lag(
+        self,
+        duration: datetime.timedelta | float | None = None,
+        /,
+        *,
+        optional: bool = False,
+        **units: float,
+    ) -> Fault:
         """Delay the replication stream to this replica, as in ``lag(seconds=2)``.
 
         Without a duration, the stream is held back until the fault ends. The replica keeps serving
         stale reads, and still looks healthy to the other nodes. If the primary is killed, the
         writes that are still on their way are lost. The stream from a new primary is not delayed.
         As on a real network, a lag beyond ``repl-timeout`` (60 seconds) breaks the link.
+
+        Unless it is ``optional``, the test fails if no lag holds back a write while this one lasts.
         """
         is_endless = duration is None and not units
         lag_ms = FOREVER_MS if is_endless else milliseconds(duration or 0, units)
@@ -163,8 +252,10 @@ class GroupNode(ServerHandle):
         with self._group._changing():
             if self.role != "replica":
                 raise UsageError(f"{self.name} is a {self.role}, and only a replica can lag.")
-            lags[key := object()] = Lag(self._node, primary_address(self._node), lag_ms)
-        return self._group._fault(lambda: lags.pop(key, None))
+            complaint = f"The lag of {self.name} never fired; it has held back no write."
+            fault = self._group._fault(lags.pop, optional, complaint)
+            lags[fault] = Lag(self._node, primary_address(self._node), lag_ms)
+        return fault
 
     def restart(self, *, keep_data: bool = True) -> None:
         """Stop the node if it is running, and start it again on the same port.
@@ -226,10 +317,12 @@ class GroupNode(ServerHandle):
 class Group:
     """Nodes in the process of the test, with one clock and a network between them."""
 
-    def __init__(self, settings: dict[str, Any], tls: bool) -> None:
+    def __init__(self, settings: dict[str, Any], tls: bool, speed: int) -> None:
         """Build and form the group. ``settings`` are the directives for every data node."""
         check_directives(settings)
-        self._runtime = GroupRuntime()
+        check_count("speed", speed, 1)
+        settings.setdefault("ha-extensions", "none")  # a program must work with Redis' algorithms
+        self._runtime = GroupRuntime(self, speed)
         self._network = self._runtime.network
         self._nodes: list[GroupNode] = []
         self._cleanup = contextlib.ExitStack()
@@ -264,9 +357,19 @@ class Group:
         """Return the time after which the group considers a silent node failed."""
         raise NotImplementedError
 
+    def _why_down(self) -> str:
+        """Return which primary has failed and has not been replaced, or ""."""
+        raise NotImplementedError
+
     def _why_unsettled(self) -> str:
         """Return what ``settle`` still has to wait for, or ""."""
         raise NotImplementedError
+
+    def _lose(self, nodes: Iterable[GroupNode]) -> None:
+        """Note that the test has killed, paused or cut off these nodes."""
+
+    def _notice_client(self, node: InProcessNode) -> None:
+        """Note that a client has sent something to a node."""
 
     def _login(self, node: GroupNode) -> tuple[str, ...]:
         """Return the arguments of AUTH for an operator of a node; empty if it needs none."""
@@ -275,22 +378,30 @@ class Group:
     def _add(
         self,
         name: str,
+        port: int,
         settings: dict[str, Any],
         make_kind: Callable[[Links], NodeKind[Node]] = lambda links: DataKind(),
     ) -> GroupNode:
-        sock = self._cleanup.enter_context(bind(HOST))
+        sock = self._cleanup.enter_context(bind(HOST, port))
         self._nodes.append(GroupNode(self, name, sock, settings, make_kind))
         return self._nodes[-1]
 
     def _begin(self) -> None:
         self._runtime.horizon_ms = max(_SIMULATED_MIN_MS, 2 * self._failure_timeout_ms())
-        self._form()
-        self.settle()
-        # Forming took some simulated seconds, which must not shorten a test's EXPIREAT.
-        self._runtime.clock.wall_offset_us = 0
+        self._runtime.clock.rewind()
+        with self._runtime.clock.privately(), contextlib.ExitStack() as restore:
+            for config in (node._node.engine.config for node in self._nodes):
+                for name, value in _WHILE_FORMING.items():
+                    restore.callback(setattr, config, name, getattr(config, name))
+                    setattr(config, name, value)
+            self._form()
+            self.settle()
 
-    def _simulate_until(self, why_not: Callable[[], str]) -> None:
-        """Advance time until ``why_not`` returns "". Raises UsageError with its last answer."""
+    def _steps(self, why_not: Callable[[], str]) -> Iterator[None]:
+        """Advance time by one step for each item, until ``why_not`` returns "".
+
+        Raises UsageError with its last answer if that takes too long.
+        """
         runtime = self._runtime
         limit_ms = 2 * max(runtime.horizon_ms, 2 * self._failure_timeout_ms())
         runtime.poll()
@@ -298,25 +409,49 @@ class Group:
             if not why_not():
                 return
             runtime.simulate(_CHECK_MS)
+            yield
         raise UsageError(f"The group has not settled in {limit_ms // 1000} seconds: {why_not()}.")
+
+    def _simulate_until(self, why_not: Callable[[], str]) -> None:
+        for _ in self._steps(why_not):
+            pass
+
+    def _followers(self, primary: GroupNode) -> list[GroupNode]:
+        """Return the running replicas of a node."""
+        address = HOST, primary.port
+        return [n for n in self._nodes if n.is_running and primary_address(n._node) == address]
 
     @contextlib.contextmanager
     def _changing(self) -> Iterator[None]:
         """Hold the lock while nodes or faults change, then run the work that this has queued."""
         with self._runtime.lock:
             self._runtime.check_open()
+            self._runtime.catch_up()
+            self._runtime.stop_hurrying()
             yield
             self._network.release()
             self._runtime.run()
 
-    def _fault(self, undo: Callable[[], object]) -> Fault:
-        def end(fault: Fault) -> None:
-            if fault in self._faults and not self._runtime.closed:
-                with self._changing():
-                    self._faults.discard(fault)
-                    undo()
+    def _fault(self, undo: _Undo, optional: bool, complaint: str) -> CheckedFault:
+        def end(_: Fault) -> None:
+            with self._runtime.lock:
+                if fault in self._faults and not self._runtime.closed:
+                    with self._changing():
+                        self._faults.discard(fault)
+                        self._runtime.unfelt.pop(fault, None)
+                        undo(fault)
 
-        self._faults.add(fault := Fault(end))
+        self._faults.add(fault := CheckedFault(end, self._runtime, optional, complaint))
+        return fault
+
+    def _cut(self, what: str, nodes: list[GroupNode], undo: _Undo, optional: bool) -> CheckedFault:
+        """Return the fault of a partition or a pause."""
+        names = ", ".join(each.name for each in nodes)
+        why = "no client has sent anything meanwhile, and no time has passed"
+        fault = self._fault(undo, optional, f"The {what} of {names} never fired; {why}.")
+        self._runtime.unfelt[fault] = self._runtime.clock.monotonic_ms()
+        if not optional:
+            self._lose(nodes)
         return fault
 
     # Nodes
@@ -365,60 +500,93 @@ class Group:
         with self._changing():
             self._simulate_until(self._why_unsettled)
 
-    # Network faults
+    async def async_settle(self) -> None:
+        """Like ``settle``, but other tasks run meanwhile, and so meet the gap of a failover."""
+        steps = self._steps(self._why_unsettled)
+        while True:
+            with self._changing():
+                is_settled = next(steps, True)
+            # In the end, the loop must also see which connections the last step has closed.
+            await asyncio.sleep(0.001 if is_settled else 0)
+            if is_settled:
+                return
 
-    def partition(self, *nodes: GroupNode | str) -> Fault:
+    # Faults
+
+    @property
+    def faults(self) -> Faults:
+        """The faults of all data nodes together: each hits whichever node gets its command.
+
+        ``group.faults.after_next(group.primary.kill, command="SET")`` ties a crash to a command.
+        """
+        return Faults(self._runtime, [n._node for n in self._nodes if n.role != "sentinel"])
+
+    def partition(self, *nodes: GroupNode | str, optional: bool = False) -> Fault:
         """Cut these nodes off from all other nodes, until ``heal`` or the end of the fault.
 
         The given nodes still reach each other. Clients still reach every node, so they can write to
         a primary that has been replaced; ``node.faults`` can cut clients off, too. Several
         partitions can be in effect at once.
+
+        Unless it is ``optional``, the test fails if no client sends anything to the group during
+        the partition, the test does not advance time, and less than a second passes.
         """
         partitions = self._network.partitions
         with self._changing():
-            side = frozenset(self.node(each)._node for each in nodes)
+            members = [self.node(each) for each in nodes]
+            side = frozenset(each._node for each in members)
             if not 0 < len(side) < len(self._nodes):
                 raise UsageError("A partition needs at least one node on each side.")
-            partitions[key := object()] = side
-        return self._fault(lambda: partitions.pop(key, None))
+            fault = self._cut("partition", members, partitions.pop, optional)
+            partitions[fault] = side
+        return fault
 
     def heal(self) -> None:
         """End all partitions and lags. Call ``settle`` to let the group recover."""
         with self._changing():
-            self._network.partitions.clear()
-            self._network.lags.clear()
+            for fault in [*self._network.partitions, *self._network.lags]:
+                fault.end()
 
     # Lifecycle
 
     def reset(self) -> None:
         """Return to the state of a new group with the same options and ports.
 
-        Data, roles, faults and advanced time are discarded. Existing clients reconnect.
+        Data, roles, faults and advanced time are discarded. Existing clients reconnect. Raises
+        MissedFault afterwards if a fault has never fired.
         """
         with self._changing():
             for node in self._nodes:
                 node._node.kill()
             self.heal()
             self._faults.clear()
+            self._runtime.unfelt.clear()
             for node in self._nodes:
                 node._node.reset()
             self._begin()
+        check_faults(self._runtime)
 
     def close(self) -> None:
-        """Stop all nodes, and release ports, thread and files. A second call does nothing."""
+        """Stop all nodes, and release ports, thread and files. A second call does nothing.
+
+        Raises MissedFault afterwards if a fault has never fired.
+        """
         with self._cleanup:
             self._runtime.close()
             for client in list(self._clients):
                 client.close()
             for node in self._nodes:
                 node._close_clients()
+        check_faults(self._runtime)
 
     def __enter__(self) -> Self:
         self._runtime.check_open()
         return self
 
-    def __exit__(self, *exception: object) -> None:
-        self.close()
+    def __exit__(self, error_type: object, *exception: object) -> None:
+        with contextlib.closing(self):
+            if error_type is not None:
+                check_faults(self._runtime, quietly=True)
 
     async def __aenter__(self) -> Self:
         return self.__enter__()
@@ -432,7 +600,7 @@ class Group:
             for node in self._nodes:
                 await node._close_async_clients()
         finally:
-            self.close()
+            self.__exit__(*exception)
 
     def __repr__(self) -> str:
         state = "closed" if self._runtime.closed else f"of {len(self._nodes)} nodes"
@@ -445,6 +613,13 @@ def check_count(name: str, value: object, minimum: int) -> None:
         raise UsageError(
             f"The option {name} must be an integer of {minimum} or more, not {value!r}."
         )
+
+
+def ports_from(name: str, first: object, count: int) -> list[int]:
+    """Return consecutive ports for an option; all 0, for free ones, if it is 0."""
+    check_count(name, first, 0)
+    assert isinstance(first, int)
+    return [first and first + index for index in range(count)]
 
 
 def check_directives(settings: dict[str, Any]) -> None:

@@ -13,6 +13,7 @@ killed meanwhile is lost, as in the crash of a host.
 from __future__ import annotations
 
 import itertools
+import re
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -38,10 +39,16 @@ from pyredis.testing.node import HOST, InProcessHost
 if TYPE_CHECKING:
     from pyredis.testing.channel import Channel
     from pyredis.testing.clock import MovableClock
+    from pyredis.testing.faults import CheckedFault
     from pyredis.testing.node import InProcessNode
 
 FOREVER_MS: Final = 1 << 60
 LOCAL_NAMES: Final = (HOST, "localhost")
+_HOUSEKEEPING: Final = re.compile(
+    rb"(?i)(\n|\*\d\r\n\$\d\r\n(ping|select|replconf|publish\r\n\$18\r\n__sentinel__:hello)\r\n"
+    rb"(\$\d+\r\n.*\r\n)*)*"
+)
+"""What a primary sends to its replicas although no client writes."""
 
 
 class Lag(NamedTuple):
@@ -66,9 +73,8 @@ class Network:
     def __init__(self, clock: MovableClock) -> None:
         self.client_ports: dict[int, Links] = {}
         self.bus_ports: dict[int, Links] = {}  # these exist only here, not on the host
-        # The keys identify the faults.
-        self.partitions: dict[object, frozenset[InProcessNode]] = {}  # one side of each
-        self.lags: dict[object, Lag] = {}
+        self.partitions: dict[CheckedFault, frozenset[InProcessNode]] = {}  # one side of each
+        self.lags: dict[CheckedFault, Lag] = {}
         self._clock = clock
         self._connecting: list[tuple[_LinkEnd, Links]] = []  # waiting for a partition to heal
         self._backlogged: dict[_End, None] = {}  # the ends with data in flight
@@ -100,6 +106,10 @@ class Network:
         if to.in_flight or self._delay_ms(to):
             to.in_flight.append((self._clock.monotonic_ms(), data))
             self._backlogged[to] = None
+            is_lagged = to.is_from_primary and self.lag_ms(to.node)
+            if is_lagged and data and not _HOUSEKEEPING.fullmatch(data):
+                for fault in self.lags:  # a test may well delay the replicas of all shards
+                    fault.fire()
         else:
             to.receive(data)
 

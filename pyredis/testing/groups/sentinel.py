@@ -11,10 +11,10 @@ from pyredis.sentinel.configuration import DIRECTIVES
 from pyredis.sentinel.model.actions import Resolved
 from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.sentinel.server.service import SentinelNode
-from pyredis.testing.connections import client_parameters, close_with_loop
+from pyredis.testing.connections import close_with_loop
 from pyredis.testing.directives import as_text, directive_name, settings_of
 from pyredis.testing.errors import UsageError, require
-from pyredis.testing.groups.group import Group, GroupNode, check_count, check_directives
+from pyredis.testing.groups.group import Group, GroupNode, check_count, check_directives, ports_from
 from pyredis.testing.groups.network import FOREVER_MS, LOCAL_NAMES, Links
 from pyredis.testing.node import HOST
 
@@ -27,8 +27,7 @@ if TYPE_CHECKING:
     from pyredis.server.assembly import Ports
 
 _SCRIPTS: Final = ("notification-script", "client-reconfig-script")
-_NOTIFICATIONS: Final = "maint_notifications_config"
-_SENTINEL_TIMEOUT_S: Final = 1.0  # a client gives up on a paused Sentinel after this real time
+_OF_ALL_NODES: Final = ("ha-extensions", "ha-data-wait")
 
 
 class SentinelGroup(Group):
@@ -47,7 +46,8 @@ class SentinelGroup(Group):
     The data nodes are named ``node1`` (the first primary), ``node2`` and so on, and the Sentinels
     ``sentinel1`` and so on; see ``GroupNode``. Unless a fault is in the way, a write has reached
     the replicas before the next command runs. The Sentinels never enter TILT mode, so a debugger
-    or a patched clock does not disable them, and they run no scripts.
+    or a patched clock does not disable them, and they run no scripts. All nodes use Redis'
+    algorithms, unless ``ha_extensions`` is given.
 
     Args:
         replicas: The number of replicas.
@@ -58,6 +58,9 @@ class SentinelGroup(Group):
         sentinel_password: The password of the Sentinels.
         users: ACL users of the data nodes, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
+        port: The port of ``node1``; the other data nodes get the next ones. By default free ports.
+        sentinel_port: The same for the Sentinels.
+        speed: How many times faster time passes, at most, while clients wait for a failover.
         config: Directives of redis.conf for the data nodes, and options of sentinel.conf without
             the group's name: ``{"min-replicas-to-write": 1, "down-after-milliseconds": 5000}``.
         sentinel_config: Directives of redis.conf for the Sentinels, such as ``user``.
@@ -78,6 +81,9 @@ class SentinelGroup(Group):
         sentinel_password: str | None = None,
         users: Mapping[str, str] | None = None,
         tls: bool = False,
+        port: int = 0,
+        sentinel_port: int = 0,
+        speed: int = 100,
         config: Mapping[str, Any] | None = None,
         sentinel_config: Mapping[str, Any] | None = None,
         **directives: Any,
@@ -87,19 +93,19 @@ class SentinelGroup(Group):
         self._quorum = majority(sentinels) if quorum is None else quorum
         check_count("quorum", self._quorum, 1)
         self._name = name
-        self._counts = 1 + replicas, sentinels
+        self._ports = ports_from("port", port, 1 + replicas)
+        self._sentinel_ports = ports_from("sentinel_port", sentinel_port, sentinels)
         for_nodes = {**(config or {}), **directives}
         for_sentinels = dict(sentinel_config or {})
         self._options = _take_sentinel_options(for_nodes) | _take_sentinel_options(for_sentinels)
         self._sentinel_settings = settings_of(sentinel_password, None, for_sentinels)
         check_directives(self._sentinel_settings)
-        super().__init__(settings_of(password, users, for_nodes), tls)
+        super().__init__(settings_of(password, users, for_nodes), tls, speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
-        node_count, sentinel_count = self._counts
-        first = self._add("node1", settings)
-        for number in range(2, node_count + 1):
-            self._add(f"node{number}", settings | {"replicaof": (HOST, first.port)})
+        first = self._add("node1", self._ports[0], settings)
+        for number, port in enumerate(self._ports[1:], 2):
+            self._add(f"node{number}", port, settings | {"replicaof": (HOST, first.port)})
         name = quoted(self._name)
         lines = [f"monitor {name} {HOST} {first.port} {self._quorum}"]
         login = dict(zip(("auth-user", "auth-pass"), self._credentials, strict=False))
@@ -107,10 +113,21 @@ class SentinelGroup(Group):
             subject = name if DIRECTIVES[option].usage.startswith("GROUP") else ""
             words = value if isinstance(value, (list, tuple)) else [value]
             lines.append(" ".join([option, subject, *(quoted(as_text(each)) for each in words)]))
-        tls = {key: value for key, value in settings.items() if key.startswith("tls-")}
-        for number in range(1, sentinel_count + 1):
-            own = tls | self._sentinel_settings | {"sentinel": lines}
-            self._add(f"sentinel{number}", own, _InProcessSentinel)
+        shared = {k: v for k, v in settings.items() if k.startswith("tls-") or k in _OF_ALL_NODES}
+        for number, port in enumerate(self._sentinel_ports, 1):
+            own = shared | self._sentinel_settings | {"sentinel": lines}
+            self._add(f"sentinel{number}", port, own, _InProcessSentinel)
+
+    def _form(self) -> None:
+        """Let the Sentinels' first INFO find the replicas; the next one comes ten seconds later."""
+        primary, *replicas = self._nodes[: len(self._ports)]
+        for sentinel in self.sentinels:
+            sentinel._node.pause()
+        self._simulate_until(
+            lambda: "" if all(n._follows(primary) for n in replicas) else "replication has failed"
+        )
+        for sentinel in self.sentinels:
+            sentinel._node.resume()
 
     # Nodes
 
@@ -125,7 +142,7 @@ class SentinelGroup(Group):
         with self._runtime.lock:
             self._runtime.check_open()
             views = map(self._view, self.sentinels)
-            port = max(views, key=lambda view: view.config_epoch).primary.port
+            port = max(views, key=lambda view: view.config_epoch).announced_primary.port
         for node in self._nodes:
             if node.port == port:
                 return node
@@ -135,12 +152,12 @@ class SentinelGroup(Group):
     def replicas(self) -> list[GroupNode]:
         """All data nodes except ``primary``, whether they are running or not."""
         primary = self.primary
-        return [node for node in self._nodes[: self._counts[0]] if node is not primary]
+        return [node for node in self._nodes[: len(self._ports)] if node is not primary]
 
     @property
     def sentinels(self) -> list[GroupNode]:
         """The Sentinels."""
-        return self._nodes[self._counts[0] :]
+        return self._nodes[len(self._ports) :]
 
     @property
     def sentinel_addresses(self) -> list[tuple[str, int]]:
@@ -164,6 +181,12 @@ class SentinelGroup(Group):
             self.primary.kill()
             self.settle()
             return self.primary
+
+    async def async_failover(self) -> GroupNode:
+        """Like ``failover``, but the event loop runs meanwhile, as it does in production."""
+        self.primary.kill()
+        await self.async_settle()
+        return self.primary
 
     def switch_primary(self) -> GroupNode:
         """Make a replica the primary as for maintenance, without losing writes, and return it.
@@ -200,10 +223,8 @@ class SentinelGroup(Group):
     def sentinel_client(self, **options: Any) -> redis.Sentinel:
         """Return a new ``redis.Sentinel`` for this group, with its passwords and TLS settings.
 
-        ``options`` are those of ``redis.Redis``, for the data nodes, and ``min_other_sentinels``
-        and ``sentinel_kwargs``. By default, a Sentinel that refuses the connection or is silent for
-        a second is not tried again, and the next one is asked. Maintenance notifications are off
-        unless ``maint_notifications_config`` is given.
+        ``options`` are those of that class: ``min_other_sentinels``, ``sentinel_kwargs``, and the
+        options of a connection to a data node. All defaults are redis-py's.
 
         Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
         """
@@ -216,12 +237,7 @@ class SentinelGroup(Group):
 
         Its sockets close at the end of ``async with``, or when their event loop ends.
         """
-        sentinel = self.async_sentinel_client(**options)
-        from pyredis.testing.groups.async_clients import YieldingPool  # it imports redis-py
-
-        client: redis.asyncio.Redis = sentinel.master_for(
-            self._name, connection_pool_class=YieldingPool
-        )
+        client: redis.asyncio.Redis = self.async_sentinel_client(**options).master_for(self._name)
         self._async_clients.append(close_with_loop(client))
         return client
 
@@ -237,20 +253,15 @@ class SentinelGroup(Group):
 
     def _new_sentinel_client(self, package: str, options: dict[str, Any]) -> Any:
         library = require(package, "A client")
-        retry = require(f"{package}.retry", "A client").Retry
-        no_backoff = require("redis.backoff", "A client").NoBackoff()
-        for_sentinels = self.sentinels[0]._client_options(
-            [library.Redis],
-            {"socket_timeout": _SENTINEL_TIMEOUT_S, "retry": retry(no_backoff, 0)}
-            | (options.pop("sentinel_kwargs", None) or {}),
+        pool = [library.ConnectionPool, *library.SSLConnection.__mro__[:-1]]
+        # Without ``sentinel_kwargs``, redis-py gives the options of sockets to Sentinels, too.
+        of_sockets = {name: value for name, value in options.items() if name.startswith("socket_")}
+        given = options.get("sentinel_kwargs")
+        options["sentinel_kwargs"] = self.sentinels[0]._client_options(
+            [library.Redis], of_sockets if given is None else given
         )
-        peers = options.pop("min_other_sentinels", 0)
-        if _NOTIFICATIONS in client_parameters(library.Redis):
-            # With these enabled, redis-py's pool hands out connections that the server has closed.
-            module = require("redis.maint_notifications", "A client")
-            options.setdefault(_NOTIFICATIONS, module.MaintNotificationsConfig(enabled=False))
-        for_nodes = self._nodes[0]._client_options([library.Redis], options)
-        return library.Sentinel(self.sentinel_addresses, peers, for_sentinels, **for_nodes)
+        options = self._nodes[0]._client_options([library.Sentinel, *pool], options)
+        return library.Sentinel(self.sentinel_addresses, **options)
 
     # The state of the group
 
@@ -270,13 +281,19 @@ class SentinelGroup(Group):
     def _failure_timeout_ms(self) -> int:
         return max(self._view(each).settings.down_after_ms for each in self.sentinels)
 
-    def _why_unsettled(self) -> str:
+    def _why_down(self) -> str:
         primary = self.primary
-        running = [each for each in self.sentinels if each.is_running]
-        near = [each for each in running if each._reaches(primary)]
-        can_elect = len(running) - len(near) >= max(self._quorum, majority(len(self.sentinels)))
+        far = [each for each in self.sentinels if each.is_running and not each._reaches(primary)]
+        can_elect = len(far) >= max(self._quorum, majority(len(self.sentinels)))
         if can_elect or not primary.is_running or primary.role != "primary":
             return f"the Sentinels have not replaced {primary.name}"
+        return ""
+
+    def _why_unsettled(self) -> str:
+        if reason := self._why_down():
+            return reason
+        primary = self.primary
+        near = [each for each in self.sentinels if each._reaches(primary)]
         replicas = [each for each in self.replicas if each._reaches(primary)]
         for replica in replicas:
             if not replica._follows(primary):

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.testing.connections import AsyncTransport, FakeClient, SyncTransport, ToFakeServer
 from pyredis.testing.errors import require
+from pyredis.testing.fakes.connections import (
+    AsyncTransport,
+    FakeClient,
+    SyncTransport,
+    ToFakeServer,
+)
 
 if not TYPE_CHECKING:
-    require("valkey", "FakeValkey", requirement="valkey")
+    require("valkey", "FakeValkey")
 
 from valkey.asyncio.client import Valkey as AsyncValkey
 from valkey.asyncio.connection import Connection as AsyncConnection

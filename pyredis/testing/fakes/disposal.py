@@ -39,6 +39,7 @@ def _dismantle(node: InProcessNode) -> None:
         if isinstance(parts, DataNode):
             parts.scripting.close()
             holders.append(parts.replication.primary)
+    node.runtime.clock.rewind()
     node.runtime.nodes.clear()
     node.runtime.ready.clear()
     for holder in holders:

@@ -5,14 +5,13 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from pyredis.testing.connections import (
+from pyredis.testing.errors import require
+from pyredis.testing.fakes.connections import (
     AsyncTransport,
-    ByPort,
     FakeClient,
     SyncTransport,
     ToFakeServer,
 )
-from pyredis.testing.errors import require
 
 if not TYPE_CHECKING:
     require("redis", "A client of pyredis.testing")
@@ -25,8 +24,6 @@ from redis.asyncio.connection import ConnectionPool as AsyncConnectionPool
 from redis.client import Redis
 from redis.connection import Connection, ConnectionPool
 from redis.exceptions import ConnectionError
-
-__all__ = ["AsyncRedis", "Redis"]
 
 
 class FakeRedisConnection(ToFakeServer, SyncTransport, Connection):
@@ -75,13 +72,3 @@ class FakeAsyncRedis(FakeClient, AsyncRedis):
 
 FakeConnection = FakeRedisConnection
 FakeAsyncConnection = FakeAsyncRedisConnection
-
-
-class ServerConnection(ByPort, SyncTransport, Connection):
-    """The connection of ``Server.client``."""
-
-
-class AsyncServerConnection(ByPort, AsyncTransport, AsyncConnection):
-    """The connection of ``Server.async_client``."""
-
-    yields = True

@@ -44,10 +44,17 @@ class _Transport:
         """Return the client's address, as CLIENT LIST shows it."""
         return _split(self._channel.address.peer)
 
+    def _take(self, size: int) -> bytes:
+        channel = self._channel
+        if channel.resets and not channel.output:
+            raise ConnectionResetError(errno.ECONNRESET, error_text(errno.ECONNRESET))
+        with self._runtime.lock.bare:
+            return channel.take(size)
+
     def _send(self, data: bytes) -> None:
         channel, runtime = self._channel, self._runtime
         self._check_reachable()
-        if channel.eof:
+        if channel.eof and channel.session is None:
             return  # as with TCP, the first write succeeds and the next read fails
         with runtime.lock:
             channel.write(data)
@@ -74,8 +81,7 @@ class MemorySocket(_Transport):
             if self._timeout_s == 0:
                 raise BlockingIOError(errno.EWOULDBLOCK, error_text(errno.EWOULDBLOCK))
             raise TimeoutError("timed out")
-        with self._runtime.lock:
-            return channel.take(size)
+        return self._take(size)
 
     def recv_into(self, buffer: bytearray) -> int:
         """Read like ``recv`` into ``buffer``, and return the number of bytes."""
@@ -160,7 +166,7 @@ class MemoryStream(_Transport):
         return self._channel.eof and not self._channel.output
 
     def exception(self) -> None:
-        """Return the error that broke the stream: always None, since a channel only has EOF."""
+        """Return the error that broke the stream: always None, since a read raises it."""
 
     async def read(self, size: int) -> bytes:
         """Return up to ``size`` bytes, or b"" at EOF."""
@@ -182,10 +188,6 @@ class MemoryStream(_Transport):
         if len(output) < size and not await self._wait_for_more(lambda: len(output) >= size):
             raise asyncio.IncompleteReadError(self._take(size), size)
         return self._take(size)
-
-    def _take(self, size: int) -> bytes:
-        with self._runtime.lock:
-            return self._channel.take(size)
 
     async def _wait_for_more(self, is_enough: Callable[[], bool] | None = None) -> bool:
         """Drive the timers until the output is sufficient (True), or until EOF (False)."""

@@ -12,6 +12,7 @@ from typing import Any, ClassVar, Final
 
 from pyredis.base.system.sockets import NEEDS_REUSE_ADDRESS
 from pyredis.protocol.specs.releases import NEWEST, numbers
+from pyredis.testing import current
 from pyredis.testing.directives import (
     Version,
     config_text,
@@ -19,11 +20,11 @@ from pyredis.testing.directives import (
     parse_version,
     release_for,
 )
-from pyredis.testing.disposal import dispose_with
-from pyredis.testing.faults import Fault
+from pyredis.testing.fakes.disposal import dispose_with
+from pyredis.testing.faults import Fault, Faults
 from pyredis.testing.listener import Port
 from pyredis.testing.node import InProcessNode
-from pyredis.testing.runtime import Runtime
+from pyredis.testing.runtime import Runtime, Time
 
 _KEY_VERSION: Final = 7  # fakeredis' default, which is part of the key of a shared server
 
@@ -55,7 +56,8 @@ class FakeServer:
         self.version = numbers(release.version) if version is None else parse_version(version)
         self.server_type = server_type
         announced = "" if release is NEWEST else f"announced-version {release.name}\n"
-        self._node = InProcessNode(Runtime(), announced + config_text(config or {}), records=False)
+        text = announced + config_text(config or {})
+        self._node = InProcessNode(Runtime(shuffles=False), text, records=False)
         dispose_with(self, self._node)
         self._has_booted = False
         self._outage: Fault | None = None
@@ -82,9 +84,26 @@ class FakeServer:
                 self._outage.end()
                 self._outage = None
             elif not value and self._outage is None:
-                self._outage = self._node.faults.refuse_connections()
-                if self._node.port is not None:  # clients over TCP cannot see this attribute
-                    self._node.faults.drop_connections()
+                self._outage = self._node.faults.refuse_connections(optional=True)
+                if self._node.ports:  # clients over TCP cannot see this attribute
+                    self._node.faults.drop_connections(optional=True)
+
+    @property
+    def faults(self) -> Faults:
+        """Failures on demand, as for a ``Server``."""
+        return self.started_node().faults
+
+    @property
+    def time(self) -> Time:
+        """The clock, as for a ``Server``. It also moves that of the program.
+
+        Under pytest, real time returns at the end of the test. Otherwise it returns when this
+        object is freed, or with ``time.rewind()``.
+        """
+        time = self.started_node().runtime.time
+        if current.seed is not None:
+            current.cleanups.append(time.rewind)
+        return time
 
     def started_node(self) -> InProcessNode:
         """Return the node, which is booted by the first call."""

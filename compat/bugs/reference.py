@@ -1,0 +1,184 @@
+"""Real Redis as a site: a proxy breaks connections, and signals stop and kill processes.
+
+Nothing here uses ``pyredis.testing``.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import threading
+import time
+from collections.abc import Iterator
+from typing import Any, Final
+
+from compat.bugs.program import Site
+from compat.environments import new_server, redis_server
+from pyredis import local
+from pyredis.protocol.resp import RequestReader
+
+_READ_BYTES: Final = 1 << 16
+
+
+class _Proxy:
+    """A TCP proxy that applies one fault, named as in the search, to the n-th command of a name."""
+
+    def __init__(self, site: RedisServer) -> None:
+        self.socket = socket.create_server((local.HOST, 0))
+        self.aim: tuple[str, str, int] | None = None  # until the fault fires
+        self._site = site
+        self._lock = threading.Lock()
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def _accept(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                client = self.socket.accept()[0]
+                threading.Thread(target=self._serve, args=(client,), daemon=True).start()
+
+    def _serve(self, client: socket.socket) -> None:
+        faults: list[str] = []
+        reader = RequestReader()
+        with (
+            contextlib.suppress(OSError),
+            client,
+            socket.create_connection(self._site.server.address) as server,
+        ):
+            for each in (client, server):
+                each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            threading.Thread(target=self._reply, args=(server, client, faults), daemon=True).start()
+            while data := client.recv(_READ_BYTES):
+                reader.receive(data)
+                faults += filter(None, map(self._fault_for, iter(reader.next, None)))
+                if faults == ["dropped-connection"]:
+                    break
+                server.sendall(data)
+            server.shutdown(socket.SHUT_RDWR)
+
+    def _reply(self, server: socket.socket, client: socket.socket, faults: list[str]) -> None:
+        with contextlib.suppress(OSError):
+            while (data := server.recv(_READ_BYTES)) and faults != ["lost-reply"]:
+                if faults == ["restart"]:
+                    self._site.restart()
+                if faults != ["late-reply"]:
+                    client.sendall(data)
+        with contextlib.suppress(OSError):
+            client.shutdown(socket.SHUT_RDWR)
+
+    def _fault_for(self, argv: list[bytes]) -> str | None:
+        with self._lock:
+            if self.aim is None or argv[0].decode().upper() != self.aim[1]:
+                return None
+            fault, command, nth = self.aim
+            if command == "EVALSHA" and self._site.server.call("SCRIPT", "EXISTS", argv[1]) == [0]:
+                return None
+            self.aim = (fault, command, nth - 1) if nth > 1 else None
+            return None if self.aim else fault
+
+
+class RedisServer(Site):
+    """One Redis behind the proxy."""
+
+    def __init__(self, cleanup: contextlib.ExitStack) -> None:
+        self.server = cleanup.enter_context(new_server((redis_server(),)))
+        self.proxy = _Proxy(self)
+        cleanup.enter_context(self.proxy.socket)
+        super().__init__(f"redis://{local.HOST}:{self.proxy.socket.getsockname()[1]}")
+
+    @contextlib.contextmanager
+    def fresh(self) -> Iterator[Site]:
+        """Yield the site without data or scripts. Raises RuntimeError if a fault never fires."""
+        self.server.call("FLUSHALL")
+        self.server.call("SCRIPT", "FLUSH")
+        yield self
+        if self.proxy.aim is not None:
+            raise RuntimeError(f"the proxy has missed {self.proxy.aim}")
+
+    def lose_reply(self, command: str) -> None:
+        self.proxy.aim = "lost-reply", command, 1
+
+    def drop_before(self, command: str) -> None:
+        self.proxy.aim = "dropped-connection", command, 1
+
+    def restart(self) -> None:
+        self.server.call("SAVE")
+        self.server.stop()
+        self.server.start()
+
+    def hang(self) -> contextlib.AbstractContextManager[object]:
+        return self.server.paused()
+
+    def stall(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+
+class RedisSentinels(Site):
+    """A primary, two replicas and three Sentinels of Redis."""
+
+    def __init__(self, cleanup: contextlib.ExitStack) -> None:
+        path = redis_server()
+        group = local.SentinelGroup([(path,)] * 3, [(path,)] * 3, down_after_ms=2000)
+        for each in group.sentinels:
+            each.command = [*each.command, "--sentinel"]
+        self._group = cleanup.enter_context(group)
+        super().__init__("sentinel://" + ",".join(each.node.endpoint for each in group.sentinels))
+
+    @contextlib.contextmanager
+    def fresh(self) -> Iterator[Site]:
+        """Yield the site without data, and repair the group afterwards."""
+        group = self._group
+        group.primary().call("FLUSHALL")
+        local.wait_until(
+            lambda: not any(each.call("DBSIZE") for each in group.servers), 30, "all are empty"
+        )
+        yield self
+        self._set_password("")
+        for each in group.servers:
+            if not each.is_up:
+                each.start()
+                each.call("REPLICAOF", *group.primary().address)
+        group.wait_until_stable()
+
+    def _set_password(self, password: str) -> None:
+        for each in self._group.servers:
+            if each.is_up:
+                each.call("CONFIG", "SET", "masterauth", password)
+
+    def stop_replication(self) -> None:
+        # A stopped replica would find the writes in its socket. These cannot log in again.
+        self._set_password("wrong")
+        self._group.primary().call("CLIENT", "KILL", "TYPE", "replica")
+
+    def fail_over(self) -> None:
+        old = self._group.primary()
+        old.kill()
+        self._set_password("")
+        self._group.wait_for_failover(old)
+
+
+class RedisCluster(Site):
+    """Three primaries of Redis."""
+
+    def __init__(self, cleanup: contextlib.ExitStack) -> None:
+        self._cluster = cleanup.enter_context(local.Cluster([[(redis_server(),)]] * 3))
+        super().__init__(f"cluster://{self._cluster.members[0].node.endpoint}")
+
+    @contextlib.contextmanager
+    def fresh(self) -> Iterator[Site]:
+        """Yield the site without data."""
+        for each in self._cluster.members:
+            each.call("FLUSHALL")
+        yield self
+        self._cluster.wait_until_stable()
+
+    def move_slot(self, key: str) -> None:
+        nodes: list[Any] = self._cluster.members
+        slot = nodes[0].call("CLUSTER", "KEYSLOT", key)
+        source = next(each for each in nodes if each.call("CLUSTER", "COUNTKEYSINSLOT", slot))
+        target = next(each for each in nodes if each is not source)
+        source_id, target_id = (each.call("CLUSTER", "MYID") for each in (source, target))
+        target.call("CLUSTER", "SETSLOT", slot, "IMPORTING", source_id)
+        source.call("CLUSTER", "SETSLOT", slot, "MIGRATING", target_id)
+        source.call("MIGRATE", *target.address, key, 0, 5000)
+        for each in (target, source):
+            each.call("CLUSTER", "SETSLOT", slot, "NODE", target_id)

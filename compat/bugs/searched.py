@@ -1,0 +1,36 @@
+"""The tests that ``python -m compat.bugs`` gives to the search: the normal case of each program."""
+
+from __future__ import annotations
+
+import pytest
+
+from compat.bugs.catalog import PROGRAMS
+from compat.bugs.fixtures import url_of
+from compat.bugs.libraries import LIBRARIES
+from compat.bugs.program import Program, Site
+
+_OF_ONE_SERVER = ("lost-reply", "dropped-connection", "restart", "late-reply")
+
+
+@pytest.fixture
+def site(request: pytest.FixtureRequest, program: Program) -> Site:
+    """The program's simplest fixture, with no fault aimed at it."""
+    return Site(url_of(request.getfixturevalue(f"pyredis_{program.home}")))
+
+
+@pytest.mark.pyredis_search
+@pytest.mark.parametrize("fixed", [False, True], ids=["bug", "twin"])
+@pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
+def test_program(site: Site, program: Program, fixed: bool) -> None:
+    """Search a program or its twin."""
+    program.run(site, fixed)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [pytest.param(each, marks=pytest.mark.pyredis_search(faults=each)) for each in _OF_ONE_SERVER],
+)
+@pytest.mark.parametrize("program", LIBRARIES, ids=lambda each: each.name)
+def test_library(site: Site, program: Program, fault: str) -> None:
+    """Search a library with one fault at a time, since a search ends at its first finding."""
+    program.run(site, False)

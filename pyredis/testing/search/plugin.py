@@ -1,0 +1,316 @@
+"""The part of the pytest plugin that repeats a test marked ``pyredis_search``.
+
+The test first runs unreported: once to record its commands, and then once for each fault, until one
+breaks it. Then pytest runs it as usual, without a fault, and that run reports the result. It also
+shows that the test can be repeated, so that a fault is not blamed for state that earlier runs left.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+import signal
+import threading
+from collections.abc import Generator, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, Final
+from unittest import mock
+
+import pytest
+from _pytest.runner import runtestprotocol
+
+from pyredis.base.system.signals import interrupt_main_thread
+from pyredis.testing import current
+from pyredis.testing.clock import real_ns
+from pyredis.testing.errors import MissedFault, UsageError
+from pyredis.testing.search.run import FAULTS, Plan, Run, no_faults
+
+_TIMEOUT_S: Final = 15.0  # for a run, plus a multiple of the duration without a fault
+_TIMEOUT_FACTOR: Final = 5
+
+
+@dataclass
+class _Options:
+    """The keywords of the marker."""
+
+    accept: Any = ()
+    faults: Any = None
+    max_runs: int = 200
+    timeout: float | None = None
+
+    @classmethod
+    def of(cls, marker: pytest.Mark) -> _Options:
+        if marker.args or not marker.kwargs.keys() <= cls.__annotations__.keys():
+            known = ", ".join(cls.__annotations__)
+            raise UsageError(f"The marker pyredis_search takes only the keywords {known}.")
+        return cls(**marker.kwargs)
+
+    def __post_init__(self) -> None:
+        self.accept = _as_tuple(self.accept)
+        self.faults = _as_tuple(FAULTS if self.faults is None else self.faults)
+        for each in self.accept:
+            if not (isinstance(each, type) and issubclass(each, BaseException)):
+                raise UsageError(f"The option accept takes exception classes, not {each!r}.")
+            if issubclass(AssertionError, each) or issubclass(each, BaseExceptionGroup):
+                raise UsageError(f"Accepting {each.__name__} would accept failed assertions, too.")
+        if not self.faults or not all(each in tuple(FAULTS) for each in self.faults):
+            raise UsageError(f"The option faults takes some of {', '.join(FAULTS)}.")
+        if type(self.max_runs) is not int or self.max_runs < 1:
+            raise UsageError("The option max_runs must be a positive integer.")
+        timeout = self.timeout
+        if timeout is not None and not (isinstance(timeout, int | float) and timeout > 0):
+            raise UsageError("The option timeout must be a positive number of seconds.")
+
+    def accepts(self, error: BaseException) -> bool:
+        if isinstance(error, BaseExceptionGroup):
+            return all(map(self.accepts, error.exceptions))
+        # With a fault of the search, the test may never get to the one that it has aimed itself.
+        return isinstance(error, (*self.accept, MissedFault, pytest.skip.Exception))
+
+
+def _as_tuple(value: Any) -> tuple[Any, ...]:
+    return tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
+
+
+@dataclass
+class _Attempt:
+    """A run of the test, with its fixtures."""
+
+    run: Run
+    timeout_s: float | None = None
+    is_reported: bool = False
+    has_accepted: bool = False  # an exception that is not among the failures
+    failures: list[tuple[BaseException, pytest.TestReport]] = field(default_factory=list)
+    thread_error: AssertionError | None = None  # of another thread, until it has been reported
+
+    def raise_thread_error(self) -> None:
+        error, self.thread_error = self.thread_error, None
+        if error is not None:
+            raise error
+
+
+class Search:
+    """The hooks of the search. ``pyredis.testing.plugin`` registers them if a test needs them."""
+
+    def __init__(self) -> None:
+        self._attempt: _Attempt | None = None  # None during other tests
+        self._options = _Options()
+        self._verdict = ""  # the message that fails the test
+        self._sections: list[tuple[str, str]] = []  # of the report of the run that has failed
+        self._summary = ""
+        self._timeout_settings: object = None
+        self._patches = contextlib.ExitStack()
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_protocol(self, item: pytest.Item) -> None:
+        """Search, and leave the last run to pytest."""
+        self._attempt, self._verdict, self._sections, self._summary = None, "", [], ""
+        if (marker := item.get_closest_marker("pyredis_search")) is None:
+            return
+        last = _Attempt(Run())
+        try:
+            self._options = _Options.of(marker)
+            if (only := item.config.getoption("pyredis_fault")) is not None:
+                last = _Attempt(Run(Plan.parse(only)), self._options.timeout)
+            else:
+                self._search(item)
+        except UsageError as error:
+            self._verdict = str(error)
+        last.is_reported = True
+        self._begin(item, last)
+
+    def _search(self, item: pytest.Item) -> None:
+        options, start_ns = self._options, real_ns()
+        normal = self._try(item, _Attempt(Run()))
+        if normal.failures:
+            self._fail("The test fails without a fault", *normal.failures[0])
+            return
+        timeout_s = options.timeout or _TIMEOUT_S + _TIMEOUT_FACTOR * (real_ns() - start_ns) / 1e9
+        possible = [each for each in normal.run.plans if each.fault in options.faults]
+        if not normal.run.commands:
+            raise UsageError("The test sent no command to a server of pyredis.testing to search.")
+        if not possible:
+            raise UsageError(f"No command of the test can meet {' or '.join(options.faults)}.")
+        # If there are too many, the first commands of each name come before the repetitions.
+        chosen = set(sorted(possible, key=lambda plan: plan.nth)[: options.max_runs])
+        runs = accepted = missed = 0
+        for plan in filter(chosen.__contains__, possible):
+            attempt = self._try(item, _Attempt(Run(plan), timeout_s))
+            runs += 1
+            if failure := next((f for f in attempt.failures if not options.accepts(f[0])), None):
+                self._blame(item, attempt.run, *failure)
+                break
+            missed += attempt.run.hit is None
+            accepted += attempt.run.hit is not None and bool(
+                attempt.has_accepted or attempt.failures
+            )
+        self._summary = (
+            f"{runs} of {len(possible)} runs in {(real_ns() - start_ns) / 1e9:.1f} s"
+            + f", {accepted} with an accepted exception" * bool(accepted)
+            + f", {missed} without reaching their command" * bool(missed)
+            + ", limited by max_runs" * (len(chosen) < len(possible) and not self._verdict)
+        )
+        if missed == runs:
+            raise UsageError("No fault fired, since the test sends other commands when repeated.")
+
+    def _try(self, item: pytest.Item, attempt: _Attempt) -> _Attempt:
+        self._begin(item, attempt)
+        properties = list(item.user_properties)
+        # With the parent as the next item, only the fixtures of this function are torn down.
+        runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
+        item.user_properties[:] = properties
+        item._report_sections.clear()
+        if item.cls is not None and vars(item).pop("_instance", None):  # type: ignore[attr-defined]
+            item._obj = None  # type: ignore[attr-defined]  # a method gets a new instance
+        return attempt
+
+    def _begin(self, item: pytest.Item, attempt: _Attempt) -> None:
+        self._attempt = attempt
+        # These enclose the fixtures, which may patch and restore the same names.
+        self._patches.close()
+        if attempt.run.plan is not None:
+            self._patches.enter_context(attempt.run.waits.installed())
+        if settings := self._timeout_settings:  # the limit of pytest-timeout is for each run
+            item.ihook.pytest_timeout_cancel_timer(item=item)
+            item.ihook.pytest_timeout_set_timer(item=item, settings=settings)
+
+    @pytest.hookimpl(optionalhook=True, tryfirst=True)
+    def pytest_timeout_set_timer(self, settings: Any) -> None:
+        """Note the limit that pytest-timeout sets around the whole protocol."""
+        self._timeout_settings = None if settings.func_only else settings
+
+    def pytest_runtest_logfinish(self) -> None:
+        """Undo the patches of the last run, and forget a limit that the next test may not have."""
+        self._patches.close()
+        self._timeout_settings = None
+
+    def pytest_sessionfinish(self) -> None:
+        """Undo the patches of a run that has been interrupted."""
+        self._patches.close()
+
+    def _blame(
+        self, item: pytest.Item, run: Run, error: BaseException, report: pytest.TestReport
+    ) -> None:
+        if run.hit is None:
+            self._fail("The test fails when it is repeated, even without a fault", error, report)
+            return
+        while isinstance(error, BaseExceptionGroup):
+            error = next(each for each in error.exceptions if not self._options.accepts(each))
+        path = getattr(item, "path", None) or item.location[0]  # pytest 6 has no path
+        with contextlib.suppress(ValueError):  # on Windows, it may be on another drive
+            path = os.path.relpath(path, item.config.invocation_params.dir)
+        test = shlex.quote(f"{path}::{item.nodeid.partition('::')[2]}")
+        advice = f"Repeat this run with: pytest {test} --pyredis-fault={run.plan}"
+        advice += f" --pyredis-seed={current.seed}" if current.shuffled else ""
+        if isinstance(error, Exception) and not isinstance(error, AssertionError):
+            advice += "\nIf that exception is an acceptable outcome, give it as accept=."
+        self._fail(f"The test fails if {run.describe()}", error, report, advice)
+
+    def _fail(
+        self, clause: str, error: BaseException, report: pytest.TestReport, advice: str = ""
+    ) -> None:
+        first_line = f"{type(error).__name__}: {error}".partition("\n")[0].rstrip(".: ")
+        self._verdict = f"{clause} ({first_line}).\n{advice}\n\n{report.longrepr}"
+        self._sections = list(report.sections)
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
+        """Watch the commands of the test itself, but not those of its fixtures."""
+        if (attempt := self._attempt) is None:
+            yield
+            return
+        if (case := getattr(item, "_testcase", None)) is not None:  # the fixtures of unittest
+            for name in ("_callSetUp", "_callTearDown", "_callCleanup"):
+                setattr(case, name, no_faults()(getattr(case, name)))
+        report_thread = threading.excepthook
+
+        def on_thread_error(info: threading.ExceptHookArgs) -> None:
+            if isinstance(info.exc_value, AssertionError):
+                attempt.thread_error = attempt.thread_error or info.exc_value
+            else:
+                report_thread(info)
+
+        with (
+            mock.patch.object(threading, "excepthook", on_thread_error),
+            attempt.run.watching(),
+            _time_limit(attempt.timeout_s),
+        ):
+            yield
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+        """Limit the time of a fixture that waits for what a fault has prevented."""
+        with _time_limit(self._attempt.timeout_s if self._attempt else None):
+            yield
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_runtest_makereport(
+        self, item: pytest.Item, call: pytest.CallInfo[None]
+    ) -> Generator[None, Any, None]:
+        """Collect the failures of an unreported run, and give the last one the verdict."""
+        if (attempt := self._attempt) is None:
+            yield
+            return
+        if attempt.thread_error:  # pytest would only warn about it
+            call.excinfo = type(call).from_call(attempt.raise_thread_error, call.when).excinfo
+        if attempt.run.hit and call.excinfo and self._options.accepts(call.excinfo.value):
+            # Formatting a traceback would take longer than the run.
+            attempt.has_accepted, call.excinfo = True, None
+        report = (yield).get_result()
+        # Only now has ``call`` the exception of a unittest.TestCase.
+        error = None if call.excinfo is None else call.excinfo.value
+        if not attempt.is_reported:
+            attempt.failures += [] if error is None else [(error, report)]
+            return
+        run, verdict = attempt.run, self._verdict
+        if call.when == "call" and self._summary:
+            report.user_properties.append(("pyredis_search", self._summary))
+        if error is not None:
+            if run.hit is not None and self._options.accepts(error):
+                call.excinfo, report.outcome, report.longrepr = None, "passed", None
+            elif run.hit is not None:
+                report.sections.append(("Fault", f"In this run, {run.describe()}."))
+            elif self._summary:
+                report.sections.append(("Search", "It passed at first, but cannot be repeated."))
+        elif call.when == "call":
+            if run.plan is not None and run.hit is None:
+                verdict = f"The fault {run.plan} never fired; the test sent no such command."
+            if verdict:
+                failed = type(call).from_call(lambda: pytest.fail(verdict, False), "call")
+                assert failed.excinfo is not None
+                call.excinfo, report.outcome = failed.excinfo, "failed"
+                report.longrepr = item.repr_failure(failed.excinfo)
+                report.sections, report.pyredis_is_of_search = self._sections, True
+
+
+@contextlib.contextmanager
+def _time_limit(timeout_s: float | None) -> Iterator[None]:
+    """Fail a test that a fault leaves waiting forever. All systems have SIGINT."""
+    if timeout_s is None or threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    is_over, has_ended = threading.Event(), threading.Event()
+
+    def expire() -> None:
+        # The test's cleanup may wait, too, as an executor does for its threads.
+        while not has_ended.wait(1 if is_over.is_set() else timeout_s):
+            is_over.set()
+            interrupt_main_thread()
+
+    def on_interrupt(*arguments: Any) -> None:
+        __tracebackhide__ = True
+        if not is_over.is_set():
+            raise KeyboardInterrupt
+        if not has_ended.is_set():
+            pytest.fail(f"it has not ended after {timeout_s:.3g} seconds")
+
+    previous = signal.signal(signal.SIGINT, on_interrupt)
+    timer = threading.Thread(target=expire)
+    timer.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        timer.join()
+        signal.signal(signal.SIGINT, previous)

@@ -1,0 +1,291 @@
+"""One run of a searched test: it records the commands, and may inject one fault at one of them.
+
+A command is identified by its name and by how many of that name came before it. Unlike its
+arguments or its position, that stays the same if keys are random or if threads take other turns.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.testing.errors import UsageError
+from pyredis.testing.groups.cluster import Cluster
+from pyredis.testing.groups.group import GroupRuntime
+from pyredis.testing.node import InProcessNode
+from pyredis.testing.runtime import RUNTIMES
+from pyredis.testing.search.waits import Waits
+
+if TYPE_CHECKING:
+    from pyredis.testing.faults import Fault
+    from pyredis.testing.groups.group import GroupNode
+    from pyredis.testing.history import Call
+
+FAULTS: Final = {
+    "lost-reply": "the reply to {} is lost",
+    "dropped-connection": "the connection drops before {} is executed",
+    "restart": "the server restarts after {}",
+    "late-reply": "the reply to {} comes after the client's timeout",
+    "failover": "the primary dies after {}, before that write is replicated",
+    "slot-move": "the slot moves to another node during {}",
+}
+"""The faults that are tried, by name, and the clause that describes each."""
+
+_SHOWN_MAX: Final = 100  # characters of a transaction; of a longer one only the names are shown
+_LATE_S: Final = 60  # the delay of a late reply, for a client that does not give up
+_LATE_REAL_S: Final = 10  # the same in real time, for a client whose waits cannot be shortened
+
+_exemptions: Final[list[None]] = []  # one for each open ``no_faults``; a list changes atomically
+
+
+@contextlib.contextmanager
+def no_faults() -> Iterator[None]:
+    """Exempt the commands of all clients from the search, for the duration of a ``with`` block.
+
+    Use it for what a test marked ``pyredis_search`` sends to prepare or to check its data. The
+    commands of fixtures are always exempt. Faults that the test injects itself still apply.
+    """
+    _exemptions.append(None)
+    try:
+        yield
+    finally:
+        _exemptions.pop()
+
+
+class Plan(NamedTuple):
+    """One fault at the ``nth`` command of a name. ``str()`` gives ``lost-reply:INCRBY:1``."""
+
+    fault: str
+    command: str
+    nth: int
+
+    @classmethod
+    def parse(cls, text: str) -> Plan:
+        """Return the plan that ``str()`` has described. Raises UsageError."""
+        fault, command, nth, *rest = *text.split(":"), "", ""
+        if fault not in FAULTS or not nth.isdecimal() or len(rest) != 2:
+            raise UsageError(
+                f"--pyredis-fault takes a value such as lost-reply:INCRBY:1, not {text!r}."
+            )
+        return cls(fault, command.upper(), int(nth))
+
+    def __str__(self) -> str:
+        return f"{self.fault}:{self.command}:{self.nth}"
+
+
+class Run:
+    """The commands that all servers of this process receive during ``watching``.
+
+    Attributes:
+        plans: If the run has no plan, every fault that applies to each of its commands.
+        commands: The number of commands.
+        hit: The command at which the fault was injected, or None.
+        waits: The program's time, which must be installed if the run has a plan.
+    """
+
+    def __init__(self, plan: Plan | None = None) -> None:
+        self.plan = plan
+        self.plans: list[Plan] = []
+        self.commands = 0
+        self.hit: Call | None = None
+        self._position = 0  # of ``hit`` among all commands
+        self._counts: Counter[str] = Counter()
+        self._faults: dict[InProcessNode, list[Fault]] = {}
+        self._owners: list[object] = []  # a ``FakeServer`` dismantles its node when it is freed
+        self._cleanup = contextlib.ExitStack()
+        self._acting = threading.Lock()
+        self._has_moved_on = False  # the client has sent more without its late reply
+        self.waits = Waits(self._is_late)
+
+    def describe(self) -> str:
+        """Return the clause that says which fault has hit which command."""
+        assert self.plan is not None
+        assert self.hit is not None
+        calls = *self.hit.queued, self.hit
+        shown = "; ".join(map(str, calls))
+        if self.hit.queued and len(shown) > _SHOWN_MAX:
+            shown = "; ".join(each.full_name for each in calls)
+        return FAULTS[self.plan.fault].format(f"`{shown}` (command {self._position})")
+
+    @contextlib.contextmanager
+    def watching(self) -> Iterator[None]:
+        """Watch the servers that are running, and those that start meanwhile."""
+        with self._cleanup as cleanup:
+            cleanup.callback(self._owners.clear)
+            cleanup.callback(self._end_faults)
+            InProcessNode.on_any_start.append(self._watch)
+            cleanup.callback(InProcessNode.on_any_start.remove, self._watch)
+            for runtime in list(RUNTIMES):
+                with runtime.lock:
+                    for node in list(runtime.nodes):
+                        self._watch(node)
+            yield
+
+    def _end_faults(self) -> None:
+        with self._acting:  # the test may have ended without waiting for a reply
+            while self._faults:
+                for fault in self._faults.popitem()[1]:
+                    fault.end()
+
+    def _watch(self, node: InProcessNode) -> None:
+        if not node.is_up or node.engine.mode == "sentinel":
+            return
+        if self.hit is not None or any(each in node.armed for each in self._faults.get(node, ())):
+            return  # a restart keeps the faults, unlike a reset
+        self._owners.append(node.owner() if callable(node.owner) else None)
+        self._faults[node] = self._arm(node)
+
+    def _arm(self, node: InProcessNode) -> list[Fault]:
+        faults = node.faults
+        if self.plan is None:
+            return [faults.record(where=lambda call: self._record(node, call))]
+
+        def is_target(call: Call) -> bool:
+            return self._is_target(node, call)
+
+        def is_hit(call: Call) -> bool:
+            return call is self.hit
+
+        def around(steps: Iterator[None]) -> list[Fault]:
+            """Run ``steps`` up to its ``yield`` before the command, and the rest after it."""
+            step = self._action(lambda: next(steps, None))
+            return [
+                faults.before_next(step, where=is_target, optional=True),
+                faults.after_next(step, where=is_hit, optional=True),
+            ]
+
+        match self.plan.fault:
+            case "lost-reply":
+                return [faults.lose_next_reply(where=is_target, optional=True)]
+            case "dropped-connection":
+                return [faults.drop_next(where=is_target, optional=True)]
+            case "restart":
+                restart = self._action(lambda: _restart(node))
+                return [faults.after_next(restart, where=is_target, optional=True)]
+            case "late-reply":
+                return [
+                    faults.delay_next_reply(_LATE_S, where=is_target, optional=True),
+                    faults.record(where=lambda call: self._notice_progress(node, call)),
+                ]
+            case "failover":
+                return around(_fail_over(node))
+            case _:
+                return around(self._move_slot(node))
+
+    def _count(self, call: Call) -> tuple[str, int] | None:
+        """Return the name and the number of a command, or None if it is exempt."""
+        if _exemptions:
+            return None
+        name = call.full_name.replace(" ", "-")
+        self.commands += 1
+        self._counts[name] += 1
+        return name, self._counts[name]
+
+    def _record(self, node: InProcessNode, call: Call) -> bool:
+        if identity := self._count(call):
+            self.plans += [Plan(each, *identity) for each in FAULTS if _applies(each, node, call)]
+        return False
+
+    def _is_target(self, node: InProcessNode, call: Call) -> bool:
+        assert self.plan is not None
+        if self.hit is not None or self._count(call) != self.plan[1:]:
+            return False
+        if not _is_possible(self.plan.fault, node, call):
+            return False
+        self.hit, self._position, self._hit_node = call, self.commands, node
+        self.waits.runtime = node.runtime
+        if self.plan.fault == "late-reply":
+            limit = threading.Timer(_LATE_REAL_S, self._end_faults)
+            limit.start()
+            self._cleanup.callback(limit.cancel)
+        return True
+
+    def _action(self, act: Callable[[], object]) -> Callable[[], None]:
+        def action() -> None:
+            with self._acting, self.waits.stopped():
+                if not self._hit_node.runtime.closed:
+                    act()
+
+        return action
+
+    def _notice_progress(self, node: InProcessNode, call: Call) -> bool:
+        if self.waits.has_jumped and self.hit is not None and node is self._hit_node:
+            self._has_moved_on |= call.client_id == self.hit.client_id
+        return False
+
+    def _is_late(self) -> bool:
+        """Return whether a client still waits for the late reply. Delivers it if none does."""
+        if not (faults := self._faults.get(self._hit_node)):
+            return False
+        channels = self._hit_node.channels
+        own = [each.late[0] for each in channels if each.late and each.late[0] in faults]
+        if own and self._has_moved_on:
+            own.pop().end()
+        return bool(own)
+
+    def _move_slot(self, node: InProcessNode) -> Iterator[None]:
+        """The command gets ASK or TRYAGAIN, and later ones get MOVED."""
+        cluster = _member(node)._group
+        assert isinstance(cluster, Cluster)
+        assert self.hit is not None
+        key = _keys(self.hit)[0]
+        with cluster.begin_slot_move(key, keys=[key]):
+            yield
+        _settle(node)
+
+
+def _applies(fault: str, node: InProcessNode, call: Call) -> bool:
+    """Return whether a fault is worth a run at a command that has been executed."""
+    return _is_possible(fault, node, call) and (fault != "failover" or call.changed_data)
+
+
+def _is_possible(fault: str, node: InProcessNode, call: Call) -> bool:
+    if fault == "late-reply":
+        return not call.name.endswith("SUBSCRIBE")  # clients do not wait for that reply
+    if fault not in ("failover", "slot-move"):
+        return True
+    if not isinstance(node.runtime, GroupRuntime):
+        return False
+    member = _member(node)
+    group = member._group
+    if fault == "failover":
+        return bool(group._followers(member))
+    return isinstance(group, Cluster) and bool(_keys(call)) and len(group.primaries) > 1
+
+
+def _keys(call: Call) -> list[bytes]:
+    return [key for each in (*call.queued, call) for key in each.keys]
+
+
+def _member(node: InProcessNode) -> GroupNode:
+    assert isinstance(node.runtime, GroupRuntime)
+    return next(each for each in node.runtime.group.nodes if each._node is node)
+
+
+def _restart(node: InProcessNode) -> None:
+    with node.runtime.lock:
+        node.restart()
+        _settle(node)
+
+
+def _fail_over(node: InProcessNode) -> Iterator[None]:
+    """The write is acknowledged and lost. The old primary comes back as a replica."""
+    primary = _member(node)
+    lags = [each.lag(optional=True) for each in primary._group._followers(primary)]
+    yield
+    with node.runtime.lock:
+        primary.kill(optional=True)
+        for lag in lags:
+            lag.end()
+        _settle(node)
+        primary.restart()
+        _settle(node)
+
+
+def _settle(node: InProcessNode) -> None:
+    if isinstance(node.runtime, GroupRuntime):
+        with contextlib.suppress(UsageError):  # the test's own faults may prevent a recovery
+            node.runtime.group.settle()

@@ -1,0 +1,52 @@
+"""The programs with known bugs get the verdicts of Redis, and the search finds their bugs."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections import Counter
+
+import pytest
+
+from compat.bugs.__main__ import PASSES, agrees
+from compat.bugs.catalog import PROGRAMS
+from tests.support import ROOT
+
+BY_NAME = {each.name: each for each in PROGRAMS}
+
+
+def test_the_judge_rejects_other_verdicts() -> None:
+    def verdicts(failures: int, error: str = "AssertionError") -> Counter[str]:
+        return +Counter({error: failures, PASSES: 20 - failures})
+
+    counter, race = BY_NAME["counter"], BY_NAME["check_then_set"]
+    assert agrees(counter, False, verdicts(20), verdicts(20))
+    assert not agrees(counter, False, verdicts(20), verdicts(19))
+    assert not agrees(counter, False, verdicts(20), verdicts(20, "TimeoutError"))
+    assert not agrees(counter, False, verdicts(0), verdicts(0))
+    assert not agrees(counter, True, verdicts(20), verdicts(20))
+    assert agrees(race, False, verdicts(20), verdicts(10))
+    assert not agrees(race, False, verdicts(20), verdicts(9))
+    assert not agrees(race, True, verdicts(0), verdicts(1))
+
+
+def run(*options: str) -> str:
+    command = [sys.executable, "-m", "compat.bugs", *options]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    return ended.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.needs("micromamba")
+def test_fixtures_give_the_verdicts_of_redis() -> None:
+    run(
+        "--runs=1", *(f"--only={each}" for each in ("charge_script", "stale_replica", "fixed_node"))
+    )
+
+
+@pytest.mark.slow
+def test_the_search_finds_bugs_and_spares_their_twins() -> None:
+    names = [each.name for each in PROGRAMS if each.home == "server"]
+    output = run("--search", *(f"--only={each}" for each in [*names, "fixed_node"]))
+    assert output.count("The test fails if ") >= 19
