@@ -2,19 +2,27 @@
 
     cache = Cache(redis.Redis(), ttl=300)
 
-    @cached(cache)
+    @cached(cache, name="product")
     def product(product_id): ...
 
-See docs/caching.md. In reading order:
+See docs/caching.md. The algorithm, in reading order:
 
-    policy.py     lifetimes of a value, and the limit on misses
-    scripts.py    an entry in Redis, and the atomic operations on it
-    steps.py      generators that run under both threads and asyncio
-    backend.py    commands to Redis, with a circuit breaker
-    logic.py      the patterns
-    tier.py       the local tier: an in-process cache in front of Redis
-    cache.py      ``Cache`` and ``AsyncCache``
-    decorator.py  ``cached``, and its keys
+    policy.py       lifetimes of a value, and the limit on misses
+    scripts.py      an entry in Redis, and the atomic operations on it
+    logic.py        the patterns: cache-aside with leases, write-through, write-behind
+    changes.py      invalidations that survive an outage or a failover
+    tags.py         invalidating many values at once
+    write_queue.py  the queue of write-behind, with fencing tokens
+
+Around it:
+
+    cache.py        ``Cache`` and ``AsyncCache``
+    decorator.py    ``cached``, and its keys
+    values.py       the serializer
+    steps.py        generators that run under both threads and asyncio
+    backend.py      commands to Redis, with a deadline and a circuit breaker
+    tier.py         the local tier: an in-process cache in front of Redis
+    stats.py        counters, also for Prometheus
 """
 
 try:
@@ -24,13 +32,24 @@ except ImportError as error:
 
 from pyredis.caching.cache import AsyncCache, Cache
 from pyredis.caching.decorator import cached
-from pyredis.caching.errors import CacheError, OverloadError, SerializationError, UnavailableError
+from pyredis.caching.errors import (
+    CacheError,
+    EvictableQueueError,
+    LostLeaseError,
+    OverloadError,
+    SerializationError,
+    UnavailableError,
+)
+from pyredis.caching.logic import DELETED
 from pyredis.caching.policy import Policy
 
 __all__ = [
+    "DELETED",
     "AsyncCache",
     "Cache",
     "CacheError",
+    "EvictableQueueError",
+    "LostLeaseError",
     "OverloadError",
     "Policy",
     "SerializationError",

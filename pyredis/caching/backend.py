@@ -1,90 +1,317 @@
-"""Commands to Redis through a redis-py client of any kind, behind a circuit breaker."""
+"""Commands to Redis through a redis-py client of any kind, with a deadline and a circuit breaker.
 
-import logging
+A client may have no timeout, or repeat a command for a minute. So a command runs in a thread or
+task of its own, and the caller stops waiting after ``timeout`` seconds. The command may then still
+take effect at any later time; ``scripts.py`` says why that does no harm.
+
+Only Redis' silence counts against the timeout, not the time that this process needs. A burst of
+callers therefore queues here, where it costs nothing, and only a few commands are under way.
+"""
+
+import itertools
+import random
+import threading
 import time
-from collections.abc import Sequence
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
+import redis.asyncio
 from redis import exceptions
+from redis.asyncio.cluster import PipelineCommand
+from redis.crc import key_slot
 
 from pyredis.caching.errors import UnavailableError
-from pyredis.caching.scripts import Script
-from pyredis.caching.steps import Steps
-
-log = logging.getLogger("pyredis.caching")
+from pyredis.caching.policy import milliseconds
+from pyredis.caching.scripts import PROBE, Script
+from pyredis.caching.steps import INTERRUPTIONS, POLL, Call, Driver, Scheduler, Steps, log
 
 _ERRORS = (exceptions.RedisError, exceptions.RedisClusterException, OSError)
+_FULL_POOL = ("Too many connections", "No connection available.")  # redis-py's messages
 _CONNECTION_OPTIONS = frozenset(
     "host port path username password credential_provider client_name connection_pool "
     "socket_connect_timeout".split()
 )
+_SLICES = 10  # of a timeout
+_PATIENCE = 10  # timeouts; the limit of a probe, and of a wait that is not due to Redis
+_UNDER_WAY = 16  # commands with the same script and node
+_BATCH = 100  # keys in one command
+
+_Attempt = Callable[[str], Steps[Any]]  # sends a command to the node of this name
+
+
+class NotSentError(UnavailableError):
+    """A command was not sent, so it has had no effect."""
+
+
+class _Queue:
+    """Callers in order, of which the first few may send. Each has a future that says so."""
+
+    def __init__(self) -> None:
+        self._turns: OrderedDict[Call, None] = OrderedDict()
+        self._width = 2.0  # so that one broken connection does not silence its node
+
+    def join(self, turn: Call) -> None:
+        self._turns[turn] = None
+        if len(self._turns) <= self._width:
+            turn.set_result(None)
+
+    def leave(self, turn: Call) -> None:
+        if len(self._turns) > self._width:
+            # Slowly: each step opens a connection, and with TLS that takes much CPU time.
+            self._width = min(self._width + 1 / 8, _UNDER_WAY)
+        del self._turns[turn]
+        for each in itertools.islice(self._turns, int(self._width)):
+            if not each.done():
+                each.set_result(None)
 
 
 class Backend:
-    """Runs scripts, and skips an unreachable node for ``retry_after`` seconds.
+    """Runs scripts, and skips an unreachable node until a probe in the background has reached it.
 
-    Without this, every caller would wait for the client's timeout during an outage.
+    Without this, every caller would wait for the timeout during an outage.
     """
 
-    def __init__(self, client: Any, retry_after: float) -> None:
+    def __init__(self, client: Any, driver: Driver, timeout: float, retry_after: float) -> None:
         self.retry_after = retry_after
-        self._client = client
-        self._is_cluster = hasattr(client, "get_node_from_key")
-        self._outages: dict[str, tuple[float, str]] = {}  # by node: when to retry, and the error
+        self._client, self._driver, self._timeout = client, driver, timeout
+        self.is_cluster = hasattr(client, "get_node_from_key")
+        self._outages: dict[str, str] = {}  # the error, by node
+        self._probes = Scheduler(driver)
+        self._interrupted: set[Call] = set()  # commands whose callers were cancelled
+        self._replied_at: dict[str, float] = {}  # by node
+        self._last_failures: dict[str, Exception] = {}  # by node
+        # Also by script, so that a lease is not renewed only after thousands of reads.
+        self._queues = defaultdict[tuple[str, Script], _Queue](_Queue)
+        self._lock = threading.RLock()  # the garbage collector may end a caller at any time
         self._quiet_until = 0.0
 
-    def run(self, script: Script, keys: Sequence[bytes], *arguments: object) -> Steps[Any]:
-        """Return a script's reply, with strings as bytes. Raises UnavailableError."""
-        node = self.node_of(keys[0])
-        if outage := self._outages.get(node):
-            if time.monotonic() < outage[0]:
-                raise UnavailableError(outage[1])
-            self._pause(node, outage[1])  # this caller probes the node; the others keep away
-        send = partial(self._client.execute_command, NEVER_DECODE=True)
+    def run(
+        self, script: Script, keys: Sequence[bytes], *arguments: object, is_vital: bool = False
+    ) -> Steps[Any]:
+        """Return a script's reply, with strings as bytes. Raises UnavailableError.
+
+        A vital command has no alternative: it ignores the breaker, and only the client gives it up.
+        """
+        attempt = partial(self._evaluate, script, keys, arguments, 0 if is_vital else 1)
+        if is_vital:  # it may hang for ever, so nobody must queue behind it
+            return self._send(attempt, keys[0], is_vital)
+        return self._in_turn(script, attempt, keys[0])
+
+    def _in_turn(self, script: Script, attempt: _Attempt, key: bytes) -> Steps[Any]:
+        """Queue for ``_send``. That needs no deadline, since the commands under way have one."""
+        node, turn = self.node_of(key), self._driver.new_future()
+        failure = self._last_failures.get(node)
+        with self._lock:
+            queue = self._queues[node, script]
+            queue.join(turn)
         try:
+            if not turn.done():
+                yield partial(self._driver.wait, turn, None)
+                if self._last_failures.get(node) is not failure:  # or each would fail in its turn
+                    raise NotSentError(f"Redis is unavailable: {self._last_failures[node]}")
+            return (yield from self._send(attempt, key, is_vital=False))
+        finally:
+            with self._lock:
+                queue.leave(turn)
+
+    def _send(self, attempt: _Attempt, key: bytes, is_vital: bool) -> Steps[Any]:
+        """Return ``attempt(node)`` for a key's node, once the client has a free connection."""
+        node, started = self.node_of(key), time.monotonic()
+        while is_vital or node not in self._outages:
             try:
-                reply = yield partial(send, "EVALSHA", script.digest, len(keys), *keys, *arguments)
-            except exceptions.NoScriptError:
-                reply = yield partial(send, "EVAL", script.source, len(keys), *keys, *arguments)
-        except _ERRORS as error:
-            message = f"Redis is unavailable: {error}"
-            if _affects_node(error):
-                self._pause(node, message)
-            else:
-                self._outages.pop(node, None)
-            if time.monotonic() >= self._quiet_until:
-                self._quiet_until = time.monotonic() + self.retry_after
-                log.warning("%s", message)
-            raise UnavailableError(message) from error
-        self._outages.pop(node, None)
+                return (yield from attempt(node))
+            except _ERRORS as error:
+                now = time.monotonic()
+                silence = now - max(started, self._replied_at.get(node, 0))
+                is_full = isinstance(error, exceptions.MaxConnectionsError)
+                if not (is_full or str(error) in _FULL_POOL) or silence > _PATIENCE * self._timeout:
+                    raise self._failure(error, key) from error
+            delay = min(0.005 + (now - started) / 2, POLL) * random.uniform(0.5, 1)
+            yield partial(self._driver.sleep, delay)
+        self._probes.resume()
+        raise NotSentError(self._outages.get(node, "Redis is unavailable."))
+
+    def replicate(
+        self, script: Script, key: bytes, arguments: Sequence[object], replicas: int
+    ) -> Steps[list[Any]]:
+        """Run a vital script and WAIT, and return both replies. Raises UnavailableError."""
+        # In one pipeline, since WAIT concerns the writes of its own connection.
+        commands = [
+            ("EVAL", script.source, 1, key, *arguments),
+            ("WAIT", replicas, milliseconds(self._timeout)),
+        ]
+
+        def execute(node: str) -> Any:
+            target = self._client.get_node(node_name=node) if node else None
+            if hasattr(target, "execute_pipeline"):
+                return _execute_on_node(target, commands)
+            pipeline = self._client.pipeline(transaction=False)
+            for command in commands:
+                pipeline.execute_command(*command, **({"target_nodes": target} if target else {}))
+            return pipeline.execute()
+
+        return self._send(lambda node: self._call(node, 0, partial(execute, node)), key, True)
+
+    def _evaluate(
+        self,
+        script: Script,
+        keys: Sequence[bytes],
+        arguments: Sequence[object],
+        timeouts: int,
+        node: str,
+    ) -> Steps[Any]:
+        call = partial(self._call, node, timeouts)
+        send = partial(self._client.execute_command, NEVER_DECODE=True)
+        rest = len(keys), *keys, *arguments
+        try:
+            return (yield from call(partial(send, "EVALSHA", script.digest, *rest)))
+        except exceptions.NoScriptError:
+            return (yield from call(partial(send, "EVAL", script.source, *rest)))
+
+    def _call(
+        self, node: str, timeouts: int, command: Callable[[], Any], repeats: int = 3
+    ) -> Steps[Any]:
+        """Return what a method of the client returns within so many timeouts; 0 is no limit."""
+        if timeouts and self._must_wait_in_pool(node):
+            timeouts = _PATIENCE  # if Redis is frozen, a command that has a connection notices
+        call = self._driver.start(command)
+        try:
+            yield from self._wait(call, timeouts, node)
+        except INTERRUPTIONS:
+            self._interrupted.add(call)
+            call.add_done_callback(self._interrupted.discard)
+            raise
+        if not call.done():
+            call.cancel()
+            raise exceptions.TimeoutError(f"no reply in {timeouts * self._timeout:g} s")
+        try:
+            reply = call.result()
+        except (RuntimeError, AttributeError, ValueError) as error:
+            # redis-py raises these when another caller's failure has closed the connection. But if
+            # one recurs while no node has failed, it is a fault of the program.
+            if self._outages:
+                raise exceptions.ConnectionError(repr(error)) from error
+            if not repeats:
+                raise
+            return (yield from self._call(node, timeouts, command, repeats - 1))
+        self._replied_at[node] = time.monotonic()
         return reply
 
-    def retry_now(self) -> None:
-        """Reset the circuit breaker, so that all nodes are tried again."""
-        self._outages.clear()
+    def _wait(self, call: Call, timeouts: int, node: str = "") -> Steps[None]:
+        """Wait for a command until its node has been silent for so many timeouts, or has failed."""
+        if not timeouts:
+            yield partial(self._driver.wait, call, None)
+        length, silence = self._timeout / _SLICES, 0.0
+        failure = self._last_failures.get(node)
+        for _ in range(_PATIENCE * _SLICES):
+            if call.done() or silence >= timeouts * self._timeout:
+                return
+            started, used = time.monotonic(), time.process_time()
+            yield partial(self._driver.wait, call, length)
+            if self._last_failures.get(node) is not failure:
+                timeouts = 1
+            # While this process computes or is held up, the command may not even have been sent.
+            late = max(0, time.monotonic() - started - length)
+            silence += max(0, length - late - (time.process_time() - used))
+            if self._replied_at.get(node, 0) > started:  # to others, so it has not failed
+                silence = 0
 
-    def _pause(self, node: str, message: str) -> None:
-        self._outages[node] = time.monotonic() + self.retry_after, message
+    def settle(self) -> Steps[None]:
+        """Wait for the commands of cancelled callers, so that their cleanup comes after them."""
+        for call in self._interrupted.copy():
+            if not self._outages:
+                yield from self._wait(call, 1)
+            self._interrupted.discard(call)
+
+    # The circuit breaker
+
+    def _failure(self, error: Exception, key: bytes) -> UnavailableError:
+        """Log an error, and skip its node if that has failed. Return what to raise."""
+        message, node = f"Redis is unavailable: {error}", self.node_of(key)
+        if _affects_node(error):
+            self._last_failures[node] = error
+            if self.retry_after and self._outages.setdefault(node, message) is message:  # the first
+                self._probes.later(self.retry_after, partial(self._probe, node, key))
+        if time.monotonic() >= self._quiet_until:
+            self._quiet_until = time.monotonic() + self.retry_after
+            log.warning("%s", message)
+        return UnavailableError(message)
+
+    def _probe(self, node: str, key: bytes) -> Steps[None]:
+        try:
+            yield from self._evaluate(PROBE, [key], (), _PATIENCE, node)
+        except _ERRORS as error:
+            if _affects_node(error):
+                self._probes.later(self.retry_after, partial(self._probe, node, key))
+                return
+        self._outages.pop(node, None)
+
+    def close(self) -> None:
+        """End the probes, so that all nodes are tried again, and none is skipped from now on."""
+        self._probes.close()
+        self._outages.clear()
+        self.retry_after = 0
+
+    # The nodes of a cluster
 
     def node_of(self, key: bytes) -> str:
         """Return the name of a key's primary in a cluster; "" if unknown or outside a cluster."""
         try:
-            return str(self._client.get_node_from_key(key).name) if self._is_cluster else ""
+            return str(self._client.get_node_from_key(key).name) if self.is_cluster else ""
         except (*_ERRORS, LookupError):
             return ""
 
     def primaries(self) -> list[str]:
         """Return the names of all primaries, as ``node_of`` gives them."""
-        return [node.name for node in self._client.get_primaries()] if self._is_cluster else [""]
+        return [node.name for node in self._client.get_primaries()] if self.is_cluster else [""]
+
+    def batches(self, keys: Sequence[bytes]) -> Iterator[list[bytes]]:
+        """Yield the keys in groups that one script can take: in a cluster, those of one slot."""
+        by_slot: dict[int, list[bytes]] = {}
+        for key in keys:
+            by_slot.setdefault(key_slot(key) if self.is_cluster else 0, []).append(key)
+        for group in by_slot.values():
+            yield from (group[at : at + _BATCH] for at in range(0, len(group), _BATCH))
+
+    def scan(self, prefix: bytes) -> Steps[set[bytes]]:
+        """Return the keys of all primaries that begin with a prefix. Raises UnavailableError."""
+        yield from self.run(PROBE, [prefix])  # an asyncio cluster client learns its nodes by this
+        pattern = b"".join(b"\\%c" % byte for byte in prefix) + b"*"
+        keys: set[bytes] = set()
+        for node in self.primaries():
+            target = {"target_nodes": self._client.get_node(node_name=node)} if node else {}
+            scan = partial(self._client.scan, match=pattern, count=1000, **target)
+            cursor = None
+            while cursor != 0:
+                try:
+                    cursor, page = yield from self._call(node, 1, partial(scan, cursor or 0))
+                except _ERRORS as error:
+                    raise UnavailableError(f"Redis is unavailable: {error}") from error
+                cursor = cursor[node] if node else cursor
+                keys.update(key.encode() if isinstance(key, str) else key for key in page)
+        return keys
+
+    def _pool(self, node: str) -> Any:
+        """Return a node's connection pool. A node of an asyncio cluster client is its own."""
+        if not self.is_cluster:
+            return self._client.connection_pool
+        found = self._client.get_node(node_name=node) if node else None
+        if hasattr(found, "redis_connection"):
+            return self._client.get_redis_connection(found).connection_pool
+        return found
+
+    def _must_wait_in_pool(self, node: str) -> bool:
+        """Return whether the client has a blocking pool without a free connection."""
+        pool = self._pool(node)
+        if isinstance(pool, redis.asyncio.BlockingConnectionPool):
+            return not pool.can_get_connection()
+        return isinstance(pool, redis.BlockingConnectionPool) and pool.pool.empty()
 
     def new_connection(self, node: str, timeout: float) -> Any:
         """Return an unconnected RESP2 connection, with the client's credentials and TLS options."""
-        source = self._client.get_node(node_name=node) if self._is_cluster else self._client
-        if not hasattr(source, "connection_class"):  # only a node of an asyncio cluster has no pool
-            if self._is_cluster:
-                source = self._client.get_redis_connection(source)
-            source = source.connection_pool
+        source = self._pool(node)
         options = {
             name: value
             for name, value in source.connection_kwargs.items()
@@ -93,8 +320,20 @@ class Backend:
         return source.connection_class(**options, protocol=2, socket_timeout=timeout)
 
 
+async def _execute_on_node(node: Any, commands: Sequence[Sequence[object]]) -> list[Any]:
+    """Return the replies of a node of an asyncio cluster client.
+
+    The client's own pipeline answers a full pool by closing all connections, also those in use.
+    """
+    sent = [PipelineCommand(at, *command) for at, command in enumerate(commands)]
+    await node.execute_pipeline(sent)
+    for each in sent:
+        if isinstance(each.result, Exception):
+            raise each.result
+    return [each.result for each in sent]
+
+
 def _affects_node(error: Exception) -> bool:
-    """Return False for an error that concerns one command, such as OOM or a full client pool."""
-    if isinstance(error, exceptions.ClusterError):
-        return True
-    return not isinstance(error, exceptions.ResponseError | exceptions.MaxConnectionsError)
+    """Return False for an error that concerns one command, such as OOM."""
+    is_reply = isinstance(error, exceptions.ResponseError)
+    return not is_reply or isinstance(error, exceptions.ClusterError)

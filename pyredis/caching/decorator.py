@@ -4,15 +4,17 @@ import copy
 import dataclasses
 import datetime
 import decimal
-import enum
 import functools
 import hashlib
 import inspect
+import sys
+import types
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, ParamSpec, Protocol, TypeVar, cast
 
 from pyredis.caching.cache import AsyncCache, Cache
+from pyredis.caching.values import state_of
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -28,7 +30,9 @@ class CachedFunction(Protocol[P, R_co]):
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
 
-    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., R_co]: ...
+    def __get__(
+        self, instance: object, owner: type | None = None
+    ) -> "CachedFunction[..., R_co]": ...
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the cache key of a call."""
@@ -36,22 +40,29 @@ class CachedFunction(Protocol[P, R_co]):
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> Any:
         """Invalidate the result of a call. With an ``AsyncCache``, this must be awaited."""
 
+    def clear(self) -> Any:
+        """Invalidate the results of all calls, by ``Cache.clear``."""
+
 
 def cached(
     cache: Cache | AsyncCache,
     *,
     name: str | None = None,
     key: Callable[..., object] | None = None,
-    **options: float,
+    tags: Sequence[str] | Callable[..., Sequence[str]] | None = None,
+    **options: Any,
 ) -> Callable[[Callable[P, R]], CachedFunction[P, R]]:
     """Cache a function's results by its name and arguments. ``options`` are fields of ``Policy``.
 
     ``name`` replaces the function's module and qualified name. ``key`` receives the arguments and
-    returns what identifies the call; it is needed for arguments other than plain data, such as
-    ``self``. A coroutine function needs an ``AsyncCache``.
+    returns what identifies the call; it is needed for arguments other than plain data, such as most
+    objects that are a method's ``self``. ``tags`` may be a function of the arguments too. A
+    coroutine function needs an ``AsyncCache``.
     """
     if not isinstance(cache, Cache | AsyncCache):
         raise TypeError("cached needs a cache, as in @cached(cache).")
+    if tags is not None and not callable(tags):
+        options["tags"] = tags
     policy = dataclasses.replace(cache.policy, **options)  # reports a bad option before any call
     # A background refresh outlives the call, after which the caller may change its arguments.
     copies_arguments = key is None and bool(policy.early or policy.stale_while_revalidate)
@@ -60,10 +71,17 @@ def cached(
         is_async = inspect.iscoroutinefunction(function)
         if is_async != isinstance(cache, AsyncCache):
             raise TypeError("Use an AsyncCache for a coroutine function, and a Cache otherwise.")
-        prefix = name or _unique_name(function)
+        prefix = name or _unique_name(function, "name")
+        if "(" in prefix:
+            raise ValueError("The name of a function must not contain a parenthesis.")
         signature = inspect.signature(function)
+        owner = _class_name(function)
+        is_method = owner and next(iter(signature.parameters), "") in ("self", "cls")
 
         def key_of(*args: Any, **kwargs: Any) -> str:
+            if is_method and not (args and _belongs_to(args[0], owner)):
+                # Another decorator has hidden the binding, so the arguments would be shifted.
+                raise TypeError(f"Pass the {owner}, or the class, as the first argument.")
             bound = signature.bind(*args, **kwargs)
             bound.apply_defaults()
             parts = [key(*bound.args, **bound.kwargs)] if key else bound.arguments.values()
@@ -74,9 +92,10 @@ def cached(
 
         def call(*args: Any, **kwargs: Any) -> Any:
             entry = key_of(*args, **kwargs)
+            own = {**options, "tags": tags(*args, **kwargs)} if callable(tags) else options
             if copies_arguments:
                 args, kwargs = copy.deepcopy((args, kwargs))
-            return cache.get(entry, functools.partial(function, *args, **kwargs), **options)
+            return cache.get(entry, functools.partial(function, *args, **kwargs), **own)
 
         async def call_async(*args: Any, **kwargs: Any) -> Any:
             return await call(*args, **kwargs)
@@ -84,17 +103,61 @@ def cached(
         wrapper: Any = functools.wraps(function)(call_async if is_async else call)
         wrapper.key = key_of
         wrapper.invalidate = lambda *args, **kwargs: cache.invalidate(key_of(*args, **kwargs))
-        return cast("CachedFunction[P, R]", wrapper)
+        wrapper.clear = lambda: cache.clear(f"{prefix}(")
+        return cast("CachedFunction[P, R]", _Method(wrapper) if owner else wrapper)
 
     return decorate
 
 
-def _unique_name(function: Callable[..., object]) -> str:
-    name = getattr(function, "__qualname__", "<unnamed>")
+class _Method:
+    """A cached method, whose ``key`` and ``invalidate`` are bound to an instance as it is."""
+
+    def __init__(self, function: Any) -> None:
+        self.__dict__.update(function.__dict__, __doc__=function.__doc__)  # for functools.wraps
+        self._function = function
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.__dict__.get("_function"), name)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self._function(*args, **kwargs)
+
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
+        if instance is None:
+            return self._function
+        bound = _Method(types.MethodType(self._function, instance))
+        bound.__dict__["__signature__"] = inspect.signature(bound._function)
+        for name in ("key", "invalidate"):
+            bound.__dict__[name] = functools.partial(getattr(self._function, name), instance)
+        return bound
+
+
+def _class_name(function: Callable[..., object]) -> str:
+    """Return the name of the class in whose body a function is defined, or else ""."""
+    outer = str(getattr(function, "__qualname__", "")).rpartition(".")[0].rpartition(".")[2]
+    return outer if outer != "<locals>" else ""
+
+
+def _belongs_to(first: object, class_name: str) -> bool:
+    classes = first.__mro__ if isinstance(first, type) else first.__class__.__mro__
+    return any(each.__name__ == class_name for each in classes)
+
+
+def _unique_name(named: Callable[..., object], option: str) -> str:
+    """Return the name that a function or class has in every process. Raises TypeError."""
+    module, name = getattr(named, "__module__", ""), getattr(named, "__qualname__", "<unnamed>")
     # Closures, lambdas and bound methods share a name although their results differ.
-    if "<" in name or inspect.ismethod(function):
-        raise TypeError(f"{name} has no unique name; pass name= to cached.")
-    return f"{function.__module__}.{name}"
+    if "<" in name or inspect.ismethod(named):
+        raise TypeError(f"{name} has no unique name; pass {option}= to cached.")
+    if module in ("__main__", "__mp_main__"):
+        spec = getattr(sys.modules.get(module), "__spec__", None)  # set by python -m
+        if spec is None:
+            raise TypeError(
+                f"{name} is defined in a script, and has another name in a process that imports "
+                f"it; pass {option}= to cached."
+            )
+        module = spec.name
+    return f"{module}.{name}"
 
 
 def _canonical(value: Any) -> str:
@@ -102,8 +165,10 @@ def _canonical(value: Any) -> str:
     kind = type(value)  # a subclass may have state that its repr does not show
     if kind in _SCALARS or (kind in _TIMES and " at 0x" not in repr(value)):
         return repr(value)
-    if isinstance(value, enum.Enum):
-        return f"{kind.__module__}.{kind.__qualname__}({_canonical(value.value)})"
+    if isinstance(value, type):
+        return _unique_name(value, "key")
+    if (state := state_of(value)) is not None:
+        return f"{_unique_name(kind, 'key')}({','.join(map(_canonical, state.values()))})"
     # No braces are added: a cluster would take them for a hash tag.
     if kind in (list, tuple):
         return f"{kind.__name__}({','.join(map(_canonical, value))})"

@@ -9,6 +9,14 @@ class UnavailableError(CacheError):
     """An operation that requires Redis failed, or its outcome is unknown."""
 
 
+class EvictableQueueError(CacheError):
+    """A write was not queued, because the server may evict the queue, or does not say."""
+
+
+class LostLeaseError(CacheError):
+    """Another worker took over while a write was applied, and may have applied later ones first."""
+
+
 class OverloadError(CacheError):
     """There is no value: the limit on misses was reached, or another loader took too long."""
 

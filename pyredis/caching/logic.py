@@ -1,47 +1,75 @@
 """The caching patterns, as generators that run under threads or asyncio (see ``steps.py``)."""
 
 import dataclasses
-import json
 import os
 import random
 import re
-import threading
 import time
 import uuid
 import weakref
-from collections import Counter, OrderedDict
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
+from datetime import timedelta
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
-from pyredis.caching import scripts
-from pyredis.caching.backend import Backend, log
+from pyredis.caching import scripts, values
+from pyredis.caching.backend import Backend, NotSentError
+from pyredis.caching.changes import Changes
 from pyredis.caching.errors import OverloadError, SerializationError, UnavailableError
-from pyredis.caching.policy import Policy, TokenBucket, check_number, milliseconds
-from pyredis.caching.steps import FAILURES, INTERRUPTIONS, Driver, Steps
+from pyredis.caching.policy import Policy, TokenBucket, check_number, milliseconds, seconds
+from pyredis.caching.stats import Stats
+from pyredis.caching.steps import FAILURES, INTERRUPTIONS, POLL, Driver, Scheduler, Steps, log
+from pyredis.caching.tags import Tags
 from pyredis.caching.tier import LocalTier
+from pyredis.caching.write_queue import WriteQueue
 
 D = TypeVar("D", bound=Driver)
 Loader = Callable[[], Any]
 Writer = Callable[[str, Any], Any]
+Options = dict[str, Any]
+Outcome = Future[bytes | None]
+"""The result of a load for those who wait for it in this process; None if it was interrupted."""
 
+
+class _Deleted:
+    def __repr__(self) -> str:
+        return "DELETED"
+
+
+DELETED: Final = _Deleted()
+"""The value that the writer of ``drain`` gets for a queued deletion."""
+
+_RESERVED = "{#"  # begins the library's own keys within a namespace
 _WRITTEN = -1  # the cost of a value that no loader produced
-_MAX_POLL = 0.1  # seconds
-_MAX_OUTDATED = 100_000  # keys; limits the memory that a long outage takes
+_HUNG = 600  # seconds after which a loader no longer keeps others from loading
+_callers = ContextVar("callers", default=frozenset[Outcome]())
+"""The outcomes of the loads and writes that have called the running code."""
 
 
 @dataclasses.dataclass(slots=True)
 class _Request:
-    """One call of ``get``."""
+    """The read of one key."""
 
     key: bytes
     loader: Loader
     policy: Policy
     started: float
     token: str = dataclasses.field(default_factory=lambda: uuid.uuid4().hex)
+    awaited: bytes = b""  # the owner of the lease that it waits for
+    generation: bytes = b""  # what it may store, once it has the lease
+    tags: str = ""  # their versions before its load
+    outcome: Outcome | None = None  # of the load that it waits for, if that is in this process
     fallback: bytes | None = None  # the value for stale-if-error
+    is_counted: bool = False
+
+    def shared(self) -> bytes | None:
+        """Return the data of the awaited load, if that has ended here, or raise its exception."""
+        data = self.outcome.result() if self.outcome and self.outcome.done() else None
+        return None if self.policy.tags else data  # a tag may have been invalidated
 
 
 class Logic(Generic[D]):
@@ -55,20 +83,23 @@ class Logic(Generic[D]):
         client: Any,
         *,
         namespace: str = "cache",
-        serializer: Any = json,
+        serializer: Any = values,
         max_misses: float | None = None,
         local_size: int = 0,
-        local_ttl: float = 10,
-        retry_after: float = 1,
-        **policy: float,
+        local_ttl: float | timedelta = 10,
+        timeout: float | timedelta = 1,
+        retry_after: float | timedelta = 1,
+        metrics: bool = False,
+        **policy: Any,
     ) -> None:
         """Create a cache on a redis-py client, which remains the caller's to close.
 
         ``namespace`` is the prefix of all keys. ``serializer`` has ``dumps`` and ``loads``.
         ``max_misses`` limits this object's loader calls per second. The second tier holds up to
-        ``local_size`` values for ``local_ttl`` seconds. A failed node, or a failed loader whose
-        stale value can be served, is retried after ``retry_after`` seconds. The other options are
-        the fields of ``Policy``.
+        ``local_size`` values for ``local_ttl`` seconds. A node that does not reply in ``timeout``
+        seconds has failed. A failed node, or a failed loader whose stale value can be served, is
+        retried after ``retry_after`` seconds. ``metrics`` adds ``stats`` to the default registry
+        of prometheus-client. The other options are the fields of ``Policy``.
         """
         if not hasattr(client, "execute_command") or (
             hasattr(client, "__aenter__") != self._is_async
@@ -84,313 +115,468 @@ class Logic(Generic[D]):
         if max_misses is not None:
             check_number("max_misses", max_misses, 0.001)
         check_number("local_size", local_size, 0)
-        check_number("local_ttl", local_ttl, 0)
-        check_number("retry_after", retry_after, 0)
         self.policy = Policy(**policy)
-        self._backend = Backend(client, retry_after)
-        self._serializer = serializer
-        self._prefix = f"{namespace}:".encode()
-        # The hash tag puts the stream and its lock in one cluster slot.
-        self._queue = [f"{{{namespace}}}:{name}".encode() for name in ("writes", "worker")]
-        self._max_misses, self._local_limits = max_misses, (local_size, local_ttl)
-        self._closed = False
+        self._client, self._serializer = client, serializer
+        self._namespace, self._prefix = namespace, f"{namespace}:".encode()
+        self._max_misses, self._metrics = max_misses, metrics
+        self._local_limits = local_size, seconds("local_ttl", local_ttl)
+        self._timeouts = seconds("timeout", timeout, 0.001), seconds("retry_after", retry_after)
         self._start()
         _instances.add(self)
 
     def _start(self) -> None:
         """Create the state that belongs to one process. A forked child starts afresh."""
-        self._driver = type(self)._new_driver()
-        self._lock = threading.Lock()
-        self._counts: Counter[str] = Counter()
+        own_keys = self._prefix + _RESERVED.encode()
+        self._driver = driver = type(self)._new_driver()
+        self._backend = backend = Backend(self._client, driver, *self._timeouts)
+        self._tier = LocalTier(backend, driver, self._prefix, *self._local_limits)
+        self._changes = Changes(backend, driver, self._tier)
+        self._tags = Tags(backend, self._changes, own_keys)
+        self._renewals = Scheduler(driver)
+        self._queue = WriteQueue(backend, self._renewals, own_keys + self._prefix + b"writes}")
+        self._stats = Stats(self._namespace, self._metrics)
         self._misses = TokenBucket(self._max_misses) if self._max_misses else None
-        self._tier = LocalTier(self._backend, self._driver, self._prefix, *self._local_limits)
-        self._flights: dict[bytes, Future[bytes | None]] = {}  # loads while Redis is unavailable
-        self._outdated: OrderedDict[bytes, object] = OrderedDict()  # keys still to be deleted
-        self._overflowed = False
-        self._replaying = False
+        self._leased_loads: dict[bytes, Outcome] = {}  # by the owner of the lease
+        self._local_loads: dict[bytes, Outcome] = {}  # those without a lease, by key
 
     @property
     def stats(self) -> Counter[str]:
-        """This process's counts of local_hits, hits, stale_hits, loads, rejected and bypassed."""
-        with self._lock:
-            return self._counts.copy()
+        """This process's counts of events.
+
+        Each read of a key is one of ``local_hits``, ``hits``, ``stale_hits`` and ``misses``. The
+        others are ``loads``, ``fallbacks`` to a stale value, ``rejected`` and ``bypassed`` reads.
+        """
+        return self._stats.copy()
 
     # Reading
 
-    def _get(self, key: str, loader: Loader, options: dict[str, float]) -> Steps[Any]:
+    def _get(self, key: str, loader: Loader | None, default: Any, options: Options) -> Steps[Any]:
+        if loader is None:
+            return (yield from self._get_many([key], None, options)).get(key, default)
         if not callable(loader):
             raise TypeError(f"A loader must be callable, not {type(loader).__name__}.")
-        request = _Request(self._key(key), loader, self._policy(options), time.monotonic())
+        return (yield from self._value(self._request(key, loader, options)))
+
+    def _value(self, request: _Request) -> Steps[Any]:
         data = yield from self._fetch(request)
         try:
             return self._decode(data)
         except SerializationError:  # for example, stored by another version of the program
-            yield from self._change(request.key, scripts.DELETE)
-            request = _Request(request.key, loader, request.policy, time.monotonic())
+            yield from self._delete(request.key)
+            request.awaited, request.fallback = b"", None
             return self._decode((yield from self._fetch(request)))
 
     def _fetch(self, request: _Request) -> Steps[bytes]:
         if (data := self._tier.get(request.key)) is not None:
-            self._count("local_hits")
+            self._count(request, "local_hits")
             return data
         try:
             while True:
-                try:
-                    verdict, data, generation = yield from self._read(request)
-                except UnavailableError:
-                    self._count("bypassed")
-                    break
+                verdict, data = yield from self._read(request)
                 if verdict == b"load":
-                    return (yield from self._load_and_store(request, generation))
+                    return (yield from self._load_and_store(request))
+                if verdict == b"pass":
+                    return (yield from self._load_locally(request))
+                if verdict == b"nested":
+                    return self._encode((yield from self._load(request.loader)))
                 if verdict == b"refresh":
-                    self._driver.spawn(self._refresh(request, generation))
+                    self._driver.spawn(self._refresh(request))
                 if verdict != b"wait":
                     return data
                 yield from self._pause(request)
-            return (yield from self._load_without_redis(request))
-        except INTERRUPTIONS:
-            yield from self._release(request, 0)  # even an interrupted read may have taken a lease
-            raise
         except Exception as error:
-            if request.fallback is None or isinstance(error, SerializationError):
+            if request.fallback is None or not _is_excused(error, request.policy):
                 raise
             log.warning("Serving a stale value for %r: %r", request.key.decode(), error)
-            self._count("stale_hits")
+            self._stats.count("fallbacks")
             return request.fallback
 
-    def _read(self, request: _Request) -> Steps[tuple[bytes, bytes, bytes]]:
+    def _read(self, request: _Request) -> Steps[tuple[bytes, bytes]]:
+        """Return the verdict of ``scripts.READ`` and the data.
+
+        Without Redis it is "pass". It is "nested" for a read by the key's own loader or writer.
+        """
         key, policy = request.key, request.policy
-        if key in self._outdated and not (yield from self._supersede(key, scripts.DELETE)):
-            raise UnavailableError("Redis holds an outdated value.")
-        slot = self._tier.reserve(key)
         if_error = milliseconds(policy.stale_if_error)
-        verdict, data, left_ms, generation = yield from self._backend.run(
-            scripts.READ,
-            [key],
-            request.token,
-            milliseconds(policy.lease),
-            policy.head_start(),
-            milliseconds(policy.stale_while_revalidate),
-            if_error,
-        )
+        arguments = request.token, request.awaited, milliseconds(policy.lease), policy.head_start()
+        stale_times = milliseconds(policy.stale_while_revalidate), if_error
+        verdict, slot = b"", self._tier.reserve(key)
+        try:
+            yield from self._changes.before_read(key)
+            while True:
+                reply = yield from self._backend.run(scripts.READ, [key], *arguments, *stale_times)
+                verdict, data, left_ms, tags, name = reply
+                if (yield from self._tags.check(key, tags)):
+                    break
+        except (UnavailableError, *INTERRUPTIONS) as error:
+            if verdict or not isinstance(error, NotSentError):  # the read may have taken a lease
+                self._changes.release_later(key, request.token)
+            if not isinstance(error, UnavailableError):
+                raise
+            self._count(request, "misses")
+            self._stats.count("bypassed")
+            return b"pass", b""
         request.fallback = data if left_ms + if_error > 0 else None
-        if verdict == b"hit":
+        request.awaited, request.generation = (name, b"") if verdict == b"wait" else (b"", name)
+        request.outcome = self._leased_loads.get(request.awaited, request.outcome)
+        if request.outcome in _callers.get():  # that loader or writer waits for this very read
+            verdict, request.outcome = b"nested", None
+        if verdict == b"hit" and not tags:
             self._tier.fill(slot, data, left_ms / 1000)
-        if verdict not in (b"load", b"wait"):
-            self._count("hits" if left_ms > 0 else "stale_hits")
-        return verdict, data, generation
+        is_miss = verdict in (b"load", b"wait", b"pass", b"nested")
+        self._count(request, "misses" if is_miss else "hits" if left_ms > 0 else "stale_hits")
+        return verdict, data
 
     def _pause(self, request: _Request) -> Steps[None]:
         """Sleep before polling again for another caller's result, with backoff and jitter."""
         waited = time.monotonic() - request.started
         if waited >= request.policy.wait:
-            self._count("rejected")
+            self._stats.count("rejected")
             raise OverloadError(
                 f"No value for {request.key.decode()!r} arrived in {request.policy.wait:g} s."
             )
-        delay = min(0.01 + waited / 2, _MAX_POLL) * random.uniform(0.5, 1)
+        delay = min(0.01 + waited / 2, POLL) * random.uniform(0.5, 1)
         yield partial(self._driver.sleep, delay)
 
-    def _load(self, request: _Request) -> Steps[Any]:
+    # Loading
+
+    def _load(self, loader: Loader) -> Steps[Any]:
         if self._misses and not self._misses.take():
-            self._count("rejected")
+            self._stats.count("rejected")
             raise OverloadError(f"The limit of {self._max_misses:g} misses a second is reached.")
-        self._count("loads")
-        return (yield request.loader)
+        self._stats.count("loads")
+        return (yield loader)
 
-    def _load_and_store(self, request: _Request, generation: bytes) -> Steps[bytes]:
+    def _load_and_store(self, request: _Request) -> Steps[bytes]:
         started = time.monotonic()
-        try:
-            value = yield from self._load(request)
-            data = self._encode(value)
-        except Exception as error:
-            # An unserializable value is a bug, which a stale value must not hide.
-            pause = 0 if isinstance(error, SerializationError) else self._backend.retry_after
-            yield from self._release(request, pause)
-            raise
-        cost = milliseconds(time.monotonic() - started)
-        arguments = "loader", generation, data, cost, *request.policy.lifetimes_ms(value)
-        try:
-            yield from self._backend.run(scripts.STORE, [request.key], *arguments)
-        except UnavailableError:
-            yield from self._release(request, 0)
-        return data
+        with self._leased(request) as outcome:
+            try:
+                queued = yield from self._prepare(request)
+                value = queued[0] if queued else (yield from self._load(request.loader))
+                data, lifetimes = self._encode(value), request.policy.lifetimes_ms(value)
+            except Exception as error:
+                pause = self._backend.retry_after if _is_excused(error, request.policy) else 0
+                outcome.set_exception(error)
+                yield from self._release(request, "failed", pause)
+                raise
+            outcome.set_result(data)
+            yield from self._store(request, data, time.monotonic() - started, lifetimes)
+            return data
 
-    def _refresh(self, request: _Request, generation: bytes) -> Steps[None]:
+    @contextmanager
+    def _leased(self, request: _Request) -> Iterator[Outcome]:
+        """Renew a request's lease while the block runs, and release it if that is interrupted."""
+        outcome = self._leased_loads[request.token.encode()] = Outcome()
+        end = self._renewals.every(request.policy.lease / 3, partial(self._renew, request))
+        _callers.set(_callers.get() | {outcome})
         try:
-            yield from self._load_and_store(request, generation)
+            yield outcome
         except INTERRUPTIONS:
-            yield from self._release(request, 0)
+            self._changes.release_later(request.key, request.token)
             raise
+        finally:
+            end()
+            _callers.set(_callers.get() - {outcome})
+            self._leased_loads.pop(request.token.encode(), None)
+
+    def _renew(self, request: _Request) -> Steps[None]:
+        is_hung = time.monotonic() - request.started > _HUNG
+        arguments = request.token, milliseconds(request.policy.lease), int(is_hung)
+        with suppress(UnavailableError):
+            yield from self._backend.run(scripts.RENEW, [request.key], *arguments)
+
+    def _prepare(self, request: _Request) -> Steps[list[Any]]:
+        """Note the versions of the tags. Return a list with the value of a queued write, if any.
+
+        The source does not have such a value yet, so the loader would return an older one.
+        """
+        try:
+            request.tags = yield from self._tags.versions(request.policy.tags)
+        except UnavailableError:
+            request.generation = b""  # the value could not be invalidated, so it is not stored
+        with suppress(UnavailableError):  # ``drain`` removes what is loaded in the meantime
+            return [*(yield from self._queued([request.key.removeprefix(self._prefix)])).values()]
+        return []
+
+    def _queued(self, keys: list[bytes]) -> Steps[dict[str, Any]]:
+        """Return the values of the last queued writes of these keys; None for a deletion."""
+        writes = yield from self._queue.latest(*keys)
+        return {
+            key.decode(): None if data is None else self._decode(data)
+            for key, write in zip(keys, writes, strict=True)
+            for data in write
+        }
+
+    def _store(
+        self, request: _Request, data: bytes, cost: float, lifetimes: tuple[int, int]
+    ) -> Steps[None]:
+        """Store a loaded value if it should and can be, and end the lease."""
+        if request.generation and lifetimes[0]:
+            arguments = request.generation, data, request.tags, milliseconds(cost), *lifetimes
+            with suppress(UnavailableError):
+                yield from self._backend.run(scripts.STORE, [request.key], "loader", *arguments)
+                return
+        yield from self._release(request, "uncached", 0)
+
+    def _release(self, request: _Request, reason: str, pause: float) -> Steps[None]:
+        arguments = request.token, reason, milliseconds(pause)
+        try:
+            yield from self._backend.run(scripts.RELEASE, [request.key], *arguments)
+        except UnavailableError:
+            self._changes.release_later(request.key, request.token)
+
+    def _refresh(self, request: _Request) -> Steps[None]:
+        try:
+            yield from self._load_and_store(request)
         except Exception as error:
             log.warning("Cannot refresh %r: %r", request.key.decode(), error)
 
-    def _release(self, request: _Request, pause: float) -> Steps[None]:
-        with suppress(UnavailableError):  # the lease also expires by itself
-            arguments = request.token, milliseconds(pause)
-            yield from self._backend.run(scripts.RELEASE, [request.key], *arguments)
+    def _load_locally(self, request: _Request) -> Steps[bytes]:
+        """Share one load among all concurrent callers in this process, and do not store it.
 
-    def _load_without_redis(self, request: _Request) -> Steps[bytes]:
-        """Load a value once for all concurrent callers in this process."""
-        own: Future[bytes | None] = Future()
-        while (flight := self._flights.setdefault(request.key, own)) is not own:
-            while not flight.done():
+        That is for when Redis is unavailable, or the awaited load has stored nothing. The outcome
+        of a load in another process cannot be shared, and taking the lease in turn takes too long.
+        """
+        if (shared := request.shared()) is not None:
+            return shared
+        own = Outcome()
+        while (outcome := self._local_loads.setdefault(request.key, own)) is not own:
+            while not outcome.done():
                 yield from self._pause(request)
-            if (shared := flight.result()) is not None:
+            if (shared := outcome.result()) is not None:
                 return shared
-        data = None
         try:
-            data = self._encode((yield from self._load(request)))
+            own.set_result(data := self._encode((yield from self._load(request.loader))))
             return data
+        except Exception as error:
+            own.set_exception(error)
+            raise
         finally:
-            with self._lock:
-                if self._flights.get(request.key) is own:
-                    del self._flights[request.key]
-            own.set_result(data)  # None lets the next caller try
+            if self._local_loads.get(request.key) is own:
+                self._local_loads.pop(request.key, None)
+            if not own.done():
+                own.set_result(None)  # lets the next caller try
+
+    # Reading several keys
+
+    def _get_many(
+        self, keys: Iterable[str], loader: Callable[[list[str]], Any] | None, options: Options
+    ) -> Steps[dict[str, Any]]:
+        if isinstance(keys, str) or not (loader is None or callable(loader)):
+            raise TypeError("get_many needs a list of keys, and a function of such a list or None.")
+        requests = {key: self._request(key, lambda: None, options) for key in keys}
+        cached = yield from self._peek({request.key: request for request in requests.values()})
+        found = {key: cached[each.key] for key, each in requests.items() if each.key in cached}
+        missing = {key: request for key, request in requests.items() if key not in found}
+        for request in missing.values():
+            self._count(request, "misses")
+        if loader is None and missing:  # a value must not expire while its write is queued
+            with suppress(UnavailableError):
+                found |= yield from self._queued([key.encode() for key in missing])
+        while loader is not None and missing:
+            found |= yield from self._load_many(missing, loader)
+            if missing := {key: each for key, each in missing.items() if key not in found}:
+                yield from self._pause(next(iter(missing.values())))  # others are loading these
+        return {key: found[key] for key in requests if key in found}
+
+    def _peek(self, requests: Mapping[bytes, _Request]) -> Steps[dict[bytes, Any]]:
+        """Return the fresh values of these keys."""
+        found = {key: data for key in requests if (data := self._tier.get(key)) is not None}
+        local = set(found)
+        readable = [
+            key for key in requests if key not in local and key not in self._changes.outdated
+        ]
+        for batch in self._backend.batches(readable):
+            with suppress(UnavailableError):
+                entries = yield from self._backend.run(scripts.PEEK, batch)
+                for key, (data, tags) in zip(batch, entries, strict=True):
+                    if data is not None and (yield from self._tags.check(key, tags)):
+                        found[key] = data
+        decoded = {}
+        for key, data in found.items():
+            try:
+                decoded[key] = self._decode(data)
+                self._count(requests[key], "local_hits" if key in local else "hits")
+            except SerializationError:
+                yield from self._delete(key)
+        return decoded
+
+    def _load_many(
+        self, requests: Mapping[str, _Request], loader: Callable[[list[str]], Any]
+    ) -> Steps[dict[str, Any]]:
+        """Return the values of the keys that nobody else is loading, by one call of the loader."""
+        found: dict[str, Any] = {}
+        own, outcomes, needed = {}, {}, []
+        with ExitStack() as leases:
+            try:
+                for key, request in requests.items():
+                    verdict, data = yield from self._read(request)
+                    if verdict in (b"load", b"refresh"):
+                        own[key] = request
+                        outcomes[key] = leases.enter_context(self._leased(request))
+                        if queued := (yield from self._prepare(request)):
+                            found[key] = queued[0]
+                    elif verdict in (b"hit", b"stale"):
+                        found[key] = self._decode(data)
+                    if verdict != b"wait" and key not in found:
+                        needed.append(key)
+                        if verdict == b"pass" and (shared := request.shared()) is not None:
+                            found[needed.pop()] = self._decode(shared)
+                started = time.monotonic()
+                found |= yield from self._load_together(needed, loader, outcomes)
+                cost = time.monotonic() - started
+                for key, request in own.items():
+                    lifetimes = request.policy.lifetimes_ms(found[key])
+                    yield from self._store(request, self._encode(found[key]), cost, lifetimes)
+            except Exception as error:
+                for request in own.values():
+                    yield from self._release(request, "failed", 0)
+                stale = {key: requests[key].fallback for key in needed}
+                if not needed or None in stale.values() or not _is_excused(error, request.policy):
+                    raise
+                found |= {key: self._decode(data or b"") for key, data in stale.items()}
+        return found
+
+    def _load_together(
+        self, keys: list[str], loader: Callable[[list[str]], Any], outcomes: Mapping[str, Outcome]
+    ) -> Steps[dict[str, Any]]:
+        """Return the values from one call of a bulk loader, and pass them to those who wait."""
+        awaited = [key for key in keys if key in outcomes]
+        try:
+            loaded = (yield from self._load(partial(loader, keys[:]))) if keys else {}
+            encoded = {key: self._encode(loaded.get(key)) for key in keys}
+        except Exception as error:
+            for key in awaited:
+                outcomes[key].set_exception(error)
+            raise
+        for key in awaited:
+            outcomes[key].set_result(encoded[key])
+        return {key: self._decode(data) for key, data in encoded.items()}
 
     # Writing
 
-    def _set(self, key: str, value: Any, options: dict[str, float]) -> Steps[bool]:
-        lifetimes = self._policy(options).lifetimes_ms(value)
-        arguments = "set", "", self._encode(value), _WRITTEN, *lifetimes
-        return (yield from self._change(self._key(key), scripts.STORE, *arguments))
+    def _delete(self, key: bytes, *script: Any) -> Steps[bool]:
+        try:
+            return (yield from self._changes.delete(key, *script))
+        finally:
+            self._local_loads.pop(key, None)  # later callers must not share an earlier load
 
     def _invalidate(self, key: str) -> Steps[bool]:
-        return (yield from self._change(self._key(key), scripts.DELETE))
+        return (yield from self._delete(self._key(key)))
 
-    def _write_through(
-        self, key: str, value: Any, writer: Writer, options: dict[str, float]
-    ) -> Steps[None]:
-        if not callable(writer):
-            raise TypeError(f"A writer must be callable, not {type(writer).__name__}.")
-        return self._write(key, value, writer, options)
+    def _invalidate_tag(self, tag: str) -> Steps[bool]:
+        try:
+            return (yield from self._changes.delete(self._tags.key(tag)))
+        finally:
+            self._local_loads.clear()
+
+    def _clear(self, prefix: str) -> Steps[bool]:
+        self._local_loads.clear()
+        found = yield from self._backend.scan(self._key(prefix))
+        keys = [key for key in found if not key.startswith(self._prefix + _RESERVED.encode())]
+        is_confirmed = True
+        try:
+            while keys:
+                is_confirmed &= yield from self._delete(keys.pop())
+        finally:
+            for key in keys:  # the caller was interrupted
+                self._changes.delete_later(key)
+        return is_confirmed
 
     def _write(
-        self, key: str, value: Any, writer: Writer | None, options: dict[str, float]
-    ) -> Steps[None]:
-        """Pass a value to a writer, or to the queue if there is none, and then cache it."""
-        entry, data, policy = self._key(key), self._encode(value), self._policy(options)
-        token = uuid.uuid4().hex
+        self, key: str, value: Any, write: Callable[[bytes], Steps[None]] | None, options: Options
+    ) -> Steps[bool]:
+        """Remove a key's value, pass the new data to ``write``, if given, and then cache it."""
+        request, data = self._request(key, lambda: None, options), self._encode(value)
+        entry, policy = request.key, request.policy
+        lifetimes, lease = policy.lifetimes_ms(value), milliseconds(policy.lease)
         try:
-            yield from self._change(entry, scripts.BEGIN_WRITE, token, milliseconds(policy.lease))
-            if writer is None:
-                # Naming the absent lock too would make a migrating slot answer TRYAGAIN.
-                yield from self._backend.run(scripts.ENQUEUE, self._queue[:1], key.encode(), data)
-            else:
-                yield partial(writer, key, value)
-        except FAILURES:
-            yield from self._change(entry, scripts.DELETE)  # the source may or may not have changed
-            raise
-        arguments = "writer", token, data, _WRITTEN, *policy.lifetimes_ms(value)
-        yield from self._change(entry, scripts.STORE, *arguments)
-
-    def _drain(self, writer: Writer, limit: int) -> Steps[int]:
-        check_number("limit", limit, 1)
-        advance = partial(self._backend.run, scripts.NEXT_WRITE, self._queue, uuid.uuid4().hex)
-        lease, done, count = milliseconds(self.policy.lease), b"0-0", 0
-        try:
-            while write := (yield from advance(lease if count < limit else 0, done)):
-                write_id, key, data = write
-                yield partial(writer, key.decode(), self._decode(data))
-                yield from self._backend.run(scripts.DELETE_LOADED, [self._prefix + key])
-                self._tier.discard([self._prefix + key])
-                done, count = write_id, count + 1
-        except FAILURES:
-            with suppress(UnavailableError):
-                yield from advance(0, done)
-            raise
-        return count
-
-    def _change(self, key: bytes, script: scripts.Script, *arguments: object) -> Steps[bool]:
-        """Run a script that replaces or removes a value. If it fails, delete the key later."""
-        confirmed = False
-        try:
-            confirmed = yield from self._supersede(key, script, *arguments)
-        finally:
-            with self._lock:
-                self._flights.pop(key, None)  # later callers must not share an earlier load
-            if not confirmed:
-                self._defer_deletion(key)
-            self._tier.discard([key])
-            if not confirmed:
-                self._start_replay()
-        return confirmed
-
-    def _supersede(self, key: bytes, script: scripts.Script, *arguments: object) -> Steps[bool]:
-        """Run a script after which a key is no longer outdated. Return whether Redis confirmed."""
-        mark = self._outdated.get(key)
-        try:
-            yield from self._backend.run(script, [key], *arguments)
-        except UnavailableError:
+            with self._leased(request):
+                has_lease = yield from self._delete(
+                    entry, scripts.BEGIN_WRITE, request.token, lease
+                )
+                with suppress(UnavailableError):
+                    request.tags = yield from self._tags.versions(policy.tags)
+                if write is not None:
+                    yield from write(data)
+                arguments = request.token, data, request.tags, _WRITTEN, *lifetimes
+                if has_lease and bool(request.tags) == bool(policy.tags):
+                    role = "loader" if write is None else "writer"
+                    with suppress(UnavailableError):
+                        yield from self._backend.run(scripts.STORE, [entry], role, *arguments)
+                        return True
+            self._changes.delete_later(entry)
             return False
-        with self._lock:
-            if self._outdated.get(key) is mark:  # no other change has failed in the meantime
-                self._outdated.pop(key, None)
-        return True
-
-    # Recovery
-
-    def _defer_deletion(self, key: bytes) -> None:
-        with self._lock:
-            self._outdated[key] = object()
-            self._outdated.move_to_end(key)
-            overflows = len(self._outdated) > _MAX_OUTDATED
-            if overflows:
-                self._outdated.popitem(last=False)  # the most likely one to have expired
-            is_first, self._overflowed = overflows and not self._overflowed, overflows
-        if is_first:
-            log.warning("Too many keys await deletion. The oldest stay until they expire.")
-
-    def _start_replay(self) -> None:
-        with self._lock:
-            if not (self._replaying or self._closed):
-                self._driver.spawn(self._replay())
-                self._replaying = True
-
-    def _replay(self) -> Steps[None]:
-        """Delete outdated keys as soon as Redis is back, since other processes would read them."""
-        try:
-            retry_at = time.monotonic() + self._backend.retry_after
-            while self._outdated and not self._closed:
-                yield partial(self._driver.sleep, _MAX_POLL)
-                if time.monotonic() >= retry_at:
-                    yield from self._delete_outdated()
-                    retry_at = time.monotonic() + self._backend.retry_after
+        except FAILURES:
+            self._changes.delete_later(entry)  # the source may or may not have changed
+            raise
         finally:
-            with self._lock:
-                self._replaying = False
-        if self._outdated:  # a change failed just as the loop ended
-            self._start_replay()
+            self._tier.discard([entry])
+            self._local_loads.pop(entry, None)
 
-    def _delete_outdated(self) -> Steps[None]:
-        failed_nodes = set()
-        with self._lock:
-            keys = list(self._outdated)
-        for key in keys:
-            node = self._backend.node_of(key)
-            if key not in self._outdated or node in failed_nodes:
-                continue
-            if not (yield from self._supersede(key, scripts.DELETE)):
-                failed_nodes.add(node)
+    def _write_through(self, key: str, value: Any, writer: Writer, options: Options) -> Steps[bool]:
+        def write(_: bytes) -> Steps[None]:
+            yield partial(writer, key, value)
+
+        if not callable(writer):
+            raise TypeError(f"A writer must be callable, not {type(writer).__name__}.")
+        return self._write(key, value, write, options)
+
+    def _write_behind(self, key: str, value: Any, options: Options) -> Steps[bool]:
+        def append(data: bytes) -> Steps[None]:
+            replicas = options.get("replicas", self.policy.replicas)
+            return self._queue.append(key, None if value is DELETED else data, replicas)
+
+        return self._write(key, None if value is DELETED else value, append, options)
+
+    def _drain(
+        self, writer: Callable[..., Any], limit: int, on_error: Callable[..., Any] | None
+    ) -> Steps[int]:
+        def apply(key: str, data: bytes | None, token: int) -> Steps[None]:
+            value: Any = data
+            try:
+                value = DELETED if data is None else self._decode(data)
+                yield partial(writer, key, value, token)
+            except Exception as error:
+                if on_error is None:
+                    raise
+                yield partial(on_error, key, value, error)
+                dropped.append(key)
+            yield from self._backend.run(scripts.DELETE_LOADED, [self._key(key)], is_vital=True)
+            self._tier.discard([self._key(key)])
+
+        check_number("limit", limit, 1)
+        dropped: list[str] = []
+        try:
+            return (yield from self._queue.drain(apply, limit, self.policy.lease))
+        finally:
+            for key in dropped:  # only now: a loader would have found the write in the queue
+                self._changes.delete_later(self._key(key))
 
     def _close(self) -> Steps[None]:
-        self._closed = True
+        for end in (self._renewals.close, self._changes.stop, self._backend.close):
+            end()
         yield from self._tier.close()
         yield self._driver.join
-        self._backend.retry_now()
-        yield from self._delete_outdated()
-        if self._outdated:
-            log.warning("%d outdated keys stay in Redis until they expire.", len(self._outdated))
+        yield from self._changes.flush()
 
     # Helpers
 
     def _key(self, key: str) -> bytes:
         if not isinstance(key, str):
             raise TypeError(f"A key must be a str, not {type(key).__name__}.")
+        if key.startswith(_RESERVED):
+            raise ValueError(f"Keys that begin with {_RESERVED} are the cache's own.")
         return self._prefix + key.encode()
 
-    def _policy(self, options: dict[str, float]) -> Policy:
-        return dataclasses.replace(self.policy, **options) if options else self.policy
+    def _request(self, key: str, loader: Loader, options: Options) -> _Request:
+        policy = dataclasses.replace(self.policy, **options) if options else self.policy
+        return _Request(self._key(key), loader, policy, time.monotonic())
+
+    def _count(self, request: _Request, event: str) -> None:
+        if not request.is_counted:
+            request.is_counted = True
+            self._stats.count(event)
 
     def _encode(self, value: Any) -> bytes:
         try:
@@ -405,9 +591,11 @@ class Logic(Generic[D]):
         except Exception as error:
             raise SerializationError(f"The value cannot be deserialized: {error}", data) from error
 
-    def _count(self, event: str) -> None:
-        with self._lock:
-            self._counts[event] += 1
+
+def _is_excused(error: Exception, policy: Policy) -> bool:
+    """Return whether a stale value may replace an error. An unserializable value is a bug."""
+    excused = isinstance(error, (OverloadError, policy.stale_on))
+    return excused and not isinstance(error, SerializationError)
 
 
 _instances: weakref.WeakSet[Logic[Any]] = weakref.WeakSet()
@@ -415,9 +603,9 @@ _instances: weakref.WeakSet[Logic[Any]] = weakref.WeakSet()
 
 def _after_fork() -> None:
     for cache in _instances:
-        outdated = cache._outdated
+        outdated = cache._changes.outdated
         cache._start()
-        cache._outdated = outdated
+        cache._changes.outdated = outdated
 
 
 if hasattr(os, "register_at_fork"):

@@ -4,7 +4,10 @@ import math
 import random
 import threading
 import time
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any
 
 
 def check_number(name: str, value: object, minimum: float, maximum: float = 1e9) -> None:
@@ -13,16 +16,30 @@ def check_number(name: str, value: object, minimum: float, maximum: float = 1e9)
         raise ValueError(f"{name} must be a number from {minimum:g} to {maximum:g}, not {value!r}.")
 
 
+def seconds(name: str, value: object, minimum: float = 0) -> float:
+    """Return an option that is a number of seconds or a ``timedelta``. Raises ValueError."""
+    number: Any = value.total_seconds() if isinstance(value, timedelta) else value
+    check_number(name, number, minimum)
+    return float(number)
+
+
 def milliseconds(seconds: float) -> int:
     return math.ceil(seconds * 1000)
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """Options that a cache sets for all keys and that a call may override. Times are seconds."""
+    """Options that a cache sets for all keys and that a call may override.
 
-    ttl: float = 300
-    """How long a value is fresh."""
+    A time is given in seconds or as a ``timedelta``, and is kept in seconds.
+    """
+
+    ttl: float | Callable[[Any], float | timedelta] = 300
+    """How long a value is fresh, or a function of the value that says so."""
+    condition: Callable[[Any], object] | None = None
+    """A function of a value that says whether to cache it."""
+    tags: Sequence[str] = ()
+    """Names by which ``invalidate_tag`` finds the value. Each costs a command at every read."""
     negative_ttl: float = 30
     """How long ``None`` is fresh, but at most ``ttl``. With 0, ``None`` is not cached."""
     jitter: float = 0.1
@@ -33,21 +50,46 @@ class Policy:
     """How long after its TTL a value is served while it is reloaded in the background."""
     stale_if_error: float = 0
     """How long after its TTL a value is served if no new one can be loaded."""
-    lease: float = 10
-    """How long a loader or writer may take before it is presumed dead and replaced."""
-    wait: float = 30
+    stale_on: type[Exception] | tuple[type[Exception], ...] = Exception
+    """The exceptions that ``stale_if_error`` applies to."""
+    lease: float = 3
+    """How long after its last sign of life a loader or writer is presumed dead, and replaced."""
+    wait: float = 300
     """How long a caller waits for other callers' loaders."""
+    replicas: int = 1
+    """How many replicas must confirm a ``write_behind``, if the server has as many."""
 
     def __post_init__(self) -> None:
-        for name in ("ttl", "lease"):
-            check_number(name, getattr(self, name), 0.001)
-        for name in ("negative_ttl", "early", "stale_while_revalidate", "stale_if_error", "wait"):
-            check_number(name, getattr(self, name), 0)
+        for name in (
+            "ttl",
+            "lease",
+            "negative_ttl",
+            "stale_while_revalidate",
+            "stale_if_error",
+            "wait",
+        ):
+            if name != "ttl" or not callable(self.ttl):
+                minimum = 0.001 if name in ("ttl", "lease") else 0
+                object.__setattr__(self, name, seconds(name, getattr(self, name), minimum))
+        check_number("early", self.early, 0)
+        if type(self.replicas) is not int or self.replicas < 0:
+            raise ValueError(f"replicas must be an integer of 0 or more, not {self.replicas!r}.")
         check_number("jitter", self.jitter, 0, 1)
+        if self.condition is not None and not callable(self.condition):
+            raise TypeError("condition must be a function of the value.")
+        if not isinstance(self.tags, list | tuple) or not all(
+            type(tag) is str for tag in self.tags
+        ):
+            raise TypeError("tags must be a list of strings.")
+        isinstance(None, self.stale_on)  # raises TypeError unless these are classes
 
     def lifetimes_ms(self, value: object) -> tuple[int, int]:
         """Return how long a value is fresh (with jitter), and how long Redis keeps it."""
-        ttl = min(self.ttl, self.negative_ttl) if value is None else self.ttl
+        if self.condition is not None and not self.condition(value):
+            return 0, 0
+        # A value whose own end has passed is not cached.
+        ttl = max(seconds("ttl", self.ttl(value), -1e9), 0) if callable(self.ttl) else self.ttl
+        ttl = min(ttl, self.negative_ttl) if value is None else ttl
         fresh = milliseconds(ttl * (1 - self.jitter * random.random()))
         stale = milliseconds(max(self.stale_while_revalidate, self.stale_if_error))
         return fresh, fresh + stale if fresh else 0

@@ -6,14 +6,28 @@ exception back. So ``value = yield loader`` means ``loader()`` or ``await loader
 """
 
 import asyncio
+import concurrent.futures
 import contextvars
+import heapq
 import inspect
+import itertools
+import logging
+import queue
 import threading
+import time
 from collections.abc import Callable, Generator
+from contextlib import suppress
+from functools import partial
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
 Steps = Generator[Callable[[], Any], Any, T]
+Call = concurrent.futures.Future[Any] | asyncio.Future[Any]
+
+log = logging.getLogger("pyredis.caching")
+
+POLL = 0.1  # seconds; the longest sleep
+_IDLE = 5  # seconds after which an unused thread ends
 
 INTERRUPTIONS = (asyncio.CancelledError, KeyboardInterrupt, SystemExit)
 FAILURES = (Exception, *INTERRUPTIONS)
@@ -25,6 +39,15 @@ class Driver(Protocol):
 
     def sleep(self, seconds: float) -> Any:
         """Pause the calling thread or task."""
+
+    def start(self, function: Callable[[], Any]) -> Call:
+        """Call a function that may block, without waiting for it."""
+
+    def new_future(self) -> Call:
+        """Return a future that is not done."""
+
+    def wait(self, call: Any, seconds: float | None) -> Any:
+        """Pause until a future is done, but no longer than ``seconds``, if given."""
 
     def spawn(self, steps: Steps[None]) -> None:
         """Run steps in the background."""
@@ -38,6 +61,7 @@ class ThreadDriver:
 
     def __init__(self) -> None:
         self._threads: set[threading.Thread] = set()
+        self._idle: list[queue.SimpleQueue[Any]] = []  # the inboxes of the threads of ``start``
         self._lock = threading.Lock()
 
     def run(self, steps: Steps[T]) -> T:
@@ -65,6 +89,39 @@ class ThreadDriver:
 
     def sleep(self, seconds: float) -> None:
         threading.Event().wait(seconds)
+
+    def start(self, function: Callable[[], Any]) -> Call:
+        # Not a ThreadPoolExecutor: a program could not exit while one of its threads hangs.
+        call = concurrent.futures.Future[Any]()
+        try:
+            inbox = self._idle.pop()
+        except IndexError:
+            inbox = queue.SimpleQueue()
+            threading.Thread(target=self._serve, args=(inbox,), daemon=True).start()
+        inbox.put((call, partial(contextvars.copy_context().run, function)))
+        return call
+
+    def _serve(self, inbox: queue.SimpleQueue[Any]) -> None:
+        while True:
+            try:
+                call, function = inbox.get(timeout=_IDLE)
+            except queue.Empty:
+                with suppress(ValueError):  # ``start`` has just taken the inbox
+                    return self._idle.remove(inbox)
+                continue
+            if call.set_running_or_notify_cancel():
+                try:
+                    call.set_result(function())
+                except BaseException as error:
+                    call.set_exception(error)
+            self._idle.append(inbox)
+
+    def new_future(self) -> Call:
+        return concurrent.futures.Future()
+
+    def wait(self, call: concurrent.futures.Future[Any], seconds: float | None) -> None:
+        with suppress(TimeoutError):
+            call.exception(seconds)
 
     def spawn(self, steps: Steps[None]) -> None:
         context = contextvars.copy_context()  # as for a task
@@ -102,6 +159,17 @@ class TaskDriver:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    def start(self, function: Callable[[], Any]) -> Call:
+        call: asyncio.Future[Any] = asyncio.ensure_future(function())
+        call.add_done_callback(lambda _: call.cancelled() or call.exception())  # nobody may ask
+        return call
+
+    def new_future(self) -> Call:
+        return asyncio.get_running_loop().create_future()
+
+    async def wait(self, call: asyncio.Future[Any], seconds: float | None) -> None:
+        await asyncio.wait([call], timeout=seconds)
+
     def spawn(self, steps: Steps[None]) -> None:
         task = asyncio.create_task(self.run(steps))
         self._tasks.add(task)  # the event loop keeps only a weak reference
@@ -110,3 +178,77 @@ class TaskDriver:
     async def join(self) -> None:
         while self._tasks:
             await asyncio.wait(self._tasks)
+
+
+class Scheduler:
+    """Runs jobs at their times, one after the other, in a thread or task that ends when idle."""
+
+    def __init__(self, driver: Driver) -> None:
+        self._driver = driver
+        self._jobs: list[tuple[float, int, Callable[[], Steps[None]]]] = []  # a heap
+        self._numbers = itertools.count()
+        self._lock = threading.Lock()
+        self._alarm: Call | None = None  # ends the wait for the first job
+        self._is_running = self._is_closed = False
+
+    def __len__(self) -> int:
+        return len(self._jobs)
+
+    def later(self, seconds: float, job: Callable[[], Steps[None]]) -> None:
+        """Run a job after ``seconds``."""
+        with self._lock:
+            if not self._is_closed:
+                heapq.heappush(self._jobs, (time.monotonic() + seconds, next(self._numbers), job))
+                if self._jobs[0][2] is job:
+                    self._wake()
+        self.resume()
+
+    def resume(self) -> None:
+        """Have the jobs run, also those that were left when an event loop ended."""
+        with self._lock:
+            if self._jobs and not self._is_running:
+                self._driver.spawn(self._run())
+                self._is_running = True
+
+    def every(self, seconds: float, job: Callable[[], Steps[None]]) -> Callable[[], None]:
+        """Run a job after each period of ``seconds``, until the returned function is called."""
+        active = [job]
+
+        def repeat() -> Steps[None]:
+            for each in active[:]:
+                self.later(seconds, repeat)
+                yield from each()
+
+        self.later(seconds, repeat)
+        return active.clear
+
+    def close(self) -> None:
+        """Drop the jobs that have not begun, and accept no others."""
+        with self._lock:
+            self._is_closed, self._jobs = True, []
+            self._wake()
+
+    def _wake(self) -> None:
+        if self._alarm is not None:
+            self._alarm.set_result(None)
+            self._alarm = None
+
+    def _run(self) -> Steps[None]:
+        while True:
+            with self._lock:
+                if not self._jobs:
+                    self._is_running = False
+                    return
+                left = self._jobs[0][0] - time.monotonic()
+                job = heapq.heappop(self._jobs)[2] if left <= 0 else None
+                self._alarm = alarm = self._driver.new_future()
+            try:
+                yield partial(self._driver.wait, alarm, max(left, 0))  # also lets other tasks run
+                yield from job() if job else ()
+            except asyncio.CancelledError:  # the event loop ends, and another may follow
+                if job:
+                    heapq.heappush(self._jobs, (0, next(self._numbers), job))
+                self._is_running, self._alarm = False, None
+                raise
+            except Exception:  # the later jobs must still run
+                log.exception("A background job has failed.")

@@ -14,8 +14,8 @@ from typing import Any
 
 from redis import exceptions
 
-from pyredis.caching.backend import Backend, log
-from pyredis.caching.steps import Driver, Steps
+from pyredis.caching.backend import Backend
+from pyredis.caching.steps import Driver, Steps, log
 
 _HEARTBEAT = 1.0
 """Seconds of silence before a PING, and again before the connection is presumed dead."""

@@ -1,21 +1,38 @@
 """Runs each test with ``Cache`` and with ``AsyncCache``, and stops the clocks."""
 
 import asyncio
+import random
 import threading
 from contextlib import ExitStack
 from functools import partial
 
 import pytest
 
-from pyredis.caching import AsyncCache, Cache, backend, logic, policy, tier
-from tests.caching.doubles import NOW_MS, Clock
+from pyredis.caching import AsyncCache, Cache, backend, logic, policy, steps, tier
+from tests.caching.doubles import NOW_MS, Clock, ManualDriver
+
+
+@pytest.fixture(autouse=True)
+def end_background_jobs(monkeypatch):
+    """Keep a cache that a test has not closed from sending commands during later tests."""
+    schedulers, create = [], steps.Scheduler.__init__
+
+    def register(scheduler, driver):
+        create(scheduler, driver)
+        if not isinstance(driver, steps.TaskDriver):  # those end with their event loop
+            schedulers.append(scheduler)
+
+    monkeypatch.setattr(steps.Scheduler, "__init__", register)
+    yield
+    for each in schedulers:
+        each.close()
 
 
 @pytest.fixture
 def clock(monkeypatch):
     """The monotonic clock of the library, which moves only when the test changes ``now``."""
     clock = Clock()
-    for module in (backend, logic, policy, tier):
+    for module in (backend, logic, policy, steps, tier):
         monkeypatch.setattr(module, "time", clock)
     return clock
 
@@ -25,6 +42,25 @@ def stopped_server(monkeypatch, request):
     """A server whose time is ``NOW_MS``, and moves only by ``time.advance``."""
     monkeypatch.setattr("time.time", lambda: NOW_MS / 1000)
     return request.getfixturevalue("pyredis_server")
+
+
+@pytest.fixture
+def stored(stopped_server):
+    return stopped_server.client(decode_responses=True)
+
+
+@pytest.fixture
+def manual(stopped_server, clock, monkeypatch):
+    """A function that returns a new cache on ``stopped_server``, and its ``ManualDriver``."""
+    monkeypatch.setattr(Cache, "_new_driver", lambda: ManualDriver(clock))
+    monkeypatch.setattr(random, "uniform", lambda low, high: (low + high) / 2)
+
+    def new(client=None, **options):
+        client = client or stopped_server.client(retry=None)
+        cache = Cache(client, **{"jitter": 0, "ttl": 100, "lease": 10} | options)
+        return cache, cache._driver
+
+    return new
 
 
 class Blocking:
@@ -59,7 +95,13 @@ def new_cache(request):
 
         def new(server, client=None, **options):
             client = {"retry": None} if client is None else client
-            options = {"jitter": 0, "retry_after": 0, "ttl": 100} | options
+            options = {
+                "jitter": 0,
+                "retry_after": 0,
+                "timeout": 60,
+                "ttl": 100,
+                "lease": 10,
+            } | options
             if request.param == "threads":
                 return stack.enter_context(Cache(server.client(**client), **options))
             connection = server.async_client(**client)

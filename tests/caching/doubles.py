@@ -1,5 +1,7 @@
 """A clock and a driver that let a test of ``pyredis.caching`` decide when things happen."""
 
+from concurrent.futures import Future
+
 from pyredis.caching.steps import ThreadDriver
 
 NOW_MS = 1_800_000_000_250
@@ -9,19 +11,26 @@ class Clock:
     """Replaces the module ``time``."""
 
     def __init__(self):
-        self.now = 0.0
+        self.now = self.cpu = 0.0
 
     def monotonic(self):
         return self.now
 
+    def process_time(self):
+        return self.cpu
+
 
 class ManualDriver(ThreadDriver):
-    """Keeps background work until ``join``. A sleep moves the clock, and calls ``on_sleep``."""
+    """Keeps background work until ``join``. A sleep moves the clock, and calls ``on_sleep``.
+
+    Commands run at once, and scheduled jobs only in ``advance``.
+    """
 
     def __init__(self, clock):
         super().__init__()
         self.clock = clock
         self.background = []
+        self.schedulers = []
         self.sleeps = []
         self.on_sleep = lambda: None
 
@@ -31,8 +40,34 @@ class ManualDriver(ThreadDriver):
         self.clock.now += seconds
         self.on_sleep()
 
+    def start(self, function):
+        call = Future()
+        try:
+            call.set_result(function())
+        except BaseException as error:
+            call.set_exception(error)
+        return call
+
     def spawn(self, steps):
-        self.background.append(steps)
+        is_scheduler = steps.__qualname__.startswith("Scheduler")
+        (self.schedulers if is_scheduler else self.background).append(steps)
+
+    def advance(self, seconds=0):
+        """Move the clock, and run the scheduled jobs that are due."""
+        self.clock.now += seconds
+        for steps in self.schedulers:
+            self.run(self._until_idle(steps))
+
+    def _until_idle(self, steps):
+        outcome = None
+        while True:
+            try:
+                step = steps.send(outcome)
+            except StopIteration:
+                return
+            if step.func == self.wait and step.args[1] and not step.args[0].done():
+                return
+            outcome = yield step
 
     def join(self):
         while self.background:

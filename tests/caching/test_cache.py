@@ -9,6 +9,7 @@ import re
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 from redis.backoff import NoBackoff
@@ -155,13 +156,13 @@ def test_limit_rejects_misses_but_not_hits(server, new_cache):
 
 def test_serialization(server, new_cache):
     cache, rows = new_cache(server), {}
-    assert cache.get("k", lambda: (1, 2)) == [1, 2]  # a miss returns what a hit would
+    assert cache.get("k", lambda: (1, 2)) == (1, 2)
     with pytest.raises(SerializationError):
-        cache.write_through("k", {1}, rows.__setitem__)
-    assert (rows, cache.get("k", broken)) == ({}, [1, 2])
+        cache.write_through("k", 1j, rows.__setitem__)
+    assert (rows, cache.get("k", broken)) == ({}, (1, 2))
     with pytest.raises(SerializationError) as raised:
-        cache.get("set", lambda: {1})
-    assert raised.value.value == {1}
+        cache.get("set", lambda: 1j)
+    assert raised.value.value == 1j
     pickling = new_cache(server, {"decode_responses": True}, serializer=pickle)
     assert pickling.get("set", lambda: {1}, wait=0) == pickling.get("set", broken) == {1}
     assert cache.get("set", lambda: "not unpickled") == "not unpickled"
@@ -227,7 +228,7 @@ def test_repeated_read_keeps_its_own_lease(server):
 
 def test_cancelled_loader_releases_its_lease(server):
     async def main():
-        async with AsyncCache(server.async_client(), wait=0) as cache:
+        async with AsyncCache(server.async_client(), timeout=60, lease=1000) as cache:
             started = asyncio.Event()
             task = asyncio.create_task(cache.get("k", lambda: started.set() or asyncio.Future()))
             await started.wait()
@@ -242,7 +243,7 @@ def test_cancelled_loader_releases_its_lease(server):
 def test_write_behind_keeps_order_and_retries(server, new_cache):
     cache, written = new_cache(server), []
 
-    def write(key, value):
+    def write(key, value, token):
         assert cache.drain(broken) == 0  # a second worker stands by
         written.append(value)
 
@@ -252,28 +253,10 @@ def test_write_behind_keeps_order_and_retries(server, new_cache):
         cache.drain(broken)
     assert (cache.drain(write, limit=1), cache.get("k", broken)) == (1, 2)
     cache.invalidate("k")
-    assert cache.get("k", lambda: written[-1]) == 0
+    assert (cache.get("k", broken), cache.backlog()) == (2, 2)
     assert (cache.drain(write), written) == (2, [0, 1, 2])
-    assert cache.get("k", lambda: written[-1]) == 2
-
-
-def test_write_behind_survives_20_deaths_of_its_worker(server):
-    cache, written = Cache(server.client()), []
-    for value in range(40):
-        cache.write_behind("k", value)
-    for steps_until_death in [5, 6, 7, 8] * 5:
-        worker = cache._drain(lambda _, value: written.append(value), 100)
-        step = next(worker)
-        for _ in range(steps_until_death - 1):
-            try:
-                step = worker.send(step())
-            except Exception as error:  # NOSCRIPT
-                step = worker.throw(error)
-        worker.close()  # like SIGKILL, this sends nothing to Redis
-        assert cache.drain(broken) == 0
-        server.time.advance(seconds=11)
-    cache.drain(lambda _, value: written.append(value))
-    assert [value for value, _ in itertools.groupby(written)] == list(range(40))
+    cache.invalidate("k")
+    assert (cache.get("k", lambda: "loaded"), cache.backlog()) == ("loaded", 0)
 
 
 def run_until_killed(function, *args):
@@ -301,7 +284,7 @@ def test_killed_loader_is_replaced_after_its_lease(server):
 def test_write_behind_survives_20_kills_of_a_worker_process(server):
     cache, database, calls = Cache(server.client()), server.client(), counter()
 
-    def write(_, value, fatal=None):
+    def write(_, value, token, fatal=None):
         is_last = fatal and calls() == 2
         if is_last and fatal == "before":
             die()
@@ -312,7 +295,7 @@ def test_write_behind_survives_20_kills_of_a_worker_process(server):
     for value in range(30):
         cache.write_behind("k", value)
     for fatal in ["before", "after"] * 10:
-        run_until_killed(cache.drain, lambda key, value, fatal=fatal: write(key, value, fatal))
+        run_until_killed(cache.drain, partial(write, fatal=fatal))
         server.time.advance(seconds=11)
     assert cache.drain(write) == 10
     rows = database.lrange("rows", 0, -1)
@@ -367,7 +350,7 @@ def test_failover_loses_queued_writes_that_were_not_replicated(pyredis_sentinel)
     cache = Cache(pyredis_sentinel.client())
     for replica in pyredis_sentinel.replicas:
         replica.lag()
-    cache.write_behind("k", 1)
+    cache.write_behind("k", 1, replicas=0)
     pyredis_sentinel.failover()
     assert Cache(pyredis_sentinel.client()).drain(broken) == 0
 

@@ -6,7 +6,7 @@ import pytest
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from pyredis.caching import Cache, cached, logic, scripts
+from pyredis.caching import Cache, cached, changes, scripts, write_queue
 from pyredis.testing import Server
 from tests.caching.test_cache import assert_second_tier_follows, broken, eventually
 
@@ -37,7 +37,11 @@ def test_queued_write_stays_cached_while_an_earlier_one_is_drained(pyredis_serve
     client, rows = pyredis_server.client(), {}
     cache = Cache(client)
     cache.write_behind("k", 1)
-    after_script(client, scripts.ENQUEUE, lambda _: cache.drain(rows.__setitem__, limit=1))
+    after_script(
+        client,
+        write_queue.ENQUEUE,
+        lambda _: cache.drain(lambda k, v, _: rows.update({k: v}), limit=1),
+    )
     cache.write_behind("k", 2)
     assert (rows, cache.get("k", lambda: rows["k"])) == ({"k": 1}, 2)
 
@@ -72,7 +76,7 @@ def test_stop_iteration_from_a_loader_reaches_the_caller(pyredis_server):
 
 
 def test_deferred_invalidations_are_limited(pyredis_server, monkeypatch, caplog):
-    monkeypatch.setattr(logic, "_MAX_OUTDATED", 2, raising=False)
+    monkeypatch.setattr(changes, "_MAX_PENDING", 2)
     client = pyredis_server.client(retry=None)
     with Cache(client, retry_after=1000) as cache:
         for key in "abcd":

@@ -1,8 +1,8 @@
 """What a cache does at each moment of a call, with stopped clocks and without threads."""
 
 import asyncio
+import contextlib
 import contextvars
-import random
 from concurrent.futures import Future
 
 import pytest
@@ -16,7 +16,6 @@ from pyredis.caching import (
     logic,
     scripts,
 )
-from tests.caching.doubles import ManualDriver
 from tests.caching.test_cache import broken, counter
 from tests.caching.test_edge_cases import after_script
 
@@ -26,24 +25,6 @@ FAILURE = "ERR injected failure"
 @pytest.fixture
 def server(stopped_server):
     return stopped_server
-
-
-@pytest.fixture
-def stored(server):
-    return server.client(decode_responses=True)
-
-
-@pytest.fixture
-def manual(server, clock, monkeypatch):
-    """A function that returns a new cache and its ``ManualDriver``."""
-    monkeypatch.setattr(Cache, "_new_driver", lambda: ManualDriver(clock))
-    monkeypatch.setattr(random, "uniform", lambda low, high: (low + high) / 2)
-
-    def new(client=None, **options):
-        cache = Cache(client or server.client(retry=None), **{"jitter": 0, "ttl": 100} | options)
-        return cache, cache._driver
-
-    return new
 
 
 def interrupt(*_):
@@ -62,7 +43,8 @@ def test_each_call_stores_with_its_own_options(server, new_cache, stored, clock)
     cache.write_through("through", 2, lambda *_: None, ttl=3)
     cache.write_behind("behind", 3, ttl=4)
     entries = {
-        key: (*stored.hmget(key, "value", "cost"), stored.pttl(key)) for key in stored.keys("shop*")
+        key: (*stored.hmget(key, "value", "cost"), stored.pttl(key))
+        for key in stored.keys("shop:[a-z]*")
     }
     assert entries == {
         "shop:loaded": ('"\\u00e9"', "250", 2000),
@@ -70,9 +52,7 @@ def test_each_call_stores_with_its_own_options(server, new_cache, stored, clock)
         "shop:through": ("2", "-1", 4000),
         "shop:behind": ("3", "-1", 5000),
     }
-    assert [write for _, write in stored.xrange("{shop}:writes")] == [
-        {"key": "behind", "value": "3"}
-    ]
+    assert stored.hmget("shop:{#shop:writes}", "key:1", "value:1") == ["behind", "3"]
 
 
 def test_statistics_name_each_outcome(server, manual, caplog):
@@ -80,14 +60,21 @@ def test_statistics_name_each_outcome(server, manual, caplog):
     cache.get("k", counter())
     server.time.advance(milliseconds=99_999)
     cache.get("k", broken)
-    assert cache.stats == {"loads": 1, "hits": 1}
+    assert cache.stats == {"misses": 1, "loads": 1, "hits": 1}
     server.time.advance(milliseconds=1)
     assert cache.get("k", broken, stale_while_revalidate=1) == 1
     driver.join()
     server.time.advance(seconds=1)
     assert cache.get("k", broken) == 1
     cache.stats.clear()  # a copy
-    assert cache.stats == {"loads": 2, "hits": 1, "stale_hits": 2, "rejected": 1}
+    assert cache.stats == {
+        "misses": 2,
+        "hits": 1,
+        "stale_hits": 1,
+        "loads": 2,
+        "rejected": 1,
+        "fallbacks": 1,
+    }
     assert caplog.messages == [
         "Cannot refresh 'cache:k': OSError('the database is down')",
         "Serving a stale value for 'cache:k': "
@@ -111,7 +98,7 @@ def test_stale_value_never_hides_an_unserializable_one(server, manual):
     server.time.advance(seconds=100)
     for _ in range(2):
         with pytest.raises(SerializationError):
-            cache.get("k", set)
+            cache.get("k", object)
 
 
 def test_waiting_caller_polls_with_backoff_until_its_time_is_up(manual, clock):
@@ -125,7 +112,7 @@ def test_waiting_caller_polls_with_backoff_until_its_time_is_up(manual, clock):
     cache.get("k", slow)
     delays = [0.0075, 0.0103, 0.0142, 0.0195, 0.0268, 0.0369, 0.0507, 0.0697, 0.075, 0.075, 0.075]
     assert driver.sleeps == pytest.approx(delays, abs=0.0001)
-    assert waiter.stats == {"rejected": 1}
+    assert waiter.stats == {"misses": 1, "rejected": 1}
 
 
 def test_failed_loader_does_not_release_the_lease_of_its_successor(server, manual):
@@ -152,6 +139,7 @@ def test_interruption_releases_the_lease_at_once(server, manual, where):
         assert cache.get("k", interrupt, stale_while_revalidate=9) == "old"
     with pytest.raises(KeyboardInterrupt):
         driver.join() if where == "refresh" else cache.get("k", interrupt)
+    driver.advance()
     assert cache.get("k", lambda: "new") == "new"
 
 
@@ -179,7 +167,7 @@ def test_own_changes_leave_the_second_tier_at_once(manual):
     cache.invalidate("b")
     cache.write_behind("c", 1)  # before and after the write
     cache.drain(lambda *_: None)
-    assert discarded == [b"cache:a", b"cache:b", b"cache:c", b"cache:c", b"cache:c"]
+    assert discarded == [b"cache:a"] * 2 + [b"cache:b"] + [b"cache:c"] * 3
 
 
 def test_callers_without_redis_share_a_load_only_until_the_key_changes(server, manual):
@@ -191,15 +179,15 @@ def test_callers_without_redis_share_a_load_only_until_the_key_changes(server, m
             cache.get("k", broken)
         cache.invalidate("k")
         assert cache.get("k", lambda: "new") == "new"
-        cache._flights[b"cache:k"] = Future()  # a third caller is still loading
+        cache._local_loads[b"cache:k"] = Future()  # a third caller is still loading
         return "old"
 
     assert cache.get("other", counter()) == 1
     assert cache.get("k", outer) == "old"
-    assert list(cache._flights) == [b"cache:k"]
+    assert list(cache._local_loads) == [b"cache:k"]
 
 
-def test_waiting_caller_takes_over_from_a_failed_one_without_redis(server):
+def test_waiting_caller_shares_a_failure_without_redis(server):
     async def main():
         cache, failure = AsyncCache(server.async_client(retry=None)), asyncio.Future()
         first = asyncio.create_task(cache.get("k", lambda: failure))
@@ -210,7 +198,7 @@ def test_waiting_caller_takes_over_from_a_failed_one_without_redis(server):
         return await asyncio.gather(first, second, return_exceptions=True)
 
     server.kill()
-    assert repr(asyncio.run(main())) == "[OSError(), 'second']"
+    assert repr(asyncio.run(main())) == "[OSError(), OSError()]"
 
 
 def test_old_value_is_gone_while_the_writer_runs(manual, stored):
@@ -254,17 +242,17 @@ def test_change_that_fails_during_a_deletion_is_not_forgotten(server, manual):
     assert cache.get("k", lambda: "new") == "new"
 
 
-def test_one_task_retries_deletions_and_spares_a_failing_node(server, manual, stored, clock):
+def test_one_task_retries_deletions_and_spares_a_failing_node(server, manual, stored):
     cache, driver = manual(retry_after=0.2)
     for _ in range(2):  # the task is started again by the next outage
         assert all(cache.set(key, "old") for key in "ab")
-        assert not driver.background
         server.faults.fail_next(FAILURE, times=3)
         assert not any(cache.invalidate(key) for key in "ab")
-        assert len(driver.background) == 1
-        clock.now, driver.sleeps = 0, []
-        driver.join()
-        assert (driver.sleeps, stored.keys()) == ([0.1] * 4, [])
+        driver.advance()
+        driver.advance(0.1)
+        assert len(stored.keys()) == 2
+        driver.advance(0.125)
+        assert stored.keys() == []
 
 
 def test_retry_spares_a_value_that_was_set_meanwhile(server, manual, stored):
@@ -273,7 +261,7 @@ def test_retry_spares_a_value_that_was_set_meanwhile(server, manual, stored):
     server.faults.fail_next(FAILURE, times=2)
     assert not any(cache.invalidate(key) for key in "ab")
     after_script(client, scripts.DELETE, lambda _: cache.set("b", "new"))
-    driver.join()
+    driver.advance()
     assert stored.keys() == ["cache:b"]
 
 
@@ -317,3 +305,95 @@ def test_async_with_waits_for_a_refresh(server):
         assert server.client().hget("cache:k", "value") == b'"new"'
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_hung", [False, True])
+def test_living_loader_renews_its_lease_until_it_seems_to_hang(server, manual, is_hung):
+    (cache, driver), (other, _) = manual(lease=30), manual(wait=0)
+
+    def slow():
+        for _ in range(63 if is_hung else 62):  # the last renewal is after 600 s
+            server.time.advance(seconds=10)
+            driver.advance(10)
+        if is_hung:
+            with pytest.raises(OSError, match="database"):
+                other.get("k", broken)
+        else:
+            with pytest.raises(OverloadError):
+                other.get("k", broken)
+        return "slow"
+
+    assert cache.get("k", slow) == other.get("k", broken) == "slow"
+
+
+@pytest.mark.parametrize("first", [broken, lambda: "unwanted"])
+def test_process_that_waited_in_vain_loads_at_once_without_the_lease(server, manual, first):
+    (cache, _), (waiter, driver) = manual(condition=lambda value: False), manual()
+    cache.get("loads the scripts", int)
+    owner = cache._get("k", first, None, {})
+    step = next(owner)
+    while step is not first:
+        step = owner.send(step())
+
+    def finish():
+        with contextlib.suppress(OSError, StopIteration):
+            step = owner.throw(OSError()) if first is broken else owner.send(first())
+            while True:
+                step = owner.send(step())
+
+    driver.on_sleep = finish
+    assert waiter.get("k", lambda: manual(wait=0)[0].get("k", lambda: "free")) == "free"
+    assert len(driver.sleeps) == 1
+
+
+def test_only_the_chosen_exceptions_are_replaced_by_a_stale_value(server, manual):
+    cache, _ = manual(stale_if_error=60, stale_on=TimeoutError)
+    cache.set("k", "old")
+    server.time.advance(seconds=100)
+    for _ in range(2):
+        with pytest.raises(OSError, match="database"):
+            cache.get("k", broken)
+    assert cache.get("k", lambda: (_ for _ in ()).throw(TimeoutError)) == "old"
+
+
+@pytest.mark.parametrize("after", [1, 8, 16, 24, 64])
+def test_invalidation_that_a_failover_has_lost_is_repeated(server, manual, after):
+    (cache, driver), client = manual(), server.client()
+    cache.get("k", lambda: "old")
+    copy = client.dump("cache:k")
+    server.time.advance(milliseconds=1)
+    assert cache.invalidate("k")
+    assert cache.get("k", lambda: "new") == "new"
+    driver.advance(after - 0.5)
+    assert cache.get("k") == "new"
+    client.restore("cache:k", 0, copy, replace=True)
+    assert cache.get("k") == "old"
+    driver.advance(0.5)
+    assert cache.get("k") is None
+
+
+@pytest.mark.parametrize("value", ["old", "new"])
+def test_check_that_fails_is_repeated_and_spares_a_newer_value(server, manual, value):
+    (cache, driver), client = manual(retry_after=0.5), server.client()
+    cache.get("k", lambda: "old")
+    copy = client.dump("cache:k")
+    server.time.advance(milliseconds=1)
+    cache.invalidate("k")
+    cache.get("k", lambda: "new")
+    if value == "old":
+        client.restore("cache:k", 0, copy, replace=True)
+    server.faults.fail_next(FAILURE, times=2)
+    driver.advance(1)
+    assert client.exists("cache:k")
+    driver.advance(0.5)
+    assert cache.get("k") == (None if value == "old" else "new")
+
+
+def test_delayed_set_does_not_undo_an_invalidation(server, manual):
+    client, delayed = server.client(), []
+    cache, _ = manual(client)
+    after_script(client, scripts.STORE, delayed.append)
+    cache.set("k", "old")
+    cache.invalidate("k")
+    client.execute_command(*delayed[0])
+    assert cache.get("k") is None

@@ -29,18 +29,17 @@ def test_manual_states_the_defaults():
     for names, values in re.findall(r"(?m)^\| (`.*?`) \| (.*?) \|", manual):
         numbers = json.loads(f"[{values.replace('none', 'null')}]")
         documented |= zip(re.findall(r"\w+", names), numbers, strict=True)
-    documented["retry_after"] = int(re.search(r"`retry_after` seconds \(default (\d+)", manual)[1])
     options = inspect.signature(Cache).parameters
-    own = ("max_misses", "local_size", "local_ttl", "retry_after")
-    assert (
-        dataclasses.asdict(Policy()) | {name: options[name].default for name in own} == documented
-    )
+    own = ("max_misses", "local_size", "local_ttl", "timeout", "retry_after")
+    defaults = dataclasses.asdict(Policy()) | {name: options[name].default for name in own}
+    assert (defaults.pop("stale_on"), defaults.pop("tags")) == (Exception, ())
+    assert defaults == documented
 
 
 def test_limits_of_each_number():
     from_zero = "negative_ttl early stale_while_revalidate stale_if_error wait"
     from_zero += " local_size local_ttl retry_after"
-    limits = dict.fromkeys(["ttl", "lease", "max_misses"], (0.001, 1e9))
+    limits = dict.fromkeys(["ttl", "lease", "max_misses", "timeout"], (0.001, 1e9))
     limits |= dict.fromkeys(from_zero.split(), (0, 1e9)) | {"jitter": (0, 1)}
     for name, (low, high) in limits.items():
         Cache(CLIENT, **{name: low})
@@ -70,6 +69,10 @@ async def coroutine_function():
         (lambda: Cache(CLIENT).get("k", 1), "A loader must be callable, not int."),
         (lambda: Cache(CLIENT).write_through("k", 1, None), "A writer must be callable, not None"),
         (lambda: Cache(CLIENT).drain(print, limit=0), "limit must be a number from 1 to"),
+        (lambda: Cache(CLIENT).get("{#k", int), "Keys that begin with {# are the cache's own."),
+        (lambda: Cache(CLIENT).get_many("key"), "get_many needs a list of keys"),
+        (lambda: Cache(CLIENT, tags="tag"), "tags must be a list of strings."),
+        (lambda: Cache(CLIENT, condition=True), "condition must be a function"),
         (lambda: cached(print), "cached needs a cache"),
         (lambda: cached(Cache(CLIENT), ttl=0), "ttl must be"),
         (lambda: cached(Cache(CLIENT))(coroutine_function), "Use an AsyncCache for"),
@@ -87,6 +90,10 @@ def test_lifetimes(monkeypatch):
     for options, value, lifetimes in [
         ({}, 0, (8000, 8000)),
         ({"ttl": 0.0011}, 0, (2, 2)),
+        ({"ttl": datetime.timedelta(minutes=1)}, 0, (60000, 60000)),
+        ({"ttl": lambda value: datetime.timedelta(seconds=value)}, 3, (3000, 3000)),
+        ({"condition": bool, "stale_if_error": 3}, 0, (0, 0)),
+        ({"condition": bool}, 1, (8000, 8000)),
         ({"jitter": 0.5}, 0, (6000, 6000)),
         ({"negative_ttl": 2}, None, (2000, 2000)),
         ({"negative_ttl": 9}, None, (8000, 8000)),

@@ -23,6 +23,7 @@ def run(redis, script, entry, *arguments, ttl=None):
         redis.pexpire("k", ttl)
     reply = redis.eval(script.source, 1, "k", *arguments)
     fields = redis.hgetall("k")
+    fields.pop("created", None)
     times = {name: int(fields[name]) - NOW_MS for name in TIMES if name in fields}
     return reply, fields | times, redis.pttl("k")
 
@@ -60,20 +61,23 @@ def test_read_tells_each_caller_what_to_do(redis):
         # The lease
         (LEASED, 0, 5, 5, "wait"),
         (LEASED | {"lease_until": 0}, 0, 0, 0, "load"),
+        (LEASED | {"ended": "awaited"}, 0, 0, 0, "pass"),
+        (LEASED | {"ended": "earlier"}, 0, 0, 0, "wait"),
         (LEASED | {"owner": "me"}, 0, 0, 0, "load"),
     ]:
-        arguments = "me", 7, head_start, while_revalidate, if_error
-        generation, expected = "", entry
+        arguments = "me", "awaited", 7, head_start, while_revalidate, if_error
+        generation, expected = "other" if verdict == "wait" else "", entry
         if verdict in ("load", "refresh"):
             generation = entry.get("generation", "me")
             expected = entry | {"owner": "me", "generation": generation, "lease_until": 7}
-        reply = [verdict, entry.get("value"), entry.get("fresh_until", 0), generation]
+        reply = [verdict, entry.get("value"), entry.get("fresh_until", 0), None, generation]
         assert run(redis, scripts.READ, entry, *arguments)[:2] == (reply, expected), arguments
 
 
 def test_entry_lives_for_at_least_ten_leases(redis):
     ttls = [
-        run(redis, scripts.READ, value(0), "me", 7, 0, 0, 0, ttl=each)[2] for each in (0, 69, 71)
+        run(redis, scripts.READ, value(0), "me", "", 7, 0, 0, 0, ttl=each)[2]
+        for each in (0, 69, 71)
     ]
     assert ttls == [70, 70, 71]
 
@@ -87,26 +91,38 @@ def test_only_a_caller_that_was_not_overtaken_stores_its_value(redis):
         ("loader", "older", leased, (0, leased, -1)),
         ("loader", "g", {}, (0, {}, -2)),
         ("loader", "g", written, (0, written, -1)),
-        ("set", "", leased, (1, stored, 30)),
-        ("set", "", {}, (1, stored, 30)),
         ("writer", "g", leased, (1, stored | {"written": "g"}, 30)),
         ("writer", "older", leased, (0, {}, -2)),
         ("writer", "g", written, (1, written, -1)),  # the command was repeated
         ("writer", "older", written, (0, {}, -2)),
     ]:
-        assert run(redis, scripts.STORE, entry, role, generation, "new", 3, 20, 30) == outcome
+        assert run(redis, scripts.STORE, entry, role, generation, "new", "", 3, 20, 30) == outcome
 
 
 def test_only_its_owner_releases_a_lease(redis):
-    released = value(0, generation="g", retry_at=5)
-    assert run(redis, scripts.RELEASE, value(0, **LEASED), "other", 5)[1] == released
-    assert run(redis, scripts.RELEASE, LEASED, "me", 5)[1] == LEASED
-    assert run(redis, scripts.RELEASE, {}, "me", 5)[1] == {}
+    ended = {"generation": "g", "ended": "other", "retry_at": 5}
+    for owner, reason, entry, afterwards in [
+        ("other", "failed", value(0, **LEASED), value(0, **ended)),
+        ("other", "uncached", value(0, **LEASED), {"cost": "10", "fresh_until": 0, **ended}),
+        ("other", "interrupted", value(0, **LEASED), value(0, generation="g")),
+        ("me", "failed", LEASED, LEASED),
+        ("me", "failed", {}, {}),
+    ]:
+        assert run(redis, scripts.RELEASE, entry, owner, reason, 5)[1] == afterwards
+
+
+def test_only_an_entry_from_before_a_deletion_is_deleted_again(redis):
+    for created, ttl in [(8, -2), (9, -1)]:
+        assert run(redis, scripts.DELETE_OLDER, value(1, created=created), 9)[2] == ttl
 
 
 def test_write_begins_by_removing_the_value_and_taking_the_lease(redis):
     entry = {"writer": "me", "owner": "me", "generation": "me", "lease_until": 7}
-    assert run(redis, scripts.BEGIN_WRITE, value(9, **LEASED), "me", 7) == (None, entry, 70)
+    assert run(redis, scripts.BEGIN_WRITE, value(9, **LEASED), "me", 7) == (
+        NOW_MS * 1000,
+        entry,
+        70,
+    )
 
 
 def test_drained_write_removes_only_what_loaders_read(redis):
@@ -119,18 +135,3 @@ def test_drained_write_removes_only_what_loaders_read(redis):
         (LEASED | {"writer": "dead"}, False),
     ]:
         assert run(redis, scripts.DELETE_LOADED, entry)[1] == (entry if stays else {})
-
-
-def test_one_worker_at_a_time_takes_the_oldest_write(redis):
-    def next_write(worker, lease, done):
-        reply = redis.eval(scripts.NEXT_WRITE.source, 2, "queue", "lock", worker, lease, done)
-        return reply, redis.xlen("queue"), redis.get("lock"), redis.pttl("lock")
-
-    a, b = (redis.eval(scripts.ENQUEUE.source, 1, "queue", key, key * 2) for key in "ab")
-    assert next_write("me", 7, "0-0") == ([a, "a", "aa"], 2, "me", 7)
-    assert next_write("other", 8, "0-0") == (None, 2, "me", 7)
-    assert next_write("other", 0, "0-0") == (None, 2, "me", 7)
-    assert next_write("me", 9, a) == ([b, "b", "bb"], 1, "me", 9)
-    assert next_write("me", 0, a) == (None, 1, None, -2)
-    assert next_write("other", 8, "0-0") == ([b, "b", "bb"], 1, "other", 8)
-    assert next_write("other", 8, b) == (None, 0, None, -2)

@@ -1,0 +1,1 @@
+"""``pyredis.caching`` inside web applications under faults, and beside other libraries."""

@@ -1,0 +1,156 @@
+"""Changes of entries that must not be lost: invalidations, and the release of leases.
+
+An old value stays until its TTL ends if its deletion fails, or is lost in a failover because the
+new primary had not received it. So a deletion that failed is repeated until Redis confirms it, and
+one that Redis has confirmed is checked again later.
+"""
+
+import threading
+from collections import OrderedDict
+from functools import partial
+
+from pyredis.caching import scripts
+from pyredis.caching.backend import Backend, NotSentError
+from pyredis.caching.errors import UnavailableError
+from pyredis.caching.steps import POLL, Driver, Scheduler, Steps, log
+from pyredis.caching.tier import LocalTier
+
+_MAX_PENDING = 100_000  # keys; limits the memory that a long outage takes
+# Seconds. Redis' Sentinels demote a former primary within 20 of them, and a replica that hears
+# nothing disconnects after 60.
+_CHECK_AFTER = (1, 8, 16, 24, 64)
+
+
+class Changes:
+    """Deletes entries, and does in the background what could not be done at once."""
+
+    def __init__(self, backend: Backend, driver: Driver, tier: LocalTier) -> None:
+        # Keys still to be deleted. A number is the time of a deletion that is still to be checked.
+        self.outdated: OrderedDict[bytes, object] = OrderedDict()
+        self._backend, self._tier = backend, tier
+        self._scheduler = Scheduler(driver)
+        self._lock = threading.Lock()
+        self._leases: dict[str, bytes] = {}  # the keys of leases still to be released, by owner
+        self._has_overflowed = self._is_repairing = False
+
+    def delete(
+        self, key: bytes, script: scripts.Script = scripts.DELETE, *arguments: object
+    ) -> Steps[bool]:
+        """Run a script that begins by deleting an entry. Return whether Redis confirmed it."""
+        is_confirmed = False
+        try:
+            is_confirmed = yield from self._delete(key, script, *arguments)
+        finally:
+            if not is_confirmed:
+                self.delete_later(key)
+            self._tier.discard([key])
+        return is_confirmed
+
+    def _delete(
+        self, key: bytes, script: scripts.Script = scripts.DELETE, *arguments: object
+    ) -> Steps[bool]:
+        mark = self.outdated.get(key)
+        try:
+            deleted_at = yield from self._backend.run(script, [key], *arguments)
+        except UnavailableError:
+            return False
+        self._forget(key, mark)
+        if len(self._scheduler) < _MAX_PENDING:
+            for seconds in _CHECK_AFTER:
+                self._scheduler.later(seconds, partial(self._check, key, deleted_at))
+        return True
+
+    def _forget(self, key: bytes, mark: object) -> None:
+        with self._lock:
+            if self.outdated.get(key) is mark:  # no other change has failed in the meantime
+                self.outdated.pop(key, None)
+
+    def _check(self, key: bytes, deleted_at: int) -> Steps[None]:
+        try:
+            yield from self._backend.run(scripts.DELETE_OLDER, [key], deleted_at)
+        except UnavailableError:  # perhaps the very failover that has lost the deletion
+            with self._lock:
+                if isinstance(mark := self.outdated.get(key, 0), int):
+                    self.outdated[key] = max(mark, deleted_at)
+            self._repair_after(0)
+
+    def _catch_up(self, key: bytes) -> Steps[bool]:
+        """Make the deletion or the check that a key awaits. Return whether Redis confirmed it."""
+        if not isinstance(mark := self.outdated.get(key, 0), int):
+            return (yield from self._delete(key))
+        try:
+            yield from self._backend.run(scripts.DELETE_OLDER, [key], mark)
+        except UnavailableError:
+            return False
+        self._forget(key, mark)
+        return True
+
+    def before_read(self, key: bytes) -> Steps[None]:
+        """Delete an entry if it is outdated. Raises UnavailableError if that fails again."""
+        if key in self.outdated and not (yield from self._catch_up(key)):
+            raise NotSentError("Redis holds an outdated value.")
+
+    # These two do not block, so a caller that is being cancelled can use them.
+
+    def delete_later(self, key: bytes) -> None:
+        """Delete an entry as soon as possible. Until then, this process does not read it."""
+        with self._lock:
+            self.outdated[key] = object()
+            self.outdated.move_to_end(key)
+            overflows = len(self.outdated) > _MAX_PENDING
+            if overflows:
+                self.outdated.popitem(last=False)  # the most likely one to have expired
+            is_first, self._has_overflowed = overflows and not self._has_overflowed, overflows
+        if is_first:
+            log.warning("Too many keys await deletion. The oldest stay until they expire.")
+        self._tier.discard([key])
+        self._repair_after(0)
+
+    def release_later(self, key: bytes, owner: str) -> None:
+        """Release a lease as soon as possible, if ``owner`` holds it."""
+        with self._lock:
+            if len(self._leases) < _MAX_PENDING:  # a lease also expires by itself
+                self._leases[owner] = key
+        self._repair_after(0)
+
+    def _repair_after(self, seconds: float) -> None:
+        with self._lock:
+            if (self.outdated or self._leases) and not self._is_repairing:
+                self._is_repairing = True
+                self._scheduler.later(seconds, self._repair)
+
+    def _repair(self) -> Steps[None]:
+        with self._lock:
+            tasks = [(key, owner) for owner, key in self._leases.items()]
+            tasks += [(key, "") for key in self.outdated]
+        failed_nodes = set()
+        try:
+            yield from self._backend.settle()
+            for key, owner in tasks:
+                node = self._backend.node_of(key)
+                if node not in failed_nodes and not (yield from self._attempt(key, owner)):
+                    failed_nodes.add(node)
+        finally:
+            self._is_repairing = False
+        self._repair_after(max(self._backend.retry_after, POLL) if failed_nodes else 0)
+
+    def _attempt(self, key: bytes, owner: str) -> Steps[bool]:
+        if not owner:
+            return key not in self.outdated or (yield from self._catch_up(key))
+        try:
+            yield from self._backend.run(scripts.RELEASE, [key], owner, "interrupted", 0)
+        except UnavailableError:
+            return False
+        with self._lock:
+            self._leases.pop(owner, None)
+        return True
+
+    def stop(self) -> None:
+        """End the background work; ``flush`` should follow."""
+        self._scheduler.close()
+
+    def flush(self) -> Steps[None]:
+        """Make a last attempt at what is pending."""
+        yield from self._repair()
+        if self.outdated:
+            log.warning("%d outdated keys stay in Redis until they expire.", len(self.outdated))

@@ -1,0 +1,172 @@
+"""The queue of write-behind: writes that Redis holds until a worker has applied them.
+
+The queue is one hash without a TTL, so it lies in one cluster slot, and no ``volatile-*`` policy
+evicts it. Writes are numbered from 1.
+
+    done, last            the numbers of the last applied write, and of the last queued one
+    key:N, value:N        a write; a deletion has no value
+    token:N, token        its fencing token, and the greatest so far
+    latest:KEY            the number of the last write of a key, while one is queued
+    worker, lease_until   the one worker that may apply writes now, which keeps them in order
+
+A client that repeats ENQUEUE queues its write twice, which an idempotent writer tolerates. WAIT
+follows it, since a failover would lose a write that only the primary has.
+"""
+
+import uuid
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from pyredis.caching.backend import Backend
+from pyredis.caching.errors import EvictableQueueError, LostLeaseError, UnavailableError
+from pyredis.caching.policy import milliseconds
+from pyredis.caching.scripts import Script
+from pyredis.caching.steps import FAILURES, Scheduler, Steps
+
+ENQUEUE = Script("""
+local info = redis.pcall('INFO', 'memory', 'replication')
+if type(info) ~= 'string' then info = redis.pcall('INFO') end  -- before Redis 7
+if type(info) ~= 'string' then return 'does not show its maxmemory-policy: ' .. info.err end
+local policy = string.match(info, 'maxmemory_policy:(allkeys%S+)')
+if policy and not string.find(info, '\\nmaxmemory:0\\r') then
+    return 'has the maxmemory-policy ' .. policy .. '; choose a volatile one, or noeviction'
+end
+local _, online = string.gsub(info, 'state=online', '')
+if math.min(online, ARGV[1]) ~= tonumber(ARGV[2]) then return online end
+
+local number = redis.call('HINCRBY', key, 'last', 1)
+-- Taken from the clock, so that tokens go on growing after the queue or its end was lost.
+local token = math.max(now_us, (redis.call('HGET', key, 'token') or 0) + 1)
+redis.call('HSET', key, 'key:' .. number, ARGV[3], 'latest:' .. ARGV[3], number,
+    'token:' .. number, token, 'token', token)
+if ARGV[4] then redis.call('HSET', key, 'value:' .. number, ARGV[4]) end
+return online
+""")
+"""Return why the server must not be given a write, or else the number of its replicas. The write is
+queued only if the WAIT that follows asks for the right number."""
+
+LATEST = Script("""
+local found = {}
+for at, name in ipairs(ARGV) do
+    local number = redis.call('HGET', key, 'latest:' .. name)
+    found[at] = number and {redis.call('HGET', key, 'value:' .. number)} or {}
+end
+return found
+""")
+
+_TURN = """
+local worker, lease = ARGV[1], tonumber(ARGV[2])
+local owner, lease_until, done = unpack(redis.call('HMGET', key, 'worker', 'lease_until', 'done'))
+local number = (done or 0) + 1
+"""
+
+NEXT = Script(
+    _TURN,
+    """
+local applied = tonumber(ARGV[3])
+if applied and owner ~= worker then return 'lost' end
+if owner and owner ~= worker and now < tonumber(lease_until) then return false end
+-- Deleting comes first: a full server then lets the script continue, so the queue can shrink.
+redis.call('HDEL', key, 'lease_until')
+if applied and applied == tonumber(redis.call('HGET', key, 'token:' .. number)) then
+    local latest = 'latest:' .. redis.call('HGET', key, 'key:' .. number)
+    if tonumber(redis.call('HGET', key, latest)) == number then redis.call('HDEL', key, latest) end
+    redis.call('HDEL', key, 'key:' .. number, 'value:' .. number, 'token:' .. number)
+    redis.call('HSET', key, 'done', number)
+    number = number + 1
+end
+local name, value, token = unpack(
+    redis.call('HMGET', key, 'key:' .. number, 'value:' .. number, 'token:' .. number))
+local goes_on = name and lease > 0
+redis.call('HSET', key, 'worker', worker, 'lease_until', goes_on and now + lease or 0)
+return goes_on and {name, value, tonumber(token)}
+""",
+)
+"""Remove the write whose token is given, and return the next. A lease of 0 ends the turn."""
+
+RENEW = Script(
+    _TURN,
+    """
+if owner == worker and lease_until ~= '0' then
+    redis.call('HDEL', key, 'lease_until')
+    redis.call('HSET', key, 'lease_until', lease > 0 and now + lease or 0)
+end
+""",
+)
+"""Extend a worker's turn, or end it with a lease of 0."""
+
+SIZE = Script("""
+local last, done = unpack(redis.call('HMGET', key, 'last', 'done'))
+return (last or 0) - (done or 0)
+""")
+
+
+class WriteQueue:
+    """The queue of one namespace. Its methods raise UnavailableError."""
+
+    def __init__(self, backend: Backend, renewals: Scheduler, key: bytes) -> None:
+        self._backend, self._renewals, self._key = backend, renewals, key
+        self._replicas = 0  # that the server is expected to have
+
+    def _run(self, script: Script, *arguments: object) -> Steps[Any]:
+        return self._backend.run(script, [self._key], *arguments, is_vital=True)
+
+    def append(self, key: str, data: bytes | None, replicas: int) -> Steps[None]:
+        """Queue a write, or a deletion for None. Raises EvictableQueueError.
+
+        So many replicas must confirm it, or all that the server has if these are fewer.
+        """
+        write = [key.encode()] if data is None else [key.encode(), data]
+        # A cluster's pipeline follows no redirection, so a plain command finds the node first.
+        online = 0 if self._backend.is_cluster else self._replicas
+        while True:
+            arguments = replicas, (needed := min(replicas, online)), *write
+            if needed:
+                replies = yield from self._backend.replicate(ENQUEUE, self._key, arguments, needed)
+            else:
+                replies = [(yield from self._run(ENQUEUE, *arguments)), 0]
+            online, confirmed = replies
+            if not isinstance(online, int):
+                reason = online.decode() if isinstance(online, bytes) else online
+                raise EvictableQueueError(f"Queued writes could be lost: Redis {reason}.")
+            self._replicas = online
+            if needed == min(replicas, online):
+                break
+        if confirmed < needed:
+            raise UnavailableError(f"{confirmed} of {needed} replicas have confirmed the write.")
+
+    def latest(self, *keys: bytes) -> Steps[list[list[bytes | None]]]:
+        """Return for each key a list with the data of its last queued write, or an empty one."""
+        return self._backend.run(LATEST, [self._key], *keys)
+
+    def size(self) -> Steps[int]:
+        return self._run(SIZE)
+
+    def drain(
+        self, apply: Callable[[str, bytes | None, int], Steps[None]], limit: int, lease: float
+    ) -> Steps[int]:
+        """Apply up to ``limit`` writes in order, and return their number. Raises LostLeaseError."""
+        worker, lease_ms = uuid.uuid4().hex, milliseconds(lease)
+        key, token, count = b"", 0, 0
+        end = self._renewals.every(lease / 3, partial(self._renew, worker, lease_ms))
+        try:
+            while write := (
+                yield from self._run(NEXT, worker, lease_ms * (count < limit), token or "")
+            ):
+                if write == b"lost":
+                    raise LostLeaseError(f"The lease ended during the write of {key.decode()!r}.")
+                key, data, token = write
+                yield from apply(key.decode(), data, token)
+                count += 1
+        except FAILURES:
+            yield from self._renew(worker, 0)
+            raise
+        finally:
+            end()
+        return count
+
+    def _renew(self, worker: str, lease_ms: int) -> Steps[None]:
+        with suppress(UnavailableError):  # the lease also ends by itself
+            yield from self._backend.run(RENEW, [self._key], worker, lease_ms)

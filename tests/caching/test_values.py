@@ -1,0 +1,112 @@
+"""A value comes back as it went in, or is refused."""
+
+import collections
+import dataclasses
+import datetime
+import enum
+import json
+import sys
+import types
+import typing
+import zoneinfo
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from pyredis.caching import values
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Row:
+    content: object
+
+
+@dataclasses.dataclass
+class Open:
+    number: int
+
+
+class Pair(typing.NamedTuple):
+    left: object
+    right: object
+
+
+class Color(enum.IntEnum):
+    RED = 1
+
+
+ZONES = st.sampled_from([None, datetime.UTC, datetime.timezone(datetime.timedelta(hours=-3.5))])
+KEYS = st.one_of(
+    *(
+        st.none(),
+        st.booleans(),
+        st.integers(),
+        st.sampled_from(["", "1", "é"]),
+        st.binary(max_size=3),
+    ),
+    *(st.just("$type"), st.just(Color.RED), st.dates(), st.timedeltas(), st.uuids()),
+)
+VALUES = st.recursive(
+    KEYS | st.floats() | st.decimals() | st.datetimes(timezones=ZONES) | st.times(timezones=ZONES),
+    lambda inner: st.one_of(
+        *(st.lists(inner), st.tuples(inner), st.dictionaries(KEYS, inner)),
+        *(st.sets(KEYS, max_size=1), st.builds(Row, inner), st.builds(Pair, inner, inner)),
+    ),
+    max_leaves=6,
+)
+
+
+@settings(max_examples=40)
+@given(VALUES)
+def test_value_comes_back_with_its_types(value):
+    assert repr(values.loads(values.dumps(value))) == repr(value)
+
+
+@pytest.mark.skipif("UTC" not in zoneinfo.available_timezones(), reason="no time zone database")
+def test_time_keeps_its_zone():
+    value = datetime.datetime(2000, 10, 29, 2, 30, fold=1, tzinfo=zoneinfo.ZoneInfo("UTC"))
+    assert repr(values.loads(values.dumps(value))) == repr(value)
+
+
+def test_fixed_offset_keeps_its_name():
+    zone = datetime.timezone(datetime.timedelta(hours=1), "CET")
+    assert values.loads(values.dumps(datetime.time(tzinfo=zone))).tzname() == "CET"
+
+
+def test_plain_data_is_plain_json():
+    value = {"id": 7, "names": ["é", None, True, 1.5]}
+    assert json.loads(values.dumps(value)) == value
+    assert values.loads(values.dumps({1: "a", "1": "b"})) == {1: "a", "1": "b"}
+
+
+def test_value_that_would_change_is_refused():
+    @dataclasses.dataclass
+    class Local:
+        pass
+
+    extended = Open(1)
+    extended.other = 2
+    for value in (Local(), extended, collections.OrderedDict(), collections.Counter(), [object()]):
+        with pytest.raises(TypeError, match="neither plain data nor"):
+            values.dumps(value)
+
+
+@pytest.mark.parametrize("name", ["os:system", "subprocess:Popen", "this:s", f"{__name__}:Row"])
+def test_only_known_classes_with_the_same_fields_are_made(name, capsys):
+    with pytest.raises(TypeError, match="unknown here, or has other fields"):
+        values.loads(json.dumps({"$type": name, "value": {"args": "true"}}))
+    assert capsys.readouterr().out == ""
+
+
+@pytest.mark.parametrize("path", ["lazy", "request.body"])
+def test_a_name_runs_no_code(path, monkeypatch):
+    class Request:
+        body = property(lambda self: pytest.fail("a property has run"))
+
+    module = types.ModuleType("application")
+    vars(module).update(request=Request(), __getattr__=lambda name: pytest.fail("an import"))
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "application", module)
+        with pytest.raises(TypeError, match="unknown here"):
+            values.loads(json.dumps({"$type": f"application:{path}", "value": {}}))
