@@ -48,7 +48,6 @@ def assumed_names() -> dict[str, Any]:
         offset=lambda: 0,
         silence_ms=lambda: 0,
         slots_with_keys=lambda: 0,
-        has_diverged=lambda: False,
     )
     context = new_node()[0].replication.replica.context
     events = iter([Tick(), Tick()])

@@ -7,6 +7,7 @@ namespace, host name in DNS, root directory and user.
     image.py           executes the Containerfile
     deployment.py      a started deployment, whichever file describes it
     scenarios.py       what a Sentinel group and a cluster must survive
+    full_stops.py      a whole group stops, and returns in random order
     compose.py         the Compose files and the proxies
     kubernetes.py      the pods of the manifests
     control_plane.py   the manifests on a real API server, with controllers and scheduler

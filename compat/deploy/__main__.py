@@ -2,6 +2,7 @@
 
     python -m compat.deploy                     all parts
     python -m compat.deploy systemd backup      some parts
+    python -m compat.deploy --full-stops 20     stop and start a whole group 20 times
     python -m compat.deploy --defects           plant defects; each must make its part fail
     python -m compat.deploy --inspect 'pyredis cli -h $NODE_HOST $CLIENT_OPTIONS ROLE' systemd
 
@@ -37,6 +38,8 @@ from pyredis.tools.console import exit_on_signals
 PART_S: Final = 400
 _DOCTOR: Final = "pyredis doctor ${SENTINEL:-$NODE} $CLIENT_OPTIONS"
 _LOG_LINES: Final = 12
+_FULL_STOPS: Final = "full-stops-from-"
+_ROUNDS: Final = 5  # of full stops in one group
 
 
 class Part(NamedTuple):
@@ -54,6 +57,7 @@ PARTS: Final = {
     "compose-cluster": Part(compose.check_cluster, ("docker-compose", "envoy")),
     "kubernetes-cluster": Part(kubernetes.check_cluster, ("kubectl",)),
     "control-plane": Part(lambda image, inspect: control_plane.check(), ("kubectl",)),
+    "compose-host": Part(compose.check_host, ("docker-compose",)),
     "compose-tls": Part(compose.check_tls, ("docker-compose", "envoy")),
 }
 _SYSTEM_PROGRAMS: Final = "dnsmasq haproxy ip nutcracker openssl systemd-analyze micromamba".split()
@@ -87,6 +91,10 @@ def _inside(name: str, options: argparse.Namespace) -> int:
     try:
         if name == "image":
             image.build(options.image)
+        elif name.startswith(_FULL_STOPS):
+            first = int(name.removeprefix(_FULL_STOPS))
+            seeds = range(first, min(first + _ROUNDS, options.full_stops))
+            kubernetes.check_full_stops(image.load(options.image), seeds)
         else:
             PARTS[name].check(image.load(options.image), partial(_inspect, options.inspect))
     except Exception as error:
@@ -105,10 +113,10 @@ def _isolated(name: str, options: argparse.Namespace) -> bool:
     """Run ``_inside`` in new namespaces, print its output, and return whether it is as expected."""
     started_s = time.monotonic()
     command = [
-        "timeout", "--signal=KILL", str(PART_S),
+        "timeout", "--signal=KILL", str(PART_S * (2 if options.full_stops else 1)),
         "unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc",
         sys.executable, "-m", "compat.deploy", "--inside", "--image", str(options.image),
-        "--inspect", options.inspect, name,
+        "--inspect", options.inspect, "--full-stops", str(options.full_stops), name,
     ]  # fmt: skip
     done = subprocess.run(
         command, cwd=ROOT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, umask=0o022
@@ -130,6 +138,7 @@ def main() -> int:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("names", nargs="*", metavar="PART", help=", ".join(PARTS))
     parser.add_argument("--defects", action="store_true", help=", ".join(DEFECTS))
+    parser.add_argument("--full-stops", type=int, default=0, metavar="N", help="instead of parts")
     parser.add_argument("--inspect", default=_DOCTOR, metavar="COMMAND")
     parser.add_argument("--jobs", type=int, default=3, help="parts at a time (default: 3)")
     parser.add_argument("--image", type=Path, help="keep the image in this folder, and reuse it")
@@ -139,7 +148,7 @@ def main() -> int:
         return _inside(options.names[0], options)
 
     known = DEFECTS if options.defects else PARTS
-    names = options.names or list(known)
+    names = ["kubernetes-group"] if options.full_stops else options.names or list(known)
     if unknown := set(names) - set(known):
         parser.error(f"unknown: {', '.join(sorted(unknown))}")
     if sys.platform != "linux" or os.geteuid():
@@ -150,6 +159,8 @@ def main() -> int:
     for name in names:
         for each in PARTS[DEFECTS[name].part if options.defects else name].programs:
             sandbox.program(each)
+    if options.full_stops:
+        names = [f"{_FULL_STOPS}{first}" for first in range(0, options.full_stops, _ROUNDS)]
     with tempfile.TemporaryDirectory(prefix="pyredis-image-") as folder:
         options.image = (options.image or Path(folder)).absolute()
         if not (options.image / "image.json").exists() and not _isolated("image", options):

@@ -5,14 +5,19 @@ from __future__ import annotations
 import json
 import os
 import shlex
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+
+import redis
 
 from compat.deploy import scenarios
 from compat.deploy.deployment import Deployment, Inspection, Service, eventually
 from compat.deploy.image import Image
 from compat.deploy.sandbox import (
     FILES,
+    SCRATCH,
+    Failed,
     Network,
     bind,
     documented,
@@ -21,6 +26,7 @@ from compat.deploy.sandbox import (
     require,
     run,
     run_documented,
+    spawn,
 )
 from pyredis.protocol.client.blocking import Client
 
@@ -35,7 +41,12 @@ def _services(title: str, image: Image, env: dict[str, str]) -> dict[str, Servic
     network = Network()
     # The output escapes dollar signs, so that it is a Compose file itself.
     services = json.loads(resolved.replace("$$", "$"))["services"]
-    return {name: _service(name, each, image, network) for name, each in services.items()}
+    made = {name: _service(name, each, image, network) for name, each in services.items()}
+    for name, each in services.items():
+        if owner := each.get("network_mode", "").removeprefix("service:"):
+            made[name].context.namespace, made[name].network = made[owner].context.namespace, None
+        made[name].published = {int(p["published"]): p["target"] for p in each.get("ports", ())}
+    return made
 
 
 def _service(name: str, spec: dict[str, Any], image: Image, network: Network) -> Service:
@@ -102,6 +113,38 @@ def check_group(image: Image, inspect: Inspection) -> None:
         _check_proxy(group, proxy, 6380)
 
 
+def check_host(image: Image, inspect: Inspection) -> None:
+    """Run sentinel.yaml with host.yaml, and use it from outside, through the published ports."""
+    env = run_documented("password", env=os.environ)
+    services = _services("compose host", image, env)
+    group = _start(services)
+    # HAProxy does what Docker does for a published port.
+    forwards = [
+        f"listen p{port}\n bind 127.0.0.1:{port}\n server it network:{target}\n"
+        for port, target in services["network"].published.items()
+    ]
+    (SCRATCH / "ports.cfg").write_text("global\n maxconn 100\n" + "".join(forwards))
+    spawn("ports", "haproxy", "-db", "-f", SCRATCH / "ports.cfg")
+    login = {"password": env["REDISCLI_AUTH"]}
+    sentinel = redis.Sentinel([("localhost", 26379)], sentinel_kwargs=login, **login)
+
+    def call(method: Callable[..., Any], *arguments: object) -> Any:
+        try:
+            return method(*arguments)
+        except redis.RedisError as error:
+            raise Failed(str(error)) from error
+
+    client = sentinel.master_for("mymaster")
+    eventually(lambda: call(client.set, "key", "kept"), "redis-py writes to the primary")
+    eventually(lambda: len(sentinel.discover_slaves("mymaster")) == 2, "the replicas are known")
+    services["redis-1"].stop()
+    require(sentinel.discover_master("mymaster")[1] != 6379, "the Sentinels have switched")
+    eventually(lambda: call(client.get, "key") == b"kept", "redis-py finds the new primary")
+    for each in (group.nodes[-1], group.sentinels[-1]):
+        each.context.run(*each.probes[0])
+    passed("redis-py on the host asks localhost:26379, and follows a handover")
+
+
 def check_cluster(image: Image, inspect: Inspection) -> None:
     """Run cluster.yaml with Envoy, and the documented ``pyredis cluster`` commands."""
     services = _services("compose cluster", image, run_documented("password", env=os.environ))
@@ -113,6 +156,8 @@ def check_cluster(image: Image, inspect: Inspection) -> None:
     _check_proxy(cluster, services["envoy"], 6379)
     services["create"].context.run("sh", "-ec", documented("cluster commands"))
     passed("create changes nothing the second time; reshard and check succeed")
+    cluster.nodes[-1].context.run("sh", "-ec", documented("cluster backup"))  # it can write
+    passed("the cluster is backed up and restored")
     scenarios.lose_and_stop_primaries(cluster, services["envoy"])
     _check_proxy(cluster, services["envoy"], 6379)
 

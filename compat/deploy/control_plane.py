@@ -1,8 +1,8 @@
 """Applies the manifests to a real Kubernetes control plane, whose hosts exist only as objects.
 
 etcd, the API server, the controllers and the scheduler run; no kubelet does. So this checks the
-schema, the Pod Security level ``restricted``, the anti-affinity, the disruption budgets and the
-autoscaler's minimum. It cannot check scaling by memory, or the network policies.
+schema, the Pod Security level ``restricted``, the spread over hosts and zones, the disruption
+budgets and the autoscaler's minimum. It cannot check scaling by memory, or the network policies.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ from compat.deploy.sandbox import (
 
 _CONFIG: Final = SCRATCH / "kubeconfig"
 _CONTROLLERS: Final = "statefulset,job,disruption,horizontalpodautoscaling,serviceaccount"
+_ZONE: Final = "topology.kubernetes.io/zone"
+_ZONES: Final = {f"host-{number}": zone for number, zone in enumerate("ababac")}
 _SIZES: Final = {"redis": 3, "sentinel": 3, "cluster": 6}
 
 
@@ -74,9 +76,9 @@ def _start() -> None:
 
 def _create(kind: str, bodies: dict[str, dict[str, Any]]) -> None:
     items = [
-        {"apiVersion": "v1", "kind": kind, **body}
-        | {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}}
+        {"apiVersion": "v1", "kind": kind, **body} | {"metadata": {"name": name, "labels": labels}}
         for name, body in bodies.items()
+        for labels in [{"kubernetes.io/hostname": name, _ZONE: _ZONES.get(name, "")}]
     ]
     _kubectl("create", "-f", "-", body={"apiVersion": "v1", "kind": "List", "items": items})
 
@@ -131,6 +133,15 @@ def check() -> None:
     _add_hosts(range(2, 6))
     eventually(lambda: _are_placed(6), "six hosts get all pods")
     passed("the scheduler never puts two pods of a set on one host")
+    # The third pods were placed as soon as a third host existed. Now they have a choice.
+    pods = _items("pods", "-l", "app in (redis, sentinel)")
+    third = [pod["metadata"]["name"] for pod in pods if pod["spec"]["nodeName"] > "host-1"]
+    _kubectl("delete", "pod", *third, "--force", "--wait=false")
+    eventually(lambda: _are_placed(6), "the deleted pods are placed again")
+    for app in _SIZES:
+        zones = {_ZONES[pod["spec"]["nodeName"]] for pod in _items("pods", "-l", f"app={app}")}
+        require(len(zones) == 3, f"the pods of {app} are in all three zones")
+    passed("the pods of each set are spread over the zones")
 
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     names = [f"{app}-{index}" for app, size in _SIZES.items() for index in range(size)]

@@ -65,6 +65,9 @@ DEFECTS: Final = {
     "no-anti-affinity": Defect(
         "control-plane", _NODES, "podAntiAffinity", "podAffinity", "only two pods"
     ),
+    "no-peers": Defect(
+        "kubernetes-cluster", "kubernetes/cluster/nodes.yaml", "PYREDIS_PEERS", "PEERS", "is stable"
+    ),
     "loose-budget": Defect(
         "control-plane", _NODES, "maxUnavailable: 1", "maxUnavailable: 2", "a second pod"
     ),

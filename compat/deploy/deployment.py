@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Sequence
@@ -49,6 +50,7 @@ class Service:
     network: Network | None = None
     domain: str = ""
     metrics_port: int = 9121
+    published: dict[int, int] = field(default_factory=dict)  # its ports, by those of the host
     process: subprocess.Popen[bytes] = field(init=False, repr=False)
 
     @property
@@ -105,6 +107,11 @@ class Service:
             self.context.run(*hook)
         self.process.terminate()
         require(self._reap() == 0, f"{self.host} exits with status 0 on SIGTERM")
+
+    def erase(self) -> None:
+        """Delete all files on the volume of a service that is not running."""
+        for path in self.data.iterdir():
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
 
     def _reap(self) -> int:
         status = self.process.wait(WAIT_S)

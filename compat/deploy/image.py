@@ -55,6 +55,7 @@ def download_wheels() -> Path:
         *project["build-system"]["requires"],
         *project["project"]["dependencies"],
         *project["project"]["optional-dependencies"]["json"],
+        *project["project"]["optional-dependencies"]["lzf"],
         *project["project"]["optional-dependencies"]["metrics"],
     ]
     return environments.wheels(f"image-wheels-{sys.implementation.cache_tag}", packages)

@@ -10,12 +10,22 @@ import json
 import os
 import re
 import shutil
+from collections.abc import Iterable
 from typing import Any, Final
 
-from compat.deploy import scenarios
+from compat.deploy import full_stops, scenarios
 from compat.deploy.deployment import Deployment, Inspection, Service
 from compat.deploy.image import Image
-from compat.deploy.sandbox import FILES, Network, bind, program, require, run, run_documented
+from compat.deploy.sandbox import (
+    FILES,
+    Failed,
+    Network,
+    bind,
+    program,
+    require,
+    run,
+    run_documented,
+)
 
 NAMESPACE: Final = "cache"
 Manifest = dict[str, Any]
@@ -36,6 +46,7 @@ class _Kubelet:
     def __init__(self, image: Image) -> None:
         self._image = image
         self._network = Network()
+        self._maps: dict[str, dict[str, str]] = {}
         password = run_documented("password", env=os.environ)["REDISCLI_AUTH"]
         self._secrets = {("pyredis", "password"): password}
         names = [f"*.{name}.{NAMESPACE}.svc" for name in ("redis", "sentinel", "cluster")]
@@ -43,7 +54,11 @@ class _Kubelet:
 
     def stateful_pods(self, objects: list[Manifest]) -> list[Service]:
         """Return the pods of all StatefulSets."""
-        by_name = {(each["kind"], each["metadata"]["name"]): each["spec"] for each in objects}
+        by_name = {
+            (each["kind"], each["metadata"]["name"]): each.get("spec") or each["data"]
+            for each in objects
+        }
+        self._maps = {name: data for (kind, name), data in by_name.items() if kind == "ConfigMap"}
         pods = []
         for (kind, name), spec in by_name.items():
             if kind == "StatefulSet":
@@ -84,15 +99,21 @@ class _Kubelet:
                     value = self._secrets[secret["name"], secret["key"]]
             context.env[variable["name"]] = value
 
-        secrets = {each["name"]: each["secret"] for each in spec["volumes"]}
+        volumes = {each["name"]: each for each in spec["volumes"]}
         for mount in container["volumeMounts"]:
             target = context.path(mount["mountPath"])
-            if secret := secrets.get(mount["name"]):
+            volume = volumes.get(mount["name"], {})
+            if "configMap" in volume:
+                shutil.rmtree(target)  # the mount hides the image's files
+                target.mkdir()
+                for file_name, text in self._maps[volume["configMap"]["name"]].items():
+                    (target / file_name).write_text(text)
+            if secret := volume.get("secret"):
                 shutil.copytree(FILES.parent / secret["secretName"], target)
                 for file in target.iterdir():
                     file.chmod(secret["defaultMode"])
                     os.chown(file, 0, spec["securityContext"].get("fsGroup", 0))
-            bind(target, target, writable=not secret)
+            bind(target, target, writable=not volume)
         if container["securityContext"]["readOnlyRootFilesystem"]:
             bind(context.root, context.root)
 
@@ -106,13 +127,30 @@ class _Kubelet:
 
 def check_group(image: Image, inspect: Inspection) -> None:
     """Run the pods of ``kubernetes/sentinel``."""
+    with (FILES / "conf/node.conf").open("a") as file:
+        file.write("maxmemory 300mb\n")  # the image has the old value
     group = Deployment.start(_Kubelet(image).stateful_pods(manifests("sentinel")))
-    scenarios.stable_primary(group)
+    _, limit = scenarios.stable_primary(group).call("CONFIG", "GET", "maxmemory")
+    require(int(limit) == 300 << 20, "the nodes read the ConfigMap")
     scenarios.check_servers(group)
     inspect(group)
     scenarios.lose_primary_and_volume(group)
     scenarios.restart_sentinels(group)
     scenarios.stop_primary(group)
+    full_stops.stop_and_start(group, 0)
+
+
+def check_full_stops(image: Image, seeds: Iterable[int]) -> None:
+    """Stop and start the pods of ``kubernetes/sentinel``, once for each seed."""
+    group = Deployment.start(_Kubelet(image).stateful_pods(manifests("sentinel")))
+    failures = 0
+    for seed in seeds:
+        try:
+            full_stops.stop_and_start(group, seed)
+        except Failed as error:
+            print(f"  FAILED  {error}", flush=True)
+            failures += 1
+    require(not failures, f"all rounds succeed, but {failures} failed")
 
 
 def check_cluster(image: Image, inspect: Inspection) -> None:
@@ -124,3 +162,4 @@ def check_cluster(image: Image, inspect: Inspection) -> None:
     scenarios.check_servers(cluster)
     inspect(cluster)
     scenarios.lose_and_stop_primaries(cluster)
+    scenarios.lose_cluster_volume(cluster)

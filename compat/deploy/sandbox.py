@@ -12,6 +12,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -157,6 +158,7 @@ class Network:
         self._records: dict[str, str] = {}
         self._hosts = SCRATCH / "hosts"
         self._hosts.touch()
+        self._lock = threading.Lock()
         self._dns = spawn(
             "dns", "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--user=root",
             "--pid-file=", "--no-resolv", "--no-hosts", f"--addn-hosts={self._hosts}",
@@ -190,8 +192,12 @@ class Network:
         self._publish()
 
     def _publish(self) -> None:
-        self._hosts.write_text("".join(f"{ip} {name}\n" for name, ip in self._records.items()))
-        self._dns.send_signal(signal.SIGHUP)
+        with self._lock:  # services that stop together do so in threads
+            records = self._records.copy().items()
+            new = self._hosts.with_suffix(".new")
+            new.write_text("".join(f"{ip} {name}\n" for name, ip in records))
+            new.replace(self._hosts)
+            self._dns.send_signal(signal.SIGHUP)
 
 
 @dataclass

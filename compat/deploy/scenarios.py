@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 from urllib.request import ProxyHandler, build_opener
 
-from compat.deploy.deployment import Deployment, Service, eventually
+from compat.deploy.deployment import WAIT_S, Deployment, Service, eventually
 from compat.deploy.sandbox import Failed, passed, require, run
 from pyredis.cluster.model.slots import tag_of
 from pyredis.local.cluster import is_converged
@@ -52,7 +51,7 @@ def reported_primary(group: Deployment) -> Service | None:
     return next((node for node in group.nodes if {node.host} == names), None)
 
 
-def stable_primary(group: Deployment) -> Service:
+def stable_primary(group: Deployment, timeout_s: float = WAIT_S) -> Service:
     """Wait until all members are up, in sync and known to each Sentinel; return the primary."""
 
     def is_stable() -> bool:
@@ -67,7 +66,7 @@ def stable_primary(group: Deployment) -> Service:
                     return False
         return all(each is primary or each.call("ROLE")[:4] == following for each in group.nodes)
 
-    eventually(is_stable, "the group is stable")
+    eventually(is_stable, "the group is stable", timeout_s)
     return next(filter(_is_primary, group.nodes))
 
 
@@ -78,8 +77,7 @@ def lose_primary_and_volume(group: Deployment) -> None:
         client.call("MSET", *(word for n in range(KEYS) for word in (f"key:{n}", n)))
         require(client.call("WAIT", 2, 10_000) == 2, "both replicas get the data")
     old.kill()
-    for path in old.data.iterdir():
-        shutil.rmtree(path) if path.is_dir() else path.unlink()
+    old.erase()
     with contextlib.suppress(Failed):
         for probe in old.probes:
             old.context.run(*probe)
@@ -192,3 +190,17 @@ def lose_and_stop_primaries(cluster: Deployment, proxy: Service | None = None) -
     second.start()
     wait_for_cluster(cluster)
     passed("a primary hands over on SIGTERM")
+
+
+def lose_cluster_volume(cluster: Deployment) -> None:
+    """Kill the primary of the key that was kept, erase its files and restart it at once."""
+    node = cluster.nodes[0]
+    require(node.call("GET", tag_of(100)) == b"kept", f"{node.host} has the key")
+    node.kill()
+    node.erase()
+    node.start()
+    wait_for_cluster(cluster)
+    require(not _is_primary(node) and node.call("DBSIZE"), f"{node.host} copies its old shard")
+    for probe in node.probes:
+        node.context.run(*probe)
+    passed(f"{node.host}, killed and restarted without its files, rejoins as a replica")

@@ -5,6 +5,10 @@
 # All containers share one machine, so this survives the failure of a process, but not of the host.
 name: pyredis-cluster
 
+x-cluster: &cluster
+  PYREDIS_ROLE: cluster
+  PYREDIS_PEERS: redis-1,redis-2,redis-3,redis-4,redis-5,redis-6
+
 x-node: &node
   extends: {file: common.yaml, service: server}
 
@@ -13,27 +17,27 @@ services:
     <<: *node
     build: {context: ../.., dockerfile: deploy/Containerfile}
     pull_policy: build
-    environment: {PYREDIS_ROLE: cluster, PYREDIS_NAME: redis-1}
+    environment: {<<: *cluster, PYREDIS_NAME: redis-1}
     volumes: [redis-1:/data]
   redis-2:
     <<: *node
-    environment: {PYREDIS_ROLE: cluster, PYREDIS_NAME: redis-2}
+    environment: {<<: *cluster, PYREDIS_NAME: redis-2}
     volumes: [redis-2:/data]
   redis-3:
     <<: *node
-    environment: {PYREDIS_ROLE: cluster, PYREDIS_NAME: redis-3}
+    environment: {<<: *cluster, PYREDIS_NAME: redis-3}
     volumes: [redis-3:/data]
   redis-4:
     <<: *node
-    environment: {PYREDIS_ROLE: cluster, PYREDIS_NAME: redis-4}
+    environment: {<<: *cluster, PYREDIS_NAME: redis-4}
     volumes: [redis-4:/data]
   redis-5:
     <<: *node
-    environment: {PYREDIS_ROLE: cluster, PYREDIS_NAME: redis-5}
+    environment: {<<: *cluster, PYREDIS_NAME: redis-5}
     volumes: [redis-5:/data]
   redis-6:
     <<: *node
-    environment: {PYREDIS_ROLE: cluster, PYREDIS_NAME: redis-6}
+    environment: {<<: *cluster, PYREDIS_NAME: redis-6}
     volumes: [redis-6:/data]
 
   # Runs at every `up`, and changes nothing once the cluster exists.

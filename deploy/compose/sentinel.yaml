@@ -2,6 +2,7 @@
 #
 #     REDISCLI_AUTH=... docker compose -f deploy/compose/sentinel.yaml up -d
 #
+# For applications on the host, add host.yaml.
 # All containers share one machine, so this survives the failure of a process, but not of the host.
 name: pyredis-sentinel
 

@@ -1,4 +1,4 @@
-# Alert rules. They use only redis_exporter's names, so they also work on Redis with the exporter.
+# Alert rules. Those with only redis_exporter's names (redis_*) also work on Redis with the exporter.
 groups:
   - name: redis
     rules:
@@ -16,6 +16,20 @@ groups:
         annotations:
           summary: "The hit rate of {{ $labels.job }} is {{ $value | humanizePercentage }}."
 
+      # The rate that an application sees, from pyredis.caching with metrics=True. Redis cannot tell
+      # it: the library's scripts count as hits also when they find an expired value.
+      - alert: CacheLowHitRate
+        expr: |
+          1 - sum by (job, cache) (rate(pyredis_cache_events_total{event="misses"}[1m]))
+            / sum by (job, cache) (rate(pyredis_cache_events_total{event=~".*hits|misses"}[1m]))
+            < 0.9
+          and sum by (job, cache) (rate(pyredis_cache_events_total{event=~".*hits|misses"}[1m])) > 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The hit rate of the cache {{ $labels.cache }} is {{ $value | humanizePercentage }}."
+
       # An ordinary failover ends within the delay. The labels that name the primary are dropped,
       # so that a replica that moves from one unreachable primary to another keeps its alert.
       - alert: RedisReplicationLinkDown
@@ -25,6 +39,44 @@ groups:
           severity: critical
         annotations:
           summary: "The replica {{ $labels.instance }} is not connected to its primary."
+
+      # The replica has not confirmed what its primary had ten seconds ago, whatever the write rate.
+      - alert: RedisReplicationLag
+        expr: |
+          redis_connected_slave_offset_bytes{slave_state="online"}
+            < on (job, instance) group_left redis_master_repl_offset offset 10s
+        for: 15s
+        labels:
+          severity: warning
+        annotations:
+          summary: "The replica {{ $labels.slave_ip }}:{{ $labels.slave_port }} is more than ten seconds behind."
+
+      # A time and not the counter, whose increase is missed if no scrape came before the failover.
+      - alert: RedisFailover
+        expr: time() - max by (job, master_name) (pyredis_last_failover_timestamp_seconds) < 300
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.master_name $labels.job }} has a new primary."
+
+      - alert: RedisSaveFailed
+        expr: |
+          redis_rdb_last_bgsave_status == 0
+            or redis_aof_last_write_status == 0
+            or redis_aof_last_bgrewrite_status == 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} could not write its snapshot or its AOF."
+
+      # The delay is longer than the window, so a single burst does not count.
+      - alert: RedisEvictingKeys
+        expr: rate(redis_evicted_keys_total[1m]) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} evicts {{ $value | humanize }} keys a second."
 
       # Without maxmemory there is no limit to compare with. A cache that is meant to be full and to
       # evict should alert on its hit rate instead.

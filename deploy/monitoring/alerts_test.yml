@@ -27,6 +27,24 @@ tests:
             exp_annotations: { summary: "The hit rate of cold is 80%." }
       - { eval_time: 6m, alertname: RedisLowHitRate }
 
+  - name: hit rate of an application
+    interval: 10s
+    input_series:
+      - { series: 'pyredis_cache_events_total{job="j", cache="cold", event="hits"}', values: "0+50x60" }
+      - { series: 'pyredis_cache_events_total{job="j", cache="cold", event="local_hits"}', values: "0+30x60" }
+      - { series: 'pyredis_cache_events_total{job="j", cache="cold", event="misses"}', values: "0+20x60" }
+      - { series: 'pyredis_cache_events_total{job="j", cache="cold", event="loads"}', values: "0+20x60" }
+      - { series: 'pyredis_cache_events_total{job="j", cache="warm", event="hits"}', values: "0+91x60" }
+      - { series: 'pyredis_cache_events_total{job="j", cache="warm", event="misses"}', values: "0+9x60" }
+      - { series: 'pyredis_cache_events_total{job="j", cache="idle", event="misses"}', values: "0+1x60" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: CacheLowHitRate }
+      - eval_time: 3m
+        alertname: CacheLowHitRate
+        exp_alerts:
+          - exp_labels: { job: j, cache: cold, severity: warning }
+            exp_annotations: { summary: "The hit rate of the cache cold is 80%." }
+
   - name: replication link
     interval: 10s
     input_series:
@@ -40,6 +58,69 @@ tests:
           - exp_labels: { job: j, instance: cut, severity: critical }
             exp_annotations: { summary: "The replica cut is not connected to its primary." }
       - { eval_time: 50s, alertname: RedisReplicationLinkDown }
+
+  - name: replication lag
+    interval: 10s
+    input_series:
+      - { series: 'redis_master_repl_offset{job="j", instance="p"}', values: "1000+100x9" }
+      - { series: 'redis_connected_slave_offset_bytes{job="j", instance="p", slave_ip="slow", slave_port="1", slave_state="online"}', values: "1000+50x9" }
+      - { series: 'redis_connected_slave_offset_bytes{job="j", instance="p", slave_ip="close", slave_port="1", slave_state="online"}', values: "910+100x9" }
+      - { series: 'redis_connected_slave_offset_bytes{job="j", instance="p", slave_ip="new", slave_port="1", slave_state="wait_bgsave"}', values: "0x9" }
+    alert_rule_test:
+      - { eval_time: 40s, alertname: RedisReplicationLag }
+      - eval_time: 1m
+        alertname: RedisReplicationLag
+        exp_alerts:
+          - exp_labels: { job: j, instance: p, slave_ip: slow, slave_port: "1", slave_state: online, severity: warning }
+            exp_annotations: { summary: "The replica slow:1 is more than ten seconds behind." }
+
+  - name: failovers
+    interval: 10s
+    input_series:
+      - { series: 'pyredis_last_failover_timestamp_seconds{job="j", instance="a", master_name="m"}', values: "_x2 15x40" }
+      - { series: 'pyredis_last_failover_timestamp_seconds{job="j", instance="b", master_name="m"}', values: "_x2 16x40" }
+      - { series: 'pyredis_last_failover_timestamp_seconds{job="cluster", instance="c"}', values: "_x2 15x40" }
+    alert_rule_test:
+      - { eval_time: 10s, alertname: RedisFailover }
+      - eval_time: 20s
+        alertname: RedisFailover
+        exp_alerts:
+          - exp_labels: { job: j, master_name: m, severity: warning }
+            exp_annotations: { summary: "m has a new primary." }
+          - exp_labels: { job: cluster, severity: warning }
+            exp_annotations: { summary: "cluster has a new primary." }
+      - { eval_time: 6m, alertname: RedisFailover }
+
+  - name: failed saves
+    interval: 10s
+    input_series:
+      - { series: 'redis_rdb_last_bgsave_status{instance="a"}', values: "1 0 0 1" }
+      - { series: 'redis_aof_last_write_status{instance="a"}', values: "1 0 1 1" }
+      - { series: 'redis_aof_last_write_status{instance="b"}', values: "1 0 0 1" }
+      - { series: 'redis_aof_last_bgrewrite_status{instance="c"}', values: "1 0 0 1" }
+    alert_rule_test:
+      - eval_time: 10s
+        alertname: RedisSaveFailed
+        exp_alerts:
+          - exp_labels: { instance: a, severity: critical }
+            exp_annotations: { summary: "a could not write its snapshot or its AOF." }
+          - exp_labels: { instance: b, severity: critical }
+            exp_annotations: { summary: "b could not write its snapshot or its AOF." }
+          - exp_labels: { instance: c, severity: critical }
+            exp_annotations: { summary: "c could not write its snapshot or its AOF." }
+      - { eval_time: 30s, alertname: RedisSaveFailed }
+
+  - name: evictions
+    interval: 10s
+    input_series:
+      - { series: 'redis_evicted_keys_total{instance="full"}', values: "0+50x20" }
+      - { series: 'redis_evicted_keys_total{instance="burst"}', values: "0 900x19" }
+    alert_rule_test:
+      - eval_time: 150s
+        alertname: RedisEvictingKeys
+        exp_alerts:
+          - exp_labels: { instance: full, severity: warning }
+            exp_annotations: { summary: "full evicts 5 keys a second." }
 
   - name: memory
     interval: 10s

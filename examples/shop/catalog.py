@@ -11,6 +11,7 @@ import threading
 from collections import Counter
 
 import flask
+import prometheus_client
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
@@ -22,18 +23,18 @@ counts = Counter()
 
 # A cache that hangs is worse than none, so timeouts are short and commands are not repeated.
 options = {
+    "username": os.environ["REDIS_USER"],
+    "password": os.environ["REDIS_PASSWORD"],
     "ssl": True,
     "ssl_ca_certs": os.environ["REDIS_CA"],
     "socket_timeout": 0.5,
     "socket_connect_timeout": 0.5,
     "retry": Retry(NoBackoff(), 0),
 }
-sentinel = redis.Sentinel(
-    [("127.0.0.1", int(port)) for port in os.environ["SENTINEL_PORTS"].split(",")],
-    sentinel_kwargs={**options, "password": os.environ["SENTINEL_PASSWORD"]},
-)
-primary = sentinel.master_for("mymaster", password=os.environ["REDIS_PASSWORD"], **options)
-cache = Cache(primary, namespace="catalog", ttl=600)
+addresses = [each.split(":") for each in os.environ["REDIS_SENTINELS"].split(",")]
+sentinel = redis.Sentinel([(host, int(port)) for host, port in addresses], sentinel_kwargs=options)
+primary = sentinel.master_for("mymaster", **options)
+cache = Cache(primary, namespace="catalog", ttl=600, metrics=True)
 
 database = sqlite3.connect(os.environ["DATABASE"], check_same_thread=False)
 database.row_factory = sqlite3.Row
@@ -46,7 +47,7 @@ def query(statement, *parameters):
         return [dict(row) for row in database.execute(statement, parameters)]
 
 
-@cached(cache)
+@cached(cache, name="product")  # checkout.js knows the key, such as catalog:product(7)
 def load_product(product_id):
     """Return a product, or None. None is cached too, so unknown IDs do not reach the database."""
     counts["database_reads"] += 1
@@ -80,6 +81,11 @@ def put_order(order_id):
         total = query("SELECT sum(quantity) AS units FROM orders WHERE product = ?", product_id)
         sold[product_id] = total[0]["units"]
     return sold
+
+
+@app.get("/metrics")
+def get_metrics():
+    return prometheus_client.generate_latest(), {"content-type": "text/plain; version=0.0.4"}
 
 
 @app.get("/stats")

@@ -14,7 +14,6 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const Redis = require("ioredis");
 
 const SESSION_TTL_S = 1800;
-const PRODUCT_TTL_S = 300;
 const REQUESTS_PER_SECOND = 20; // for each session
 const FAILOVER_LIMIT_MS = 30000;
 
@@ -22,9 +21,13 @@ const env = process.env;
 const tls = { ca: fs.readFileSync(env.REDIS_CA) };
 const redis = new Redis({
   name: "mymaster",
-  sentinels: env.SENTINEL_PORTS.split(",").map((port) => ({ host: "127.0.0.1", port: +port })),
-  sentinelPassword: env.SENTINEL_PASSWORD,
+  sentinels: env.REDIS_SENTINELS.split(",")
+    .map((address) => address.split(":"))
+    .map(([host, port]) => ({ host, port: +port })),
+  sentinelUsername: env.REDIS_USER,
+  sentinelPassword: env.REDIS_PASSWORD,
   sentinelTLS: tls,
+  username: env.REDIS_USER,
   password: env.REDIS_PASSWORD,
   tls,
   enableTLSForSentinelMode: true,
@@ -76,14 +79,21 @@ async function catalog(method, path, body) {
   return response.json();
 }
 
-/** Cache-aside: fetch, or load and store. Only the name is cached, since prices change. */
+/** The hash in which the catalog caches a product: see docs/caching.md. */
+const productKey = (id) => `catalog:product(${Number(id)})`;
+
+/** Read the catalog's cache. On a miss, ask the catalog, which loads and stores the product. */
 async function productName(id) {
-  const key = `checkout:name:${id}`;
-  const cached = await redis.get(key).catch(() => null);
-  if (cached !== null) return JSON.parse(cached);
-  const { name } = await catalog("GET", `/products/${id}`);
-  await redis.set(key, JSON.stringify(name), "EX", PRODUCT_TTL_S).catch(() => {});
-  return name;
+  const [json, freshUntil] = await redis
+    .hmget(productKey(id), "value", "fresh_until")
+    .catch(() => []);
+  const cached = json && Number(freshUntil) > Date.now() ? JSON.parse(json) : null;
+  return (cached ?? (await catalog("GET", `/products/${id}`))).name;
+}
+
+/** Make both services forget a product, for example after the database was edited by hand. */
+async function invalidateProduct(id) {
+  return { wasCached: (await acrossFailover(() => redis.del(productKey(id)))) === 1 };
 }
 
 async function limitRate(session) {
@@ -127,6 +137,7 @@ async function bestsellers() {
 }
 
 const ROUTES = [
+  [/^DELETE \/cache\/(\d{1,6})$/, invalidateProduct],
   [/^PUT \/sessions\/(\w+)\/cart\/(\d{1,6})\/([1-9]\d?)$/, putItem],
   [/^POST \/sessions\/(\w+)\/order$/, order],
   [/^GET \/bestsellers$/, bestsellers],

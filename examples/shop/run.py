@@ -5,9 +5,9 @@ The exit status is 1 if a request failed or got a wrong answer.
 
 import argparse
 import itertools
-import json
 import os
-import secrets
+import re
+import shlex
 import shutil
 import sqlite3
 import subprocess
@@ -18,73 +18,47 @@ from collections import Counter
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
-import trustme
 from load import PRODUCTS, Load, request
 
 from pyredis import local
-from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import exit_on_signals
 
 HERE = Path(__file__).resolve().parent
 HEADER = "time  requests  failed  slowest  hit rate         DB reads"
+UP = [sys.executable, "-m", "pyredis", "up"]
 
 
-def redis_group(folder, settings, down_after_ms, metrics_ports):
-    """Describe a primary, two replicas and three Sentinels, with TLS and passwords.
+class Group:
+    """A primary, two replicas and three Sentinels, run by ``pyredis up sentinel --production``."""
 
-    The metrics port of each is appended to ``metrics_ports``.
-    """
-    authority = trustme.CA()
-    authority.cert_pem.write_to_path(settings["REDIS_CA"])
-    certificate = folder / "server.pem"
-    authority.issue_cert(local.HOST).private_key_and_cert_chain_pem.write_to_path(certificate)
+    def __init__(self, stack, log_path, *options):
+        """Start the group, and wait until it is ready. ``stack`` ends it."""
+        # Sentinels listen 20000 ports higher, and must stay below those of outgoing connections.
+        self.port = next(port for port in iter(local.free_port, 0) if port < 12_700)
+        self._stack, self._log_path = stack, log_path
+        with log_path.open("w") as log:
+            self._process = self.send("sentinel", "--production", *options, output=log)
+        stack.callback(self._process.terminate)
+        local.wait_until(lambda: self.find("Metrics:"), 120, "the group is ready", poll_s=0.1)
 
-    def node(program, password):
-        port = local.free_port()
-        metrics_ports.append(local.free_port())
-        login = Target(password=password, tls=True, ca_file=settings["REDIS_CA"])
-        directives = (
-            "port 0",
-            f"tls-port {port}",
-            f"tls-cert-file '{certificate}'",
-            f"tls-key-file '{certificate}'",
-            f"tls-ca-cert-file '{settings['REDIS_CA']}'",
-            "tls-auth-clients no",
-            "tls-replication yes",
-            f"requirepass {password}",
-            f"metrics-port {metrics_ports[-1]}",
+    def send(self, *words, output=subprocess.PIPE):
+        """Start ``pyredis up`` with these arguments, and return its process."""
+        command = [*UP, *words, "--port", str(self.port)]
+        return self._stack.enter_context(
+            subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT, text=True)
         )
-        return local.Node(program, port, directives=directives, login=login)
 
-    password = settings["REDIS_PASSWORD"]
-    return local.SentinelGroup(
-        [node(local.PYREDIS, password) for _ in range(3)],
-        [node(local.PYREDIS_SENTINEL, settings["SENTINEL_PASSWORD"]) for _ in range(3)],
-        down_after_ms=down_after_ms,
-        failover_timeout_ms=10_000,
-        directives=(
-            f"masterauth {password}",
-            "appendonly yes",
-            "maxmemory 100mb",
-            "maxmemory-policy volatile-lru",  # allkeys-lru could evict the leaderboard
-            "min-replicas-to-write 1",
-        ),
-        options=[f"auth-pass {local.GROUP_NAME} {password}"],
-        folder=folder,
-    )
+    def variables(self):
+        """Return the environment variables with which the services connect."""
+        words = shlex.split(self.send("env").stdout.read())
+        return dict(word.split("=", 1) for word in words if word != "export")
 
-
-def write_prometheus_config(folder, metrics_ports):
-    """Write a configuration that scrapes the group, with the alert rules of deploy/monitoring."""
-    targets = [f"{local.HOST}:{port}" for port in metrics_ports]
-    config = {
-        "global": {"scrape_interval": "2s", "evaluation_interval": "2s"},
-        "rule_files": [str(HERE.parents[1] / "deploy" / "monitoring" / "alerts.yml")],
-        "scrape_configs": [{"job_name": "shop", "static_configs": [{"targets": targets}]}],
-    }
-    path = folder / "prometheus.yml"
-    path.write_text(json.dumps(config, indent=2))  # JSON is valid YAML
-    return path
+    def find(self, pattern):
+        """Return all matches of a pattern in what ``pyredis up`` has printed so far."""
+        text = self._log_path.read_text("utf-8", "replace")
+        if self._process.poll() is not None:
+            sys.exit(f"pyredis up has exited:\n{text}")
+        return re.findall(pattern, text)
 
 
 def create_database(path):
@@ -121,26 +95,26 @@ def story(group, period_s):
     """Kill the primary and restart it later. Yield a remark, often empty, for each second."""
     yield "the cache is cold"
     yield from [""] * (period_s - 2)
-    old = group.primary()
-    old.kill()
-    yield f"{old.name} is killed"
-    while group.primary() is old:
+    old = group.send("kill", "primary").stdout.read().split()[0]
+    yield f"{old} is killed"
+    while not (promoted := group.find(r"(?s)> kill .*?(\S+) +is a primary now")):
         yield ""
-    yield f"{group.primary().name} is primary"
+    yield f"{promoted[0]} is primary"
     yield from [""] * (period_s // 2)
-    old.launch()
-    yield f"{old.name} restarts"
-    while not (old.is_ready() and old.info("replication").get("master_link_status") == "up"):
+    group.send("start", old)
+    yield f"{old} restarts"
+    while not group.find(rf"(?s)> start .*{old} +follows"):
         yield ""
-    yield f"{old.name} is a replica"
+    yield f"{old} is a replica"
 
 
 def watch(load, remarks):
     """Print a line for each second. Return the number of requests."""
     print(HEADER)
     before, failures, total = Counter(), 0, 0
+    started = time.monotonic()
     for second in itertools.count(1):
-        time.sleep(1)
+        time.sleep(max(0.5, started + second - time.monotonic()))
         now = Counter(request("GET", load.catalog, "/stats"))
         lookups, reads = (now[name] - before[name] for name in ("lookups", "database_reads"))
         durations = [load.durations.get() for _ in range(load.durations.qsize())]
@@ -161,27 +135,24 @@ def run(options, stack):
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shop-")))
     catalog, checkout = local.free_port(), local.free_port()
     settings = {
-        "REDIS_CA": str(folder / "ca.pem"),
-        "REDIS_PASSWORD": secrets.token_hex(16),
-        "SENTINEL_PASSWORD": secrets.token_hex(16),
         "DATABASE": str(folder / "shop.db"),
         "CATALOG_PORT": str(catalog),
         "CHECKOUT_PORT": str(checkout),
     }
     print("Starting three Redis nodes, three Sentinels and two services...", flush=True)
     create_database(settings["DATABASE"])
-    metrics_ports = []
-    group = redis_group(folder, settings, 1000 * options.down_after, metrics_ports)
-    stack.enter_context(group)
-    settings["SENTINEL_PORTS"] = ",".join(str(each.port) for each in group.sentinels)
+    timeouts = f"--down-after={options.down_after}s", "--failover-timeout=10s"
+    group = Group(stack, folder / "up.log", *timeouts, f"--scrape={local.HOST}:{catalog}")
+    settings |= group.variables()
     for command, port, path in (
         ([sys.executable, "catalog.py"], catalog, "/products/1"),
         (["node", "checkout.js"], checkout, "/bestsellers"),
     ):
         start_service(stack, command, settings, folder / f"{command[1]}.log", port, path)
         print(f"  {command[1]:12} http://127.0.0.1:{port}{path}")
-    config = write_prometheus_config(folder, metrics_ports)
-    print(f"  {'metrics':12} cd {folder} && prometheus --config.file={config.name}")
+    for line in group.find(r"(?m)^(?:Prometheus:|For Prometheus).*"):
+        print(f"  {line}")
+    print(f"  {'the group':12} pyredis up status --port {group.port}")
     print(f"  {'logs':12} {folder}\n")
 
     remarks = story(group, options.down_after + 3)

@@ -128,11 +128,11 @@ def is_converged(nodes: Sequence[Process | Client]) -> bool:
         raise
 
 
-def _view(node: Process | Client, size: int) -> frozenset[tuple[str, str, int, int]] | None:
-    """Return (ID, primary ID, slots, epoch) of each node that ``node`` knows; None if in flux."""
+def _view(node: Process | Client, size: int) -> frozenset[tuple[object, ...]] | None:
+    """Return ID, host name, primary, slots and epoch of each known node; None if in flux."""
     lines = [read_line(line) for line in node.call("CLUSTER", "NODES").decode().splitlines()]
     healthy = [e for e in lines if e.is_linked and e.is_member and not e.flags & {"fail", "fail?"}]
     epochs = {each.id: each.config_epoch for each in lines if each.is_primary}
     if not len(healthy) == len(lines) == size or len(set(epochs.values())) < len(epochs):
         return None
-    return frozenset((e.id, e.primary_id, e.slots, epochs.get(e.id, 0)) for e in lines)
+    return frozenset((e.id, e.hostname, e.primary_id, e.slots, epochs.get(e.id, 0)) for e in lines)

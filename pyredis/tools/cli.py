@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
 from pyredis.base.version import VERSION
 from pyredis.protocol.client.blocking import ClientError
@@ -78,7 +79,8 @@ USAGE: Final = (
 
 
 def _run(name: str, arguments: list[str], title: str) -> int:
-    main: Callable[..., int] = importlib.import_module(COMMANDS[name].module).main
+    with importing(freeze=True):
+        main: Callable[..., int] = importlib.import_module(COMMANDS[name].module).main
     # The servers have no use for the title: they call themselves by their own commands' names.
     return main(arguments) if name in ("server", "sentinel") else main(arguments, title)
 

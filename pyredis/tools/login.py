@@ -1,46 +1,189 @@
-"""The command-line options with which the tools connect to a node: credentials and TLS."""
+"""How every tool names a server and logs in to it.
+
+A server is named by an argument, or by the options of redis-cli:
+
+    rediss://ada:secret@db.example:6380    a URL; also redis:// and unix:///path
+    db.example:6379                        an address
+    node-2, sentinel-1, primary            a node of the group that ``pyredis up`` is running
+
+Without a name, it is that group's primary, or else 127.0.0.1:6379. For a node of such a group, the
+group supplies the password and the certificate authority, unless the user gives others.
+"""
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
+import re
+from typing import Any, Final
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import ToolError
+from pyredis.tools.up import control
+
+SERVER: Final = re.compile(r"\w+://.*|[^/\\]*:\d+|(node|sentinel)-\d+|primary")
+"""What tells the name of a server from other arguments, such as a command or a node's ID."""
+SERVER_HELP: Final = (
+    "a URL (redis://, rediss://, unix://), HOST:PORT, or a node of 'pyredis up' such as node-2 "
+    "(default: the primary of that group, or else 127.0.0.1:6379)"
+)
+_DEFAULT: Final = Target()
+_URL_FILES: Final = {
+    "ssl_ca_certs": "ca_file",
+    "ssl_certfile": "cert_file",
+    "ssl_keyfile": "key_file",
+}
+"""The parameters of a URL, as redis-py names them."""
+
+
+def add_server(parser: argparse.ArgumentParser) -> None:
+    """Add the optional argument ``server``, and the options of ``add_login``."""
+    parser.add_argument("server", nargs="?", default="", metavar="SERVER", help=SERVER_HELP)
+    add_login(parser)
 
 
 def add_login(parser: argparse.ArgumentParser) -> None:
-    """Add the authentication and TLS options that ``target_of`` reads to a parser."""
-    parser.add_argument("--user", default="")
+    """Add the options that ``target_at`` reads. They are those of redis-cli."""
+    add = parser.add_argument_group("connection", conflict_handler="resolve").add_argument
+    add("-u", dest="url", default="", metavar="SERVER", help="the server, as an option")
+    add("-h", "--host", nargs="?", action=_HostOrHelp, help="without a value, show this help")
+    add("-p", "--port", type=_port, help="also selects one of several groups of 'pyredis up'")
+    add("-s", "--socket", default="", help="path of a Unix socket, in place of host and port")
+    add("--user", default="", help="ACL user")
+    add("-a", "--pass", dest="password", help="password; safer in the variable REDISCLI_AUTH")
+    add("--tls", action="store_true", help="connect with TLS, as rediss:// does")
+    add("--cacert", default="", metavar="FILE", help="the certificate authority to trust")
+    add("--cert", default="", metavar="FILE", help="this client's certificate")
+    add("--key", default="", metavar="FILE", help="its private key")
+    add("--insecure", action="store_true", help="do not verify the server's certificate")
+
+
+def add_sentinel_login(parser: argparse.ArgumentParser) -> None:
+    """Add ``--sentinel-pass``, for a tool that talks to data servers and to their Sentinels."""
     parser.add_argument(
-        "--pass", dest="password", default="", help="password; safer in the variable REDISCLI_AUTH"
+        "--sentinel-pass",
+        default=os.environ.get("REDISCLI_SENTINEL_AUTH", ""),
+        metavar="PASSWORD",
+        help="the Sentinels' password, if it differs; safer in REDISCLI_SENTINEL_AUTH",
     )
-    parser.add_argument("--tls", action="store_true")
-    parser.add_argument("--cacert", default="")
-    parser.add_argument("--cert", default="")
-    parser.add_argument("--key", default="")
-    parser.add_argument("--insecure", action="store_true", help="do not verify the certificate")
 
 
-def target_at(options: argparse.Namespace, address: str) -> Target:
-    """Return the target for ``host:port``, with the ``add_login`` options. Raises ToolError."""
+class _HostOrHelp(argparse.Action):
+    def __call__(self, parser: Any, options: Any, value: Any, _: str | None = None) -> None:
+        if value is None:
+            parser.print_help()
+            parser.exit()
+        options.host = value
+
+
+def _port(text: str) -> int:
+    if not _is_port(text):
+        raise argparse.ArgumentTypeError("expected a port from 1 to 65535")
+    return int(text)
+
+
+def _is_port(text: str) -> bool:
+    return text.isdecimal() and 0 < int(text[:6]) < 1 << 16
+
+
+def target_at(options: argparse.Namespace, name: str = "") -> Target:
+    """Return the server with this name, or else the one that the options name. Raises ToolError."""
+    return locate(options, name)[0]
+
+
+def address_of(options: argparse.Namespace, name: str) -> str:
+    """Return ``host:port`` for the name of a server, and any other text, such as an ID, as is."""
+    is_address = ":" in name and "://" not in name
+    return target_at(options, name).name if SERVER.fullmatch(name) and not is_address else name
+
+
+def locate(
+    options: argparse.Namespace, name: str = ""
+) -> tuple[Target, control.Description | None]:
+    """Return what ``target_at`` does, and the group of ``pyredis up`` that the server is in."""
+    name = name or options.url
+    password = os.environ.get("REDISCLI_AUTH", "") if options.password is None else options.password
+    files = options.cacert, options.cert, options.key
+    host, port = options.host or _DEFAULT.host, options.port or _DEFAULT.port
+    target = Target(
+        host, port, options.socket, options.user, password, options.tls, *files, options.insecure
+    )
+    has_place = options.host or options.port or options.socket
+    if ":" not in name and (name or not has_place):
+        if (group := _group_named(name, options.port or 0)) is None:
+            return target, None
+        node = Target(*group["targets"][group["primary"] if name in ("", "primary") else name])
+    else:
+        target = _with_url(target, name) if "://" in name else _with_address(target, name)
+        if (found := _member_at(target)) is None:
+            return target, None
+        node, group = found
+    if not target.password and options.password is None and target.user in ("", node.user):
+        target = target._replace(user=node.user, password=node.password)
+    tls, ca_file = target.tls or node.tls, target.ca_file or node.ca_file
+    return target._replace(host=node.host, port=node.port, tls=tls, ca_file=ca_file), group
+
+
+def _with_address(target: Target, address: str) -> Target:
+    if not address:
+        return target
     host, _, port = address.rpartition(":")
-    if not port.isdecimal() or not 0 < int(port[:6]) < 1 << 16:
-        raise ToolError(f"{address}: expected host:port")
-    return target_of(options, host.strip("[]") or "127.0.0.1", int(port))
+    if not _is_port(port):
+        raise ToolError(f"{address}: expected HOST:PORT or a URL")
+    return target._replace(host=host.strip("[]") or _DEFAULT.host, port=int(port), unix_path="")
 
 
-def target_of(options: argparse.Namespace, host: str, port: int, unix_path: str = "") -> Target:
-    """Return the target for an address, with the ``add_login`` options."""
-    return Target(
-        host,
-        port,
-        unix_path,
-        options.user,
-        options.password or os.environ.get("REDISCLI_AUTH", ""),
-        options.tls,
-        options.cacert,
-        options.cert,
-        options.key,
-        options.insecure,
+def _with_url(target: Target, text: str) -> Target:
+    """Return a target with the parts that a URL has. Messages omit it, as it may be secret."""
+    try:
+        url = urlsplit(text)
+        port = url.port
+    except ValueError as error:
+        raise ToolError(f"The URL is wrong: {error}") from error
+    if url.scheme not in ("redis", "rediss", "unix"):
+        raise ToolError("A URL begins with redis://, rediss:// or unix://")
+    files: dict[str, Any] = {}
+    for key, value in parse_qsl(url.query):
+        if key not in _URL_FILES:
+            raise ToolError(f"A URL cannot have {key}, only {', '.join(_URL_FILES)}")
+        files[_URL_FILES[key]] = value
+    return target._replace(
+        host=url.hostname or target.host,
+        port=port or target.port,
+        unix_path=unquote(url.path) if url.scheme == "unix" else "",
+        user=unquote(url.username or "") or target.user,
+        password=unquote(url.password or "") or target.password,
+        tls=target.tls or url.scheme == "rediss",
+        **files,
     )
+
+
+def _group_named(name: str, port: int) -> control.Description | None:
+    """Return the group that has a node with this name; for "", the only group, if one runs."""
+    try:
+        control.running()
+    except ToolError:
+        if not name:
+            return None
+        if SERVER.fullmatch(name):
+            raise
+        raise ToolError(f"{name}: expected HOST:PORT or a URL") from None
+    group = control.describe(control.choose([name], port))
+    if name not in ("", "primary", *group["targets"]):
+        names = ", ".join(group["targets"])
+        raise ToolError(f"{name}: expected HOST:PORT, a URL, or one of {names}")
+    return group
+
+
+def _member_at(target: Target) -> tuple[Target, control.Description] | None:
+    """Return the node of a running group that listens at a target's address, and that group."""
+    host = _DEFAULT.host if target.host == "localhost" else target.host
+    if host.startswith("127.") and not target.unix_path:
+        with contextlib.suppress(ToolError):
+            for group in map(control.describe, control.running()):
+                for node in (Target(*each) for each in group["targets"].values()):
+                    if (node.host, node.port) == (host, target.port):
+                        return node, group
+    return None

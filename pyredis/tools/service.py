@@ -3,12 +3,17 @@
 A supervisor restarts a server with the same command every time, but the role of a node changes with
 each failover. So ``start`` asks the Sentinels who the primary is, writes the configuration file
 accordingly, and replaces itself with the server. The files in ``deploy/`` all use this command.
+
+The Sentinels compare the replicas (``replication/copies.py``), but take a primary that returns as
+it is. So that node first compares its files with the replicas, within the same bounded wait.
 """
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
+import re
 import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,9 +23,15 @@ from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.base.system import files, processes
+from pyredis.persistence.aof import position
+from pyredis.persistence.aof.manifest import SUFFIX, ManifestError
+from pyredis.persistence.aof.position import Position
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError, Target
-from pyredis.protocol.client.info import parse_pairs
+from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.quoting import quote
+from pyredis.replication.copies import wait_limit_ms
+from pyredis.tools.cluster import rejoin
+from pyredis.tools.cluster.views import View, read_view
 from pyredis.tools.console import Arguments, ToolError, cause, exit_on_signals
 
 ROLES: Final = ("node", "sentinel", "cluster")
@@ -30,14 +41,19 @@ GROUP: Final = "mymaster"
 REPLY_S: Final = 2.0
 POLL_S: Final = 0.5
 HANDOVER_S: Final = 25.0  # a Sentinel learns of a new replica within 10 s; a switch takes up to 5 s
+NOTICE_S: Final = 1.5  # nodes that are stopped together learn of each other within this time
+# A primary ends its wait before the Sentinels end theirs, or they would replace it as it starts.
+WAIT_SHARE: Final = 0.8
 
+_GENERATED: Final = "# Generated at each start by pyredis service.\n"
 _DESCRIPTION: Final = """\
 Run a server under Docker, Kubernetes or systemd, with its files in the working directory.
 
   start      write the configuration for the server's current role, and run the server
   live       exit with 0 if the server answers PING, even with an error such as LOADING
   ready      exit with 0 if it can serve clients
-  handover   if it is the primary of a Sentinel group, switch to a replica without losing writes
+  handover   before a node of a Sentinel group stops: a primary switches to a replica that stays,
+             without losing writes; a replica waits for a primary that is stopping too
 
 The environment describes the server:
 
@@ -45,11 +61,13 @@ The environment describes the server:
   PYREDIS_NAME        the host name at which the others reach it; not an address that may change
   PYREDIS_SENTINELS   the host names of all Sentinels, separated by commas; none for a single node
   PYREDIS_PRIMARY     the PYREDIS_NAME of the node that is the primary of a new group
+  PYREDIS_PEERS       the host names of all cluster nodes; one that has lost its files asks them
   PYREDIS_CONFIG_DIR  the folder with node.conf, sentinel.conf and cluster.conf (/etc/pyredis)
   PYREDIS_TLS_DIR     a folder with tls.crt, tls.key and ca.crt; if set, all connections use TLS
   REDISCLI_AUTH       the password of all nodes and Sentinels; required
 
-Nodes use port 6379 and Sentinels port 26379. The name of the group is mymaster.
+Nodes use port 6379 and Sentinels port 26379. In a Sentinel group, a name may have another port, as
+in localhost:6380. The name of the group is mymaster.
 """
 
 
@@ -63,18 +81,35 @@ class Settings(NamedTuple):
     config_dir: Path
     tls_dir: str
     password: str
+    peers: tuple[str, ...]
 
     @property
     def port(self) -> int:
         """The port of this server."""
-        return SENTINEL_PORT if self.role == "sentinel" else NODE_PORT
+        return _address(self.name, SENTINEL_PORT if self.role == "sentinel" else NODE_PORT)[1]
 
-    def connect(self, host: str, port: int) -> Client:
+    @property
+    def host(self) -> str:
+        """The host name of this server."""
+        return self.name.partition(":")[0]
+
+    def connect(self, name: str, default_port: int) -> Client:
         """Connect to a member of the deployment. Raises ClientError."""
+        host, port = _address(name, default_port)
         ca_file = self.tls_dir and os.path.join(self.tls_dir, "ca.crt")
         target = Target(host, port, password=self.password, tls=bool(ca_file), ca_file=ca_file)
         # Probes use the loopback address, which works without DNS but is not in the certificate.
         return Client(target._replace(insecure=host == "127.0.0.1"), REPLY_S)
+
+
+def _address(name: str, default_port: int = NODE_PORT) -> tuple[str, int]:
+    host, _, port = name.partition(":")
+    return host, int(port or default_port)
+
+
+def _node_name(host: str, port: object) -> str:
+    """Return the name of a node in the one form in which names are compared."""
+    return f"{host}:{port}".removesuffix(f":{NODE_PORT}")
 
 
 def read_settings(environment: Mapping[str, str]) -> Settings:
@@ -87,6 +122,7 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         Path(environment.get("PYREDIS_CONFIG_DIR", "/etc/pyredis")),
         environment.get("PYREDIS_TLS_DIR", ""),
         environment.get("REDISCLI_AUTH", ""),
+        tuple(environment.get("PYREDIS_PEERS", "").replace(",", " ").split()),
     )
     if settings.role not in ROLES:
         raise ToolError(f"PYREDIS_ROLE must be one of: {', '.join(ROLES)}.")
@@ -97,7 +133,11 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         required += ["PYREDIS_SENTINELS", "PYREDIS_PRIMARY"]
     if missing := [name for name in required if not environment.get(name, "").strip()]:
         raise ToolError(f"Set {' and '.join(missing)} in the environment.")
-    return settings
+    for name in (settings.name, settings.first_primary, *settings.sentinels, *settings.peers):
+        if not re.fullmatch("[^:]*" if settings.role == "cluster" else r"[^:]*(:\d{1,5})?", name):
+            raise ToolError(f"{name} is no host name. Only a Sentinel group can have other ports.")
+    name = _node_name(*_address(settings.name)) if settings.role == "node" else settings.name
+    return settings._replace(name=name)
 
 
 # Finding the primary
@@ -108,11 +148,26 @@ class Answer(NamedTuple):
 
     epoch: int
     primary: str
-    replicas: int
+    replicas: tuple[tuple[str, int], ...] = ()  # the name and offset of each; -1 if it is down
+    down_ms: int = 0  # for how long the primary has been down
+    limit_ms: int = 0  # the longest wait for a better copy (ha-data-wait)
+    sentinel: str = ""
+
+
+class Replica(NamedTuple):
+    """What a replica that has loaded its data reports about itself."""
+
+    position: Position | None
+    uptime_ms: int
+    has_restarted: bool  # and has had no primary since
 
 
 class Wait(Exception):
     """The server must not start yet. The message gives the reason."""
+
+
+class Replace(Wait):
+    """The primary must not start, because a replica has more data."""
 
 
 def ask_sentinels(settings: Settings) -> list[Answer]:
@@ -122,13 +177,39 @@ def ask_sentinels(settings: Settings) -> list[Answer]:
         try:
             with settings.connect(host, SENTINEL_PORT) as client:
                 state = parse_pairs(client.call("SENTINEL", "MASTER", GROUP))
+                listed = map(parse_pairs, client.call("SENTINEL", "REPLICAS", GROUP))
+                own = parse_pairs(client.call("SENTINEL", "CONFIG", "GET", "ha-data-wait"))
         except ClientError as error:
             _log(str(error))
-        else:
-            answers.append(
-                Answer(int(state["config-epoch"]), state["ip"], int(state["num-slaves"]))
+            continue
+        replicas = tuple(
+            (
+                _node_name(each["ip"], each["port"]),
+                int(each["slave-repl-offset"]) if each["flags"] == "slave" else -1,
             )
+            for each in listed
+        )
+        primary = _node_name(state["ip"], state["port"])
+        limit_ms = wait_limit_ms(int(own["ha-data-wait"]), int(state["down-after-milliseconds"]))
+        epoch, down_ms = int(state["config-epoch"]), int(state.get("s-down-time", 0))
+        answers.append(Answer(epoch, primary, replicas, down_ms, limit_ms, host))
     return answers
+
+
+def ask_replicas(settings: Settings, answers: Sequence[Answer]) -> dict[str, Replica | None]:
+    """Return the report of each replica that a Sentinel knows; None if it is away or loading."""
+    names = {name for each in answers for name, _ in each.replicas} - {settings.name}
+    replicas: dict[str, Replica | None] = dict.fromkeys(sorted(names))
+    for name in replicas:
+        with contextlib.suppress(ClientError), settings.connect(name, NODE_PORT) as client:
+            state = client.info()
+            if state["loading"] == "0":
+                replicas[name] = Replica(
+                    position.parse(position.annotation(state.get("aof_position", ""))),
+                    1000 * int(state["uptime_in_seconds"]),
+                    state.get("master_link_down_since_seconds") == "-1",
+                )
+    return replicas
 
 
 def ask_first_primary(settings: Settings) -> list[Answer]:
@@ -141,32 +222,120 @@ def ask_first_primary(settings: Settings) -> list[Answer]:
             state = client.info("replication")
     except ClientError:
         return []  # in a new group, it waits for the Sentinels
-    return [Answer(0, state.get("master_host", settings.first_primary), 0)]
+    return [Answer(0, _followed(state) or settings.first_primary)]
 
 
-def choose_primary(settings: Settings, answers: Sequence[Answer], has_data: bool) -> str:
+def _followed(state: Mapping[str, str]) -> str:
+    """Return the name of the primary in a replica's INFO; "" in that of a primary."""
+    return _node_name(state["master_host"], state["master_port"]) if "master_host" in state else ""
+
+
+def choose_primary(settings: Settings, answers: Sequence[Answer]) -> str:
     """Return the name of the primary, which may be this node's own. Raises Wait."""
     if len(answers) < majority(len(settings.sentinels)):
         raise Wait(
             "Waiting for a majority of the Sentinels: a minority may have missed a failover."
         )
-    primary = max(answers).primary
-    if primary == settings.name and not has_data and any(each.replicas for each in answers):
-        # While this node stays down, the Sentinels promote a replica.
+    return max(answers).primary
+
+
+def compare(
+    own: Position, replicas: Mapping[str, Replica | None], answers: Sequence[Answer], waited_ms: int
+) -> None:
+    """Raise Wait unless a primary whose files are at ``own`` may resume its role."""
+    present = {name: each for name, each in replicas.items() if each is not None}
+    for name, each in present.items():
+        if each.position is not None and each.position.is_ahead_of(own):
+            raise Replace(f"Waiting for a failover: {name} has writes that this node's files lack.")
+    away = [name for name in replicas if name not in present]
+    if not away or not all(each.has_restarted for each in present.values()):
+        return  # with a replica that has kept running, this was no full stop
+    # The Sentinels' wait began when this node was down and a replica was up.
+    back_ms = max((each.uptime_ms for each in present.values()), default=0)
+    passed_ms = max(waited_ms, min(back_ms, max(each.down_ms for each in answers)))
+    limit_ms = WAIT_SHARE * min(each.limit_ms for each in answers)
+    if passed_ms < limit_ms:
         raise Wait(
-            "Waiting for a failover: as an empty primary this node would erase its replicas. "
-            f"If none of them has data, send SENTINEL RESET {GROUP} to each Sentinel."
+            f"Waiting at most {limit_ms / 1000:g} seconds for {' and '.join(away)}, which may have "
+            f"newer data. To start now, send SENTINEL RESET {GROUP} to each Sentinel."
         )
-    return primary
+
+
+def informed_sentinels(
+    replicas: Mapping[str, Replica | None], answers: Sequence[Answer]
+) -> list[str]:
+    """Return the Sentinels that wait for the primary, although they have compared all replicas."""
+    offsets = {
+        name: each.position.offset if each.position else 0
+        for name, each in replicas.items()
+        if each is not None and each.has_restarted
+    }
+    if len(offsets) < len(replicas):
+        return []  # one may still come, or has kept running and is promoted without a wait
+    return [each.sentinel for each in answers if each.down_ms and dict(each.replicas) == offsets]
 
 
 def _wait_for_primary(settings: Settings) -> str:
-    has_data = any(Path().glob("*/*.manifest")) or any(Path().glob("*.rdb"))
+    """Return the name of the primary, once this node may start. Raises OSError or ManifestError."""
+    manifest = next(Path().glob(f"appendonlydir/*{SUFFIX}"), None)
+    has_data = any(Path().glob(f"*/*{SUFFIX}")) or any(Path().glob("*.rdb"))
+    own = position.read(manifest) if manifest else None  # restored data has none, and always wins
+    since_s = None
     while True:
+        answers = ask_sentinels(settings)
         try:
-            return choose_primary(settings, ask_sentinels(settings), has_data)
+            if (primary := choose_primary(settings, answers)) != settings.name:
+                return primary
+            since_s = since_s or time.monotonic()
+            replicas = ask_replicas(settings, answers)
+            if replicas and not has_data:
+                raise Replace(
+                    "Waiting for a failover: as an empty primary this node would erase its "
+                    f"replicas. If none has data, send SENTINEL RESET {GROUP} to each Sentinel."
+                )
+            if own is not None:
+                compare(own, replicas, answers, int(1000 * (time.monotonic() - since_s)))
+            return primary
         except Wait as reason:
             _log(str(reason))
+            if isinstance(reason, Replace):
+                # Only one is asked, since this failover has no election.
+                _request_failover(settings, informed_sentinels(replicas, answers)[:1])
+        time.sleep(POLL_S)
+
+
+# Rejoining a cluster
+
+
+def ask_peers(settings: Settings) -> tuple[int, View] | None:
+    """Return the highest epoch of the peers that list this node, and that peer's view."""
+    found = []
+    for host in sorted(set(settings.peers) - {settings.name}):
+        with contextlib.suppress(ClientError), settings.connect(host, NODE_PORT) as client:
+            view = read_view(client.call("CLUSTER", "NODES").decode())
+            epoch = int(parse_info(client.call("CLUSTER", "INFO"))["cluster_current_epoch"])
+            if rejoin.former_self(view, settings.name):
+                found.append((epoch, view))
+    return max(found, key=lambda each: each[0], default=None)
+
+
+def _rejoin(settings: Settings) -> None:
+    """Write ``nodes.conf``, if this node is a member of a cluster without knowing it."""
+    path = Path("nodes.conf")
+    if path.exists() and path.read_text("utf-8").count("@") > 1:  # it knows other nodes
+        return
+    is_member = False
+    while (found := ask_peers(settings)) or is_member:
+        if found and (old := rejoin.former_self(found[1], settings.name)):
+            epoch, view = found
+            if not rejoin.heirs(view, old):
+                _log(f"This node has lost its files, and rejoins the cluster as {old.id}.")
+                return _write(path, rejoin.nodes_conf(view, old, NODE_PORT, epoch), comment="")
+            is_member = True
+            _log(
+                "Waiting for a failover: as an empty primary this node would erase its replicas. "
+                "If none is promoted, send one of them CLUSTER FAILOVER FORCE."
+            )
         time.sleep(POLL_S)
 
 
@@ -207,9 +376,10 @@ def node_lines(settings: Settings, primary: str) -> list[str]:
     if settings.role == "cluster":
         lines.append(_line("cluster-announce-hostname", settings.name))
     elif settings.sentinels:
-        lines.append(_line("replica-announce-ip", settings.name))
+        lines.append(_line("replica-announce-ip", settings.host))
+        lines.append("aof-position-enabled yes")
         if primary != settings.name:
-            lines.append(f"replicaof {primary} {NODE_PORT}")
+            lines.append("replicaof {} {}".format(*_address(primary)))
     else:
         lines.append("min-replicas-to-write 0")  # a single node has no replicas
     return lines
@@ -226,27 +396,28 @@ def sentinel_lines(
     own = [line.strip() for line in template if line.strip() and not line.lstrip().startswith("#")]
     own += [
         *_access(settings),
-        _line("sentinel announce-ip", settings.name),
+        _line("sentinel announce-ip", settings.host),
         _line("sentinel auth-pass", GROUP, settings.password),
     ]
     replaced = {tuple(line.split()[:2]) for line in own}
     state = [e for e in old if e.startswith("sentinel ") and tuple(e.split()[:2]) not in replaced]
     if not state:
-        epoch, primary, _ = max(answers, default=Answer(0, settings.first_primary, 0))
+        epoch, primary, *_ = max(answers, default=Answer(0, settings.first_primary))
+        host, port = _address(primary)
         state = [
-            f"sentinel monitor {GROUP} {primary} {NODE_PORT} {majority(len(settings.sentinels))}",
+            f"sentinel monitor {GROUP} {host} {port} {majority(len(settings.sentinels))}",
             f"sentinel config-epoch {GROUP} {epoch}",
         ]
     return [*state, *own]
 
 
-def _write(path: Path, lines: Iterable[str]) -> None:
+def _write(path: Path, lines: Iterable[str], comment: str = _GENERATED) -> None:
     """Replace a file atomically. Only its owner may read it, since it has the password."""
     temporary = path.with_suffix(".new")
     with open(
         temporary, "w", encoding="utf-8", opener=partial(files.open_descriptor, mode=0o600)
     ) as file:
-        file.write("# Generated at each start by pyredis service.\n" + "\n".join(lines) + "\n")
+        file.write(comment + "\n".join(lines) + "\n")
         file.flush()
         files.sync(file.fileno())
     files.rename(str(temporary), str(path))
@@ -272,10 +443,14 @@ def start(settings: Settings, options: Sequence[str]) -> int:
             )
         else:
             path, module = Path("redis.conf").absolute(), "pyredis"
+            if settings.role == "cluster":
+                _rejoin(settings)
             is_monitored = settings.role == "node" and settings.sentinels
             _write(path, node_lines(settings, _wait_for_primary(settings) if is_monitored else ""))
     except OSError as error:
         raise ToolError(cause(error, os.getcwd())) from error
+    except ManifestError as error:
+        raise ToolError(str(error)) from error
     processes.restart(["-P", "-m", module, str(path), *options])
 
 
@@ -303,38 +478,72 @@ def ready(settings: Settings) -> None:
 
 
 def handover(settings: Settings) -> None:
-    """Have the Sentinels replace this node if it is the primary.
+    """Return when this node can stop without losing a write.
 
     A failure is only logged, since the node stops anyway. Cluster nodes need no help: they have
     ``auto-failover-on-shutdown``.
     """
     if settings.role != "node" or not settings.sentinels:
         return
-    deadline_s = time.monotonic() + HANDOVER_S
-    while time.monotonic() < deadline_s:
+    exit_on_signals()  # so that the priority is put back
+    try:
+        with settings.connect("127.0.0.1", settings.port) as client:
+            # No Sentinel promotes a node with priority 0, and the others see that it is stopping.
+            priority = client.config("replica-priority")
+            client.call("CONFIG", "SET", "replica-priority", 0)
+    except ClientError as error:
+        return _log(f"No handover: {error}")
+    try:
+        _log(_leave(settings))
+    finally:
+        with (
+            contextlib.suppress(ClientError),
+            settings.connect("127.0.0.1", settings.port) as client,
+        ):
+            client.call("CONFIG", "SET", "replica-priority", priority)
+
+
+def _leave(settings: Settings) -> str:
+    """Hand over as a primary, and outlast a stopping primary as a replica. Return the outcome."""
+    started_s = time.monotonic()
+    stopping: set[str] = set()  # a node has its usual priority again just before it exits
+    while (passed_s := time.monotonic() - started_s) < HANDOVER_S:
         try:
-            with settings.connect("127.0.0.1", NODE_PORT) as client:
+            with settings.connect("127.0.0.1", settings.port) as client:
                 state = client.info("replication")
         except ClientError as error:
-            return _log(f"No handover: {error}")
-        primaries = {answer.primary for answer in ask_sentinels(settings)}
-        if not primaries:
-            return _log("No handover: no Sentinel answers.")
-        if settings.name not in primaries:
-            return _log(f"The primary is {' or '.join(sorted(primaries))}.")
-        if state["role"] == "master" and state["connected_slaves"] == "0":
-            return _log("No handover: no replica is connected.")
-        if state["role"] == "master" and primaries == {settings.name}:
-            _request_failover(settings)
+            return f"No handover: {error}"
+        listed = re.findall(r"\bip=([^,]+),port=(\d+)", " ".join(state.values()))
+        primary, attached = _followed(state), [_node_name(*each) for each in listed]
+        stopping |= {n for n in ([primary] if primary else attached) if _is_stopping(settings, n)}
+        if passed_s < NOTICE_S or state["master_failover_state"] != "no-failover":
+            pass
+        elif primary in stopping and state["master_link_status"] == "up":
+            _log(f"Waiting for {primary}, the primary, to stop first.")
+        elif not primary and stopping.issuperset(attached):
+            return "No handover: no replica is connected that stays."
+        elif not (primaries := {answer.primary for answer in ask_sentinels(settings)}):
+            return "No handover: no Sentinel answers."
+        elif settings.name not in primaries:
+            if primary:  # else it has just been promoted or replaced, and its role is unsettled
+                return f"The primary is {' or '.join(sorted(primaries))}."
+        elif not primary and primaries == {settings.name}:
+            _request_failover(settings, settings.sentinels, "COORDINATED")
         time.sleep(POLL_S)
-    _log(f"No handover within {HANDOVER_S:g} seconds.")
+    return f"No handover within {HANDOVER_S:g} seconds."
 
 
-def _request_failover(settings: Settings) -> None:
-    for host in settings.sentinels:
+def _is_stopping(settings: Settings, name: str) -> bool:
+    with contextlib.suppress(ClientError), settings.connect(name, NODE_PORT) as client:
+        return client.config("replica-priority") == "0"
+    return False
+
+
+def _request_failover(settings: Settings, sentinels: Iterable[str], *options: str) -> None:
+    for host in sentinels:
         try:
             with settings.connect(host, SENTINEL_PORT) as client:
-                client.call("SENTINEL", "FAILOVER", GROUP, "COORDINATED")
+                client.call("SENTINEL", "FAILOVER", GROUP, *options)
         except ClientError as error:
             _log(str(error))
             if "INPROG" not in str(error):

@@ -22,7 +22,7 @@ from pyredis.local import GROUP_NAME
 from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError
-from pyredis.tools.login import add_login, target_at
+from pyredis.tools.login import add_sentinel_login, add_server, locate
 from pyredis.tools.up import control
 
 _TIMEOUT_S: Final = 2.0
@@ -57,21 +57,23 @@ def question_for_group(group: control.Description) -> Question:
     if group["kind"] == "node":
         raise ToolError("A standalone node has no failover; try: pyredis up sentinel")
     is_cluster = group["kind"] == "cluster"
-    password = group["password"] if is_cluster else ""
-    targets = [Target(host, port, password=password) for _, host, port, id_ in nodes if id_]
+    targets = [Target(*group["targets"][name]) for name, _, _, node_id in nodes if node_id]
     title = "Cluster" if is_cluster else f"Group {GROUP_NAME}"
     words = ("CLUSTER", "WHY") if is_cluster else ("SENTINEL", "WHY", GROUP_NAME)
     return Question(title, words, targets, names, group["last_failover"])
 
 
-def questions(first: Target) -> Iterator[Question]:
+def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
     """Yield one question for a node's cluster, or one for each group of a Sentinel.
 
     For a standalone server, a Sentinel that monitors it is asked. Raises ClientError.
     """
 
     def question(title: str, words: tuple[str, ...], peers: dict[str, tuple[str, int]]) -> Question:
-        targets = {id_: first._replace(host=host, port=port) for id_, (host, port) in peers.items()}
+        targets = {
+            id_: first._replace(host=host, port=port, unix_path="")
+            for id_, (host, port) in peers.items()
+        }
         names = Directory({}, {id_: target.name for id_, target in targets.items()})
         return Question(title, words, sorted(targets.values()), names)
 
@@ -91,7 +93,9 @@ def questions(first: Target) -> Iterator[Question]:
                 yield question(f"Group {name}", ("SENTINEL", "WHY", name), peers)
         elif (hello := _next_hello(first)) is not None:
             host, port, name = hello
-            found = questions(first._replace(host=host, port=port))
+            login = first._replace(user="", password=sentinel_password)
+            login = login if sentinel_password else first
+            found = questions(login._replace(host=host, port=port, unix_path=""))
             yield from (each for each in found if each.words[2:] == (name,))
 
 
@@ -158,24 +162,6 @@ def _text(data: bytes) -> str:
     return data.decode("utf-8", "replace")
 
 
-def _running_group(node: str, port: int) -> control.Description | None:
-    """Return the group of ``pyredis up`` that is meant; None for an address outside of all.
-
-    ``node`` is a name, an address or "". Raises ToolError.
-    """
-    if ":" in node:
-        with contextlib.suppress(ToolError):
-            for group in map(control.describe, control.running()):
-                if any(node == f"{each[1]}:{each[2]}" for each in group["nodes"]):
-                    return group
-        return None
-    group = control.describe(control.choose([node], port))
-    names = [each[0] for each in group["nodes"]]
-    if node not in ("", "primary", *names):
-        raise ToolError(f"{node}: expected host:port, or one of {', '.join(names)}")
-    return group
-
-
 def main(arguments: list[str], program: str = "pyredis why") -> int:
     """Run ``pyredis why``. Return 1 if no member of some group answers, else 0.
 
@@ -184,15 +170,12 @@ def main(arguments: list[str], program: str = "pyredis why") -> int:
     parser = Arguments(
         program, description=_DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("node", nargs="?", default="", help="host:port, or a name such as node-1")
-    parser.add_argument("--port", type=int, default=0, help="selects one of several running groups")
-    add_login(parser)
+    add_server(parser)
+    add_sentinel_login(parser)
     options = parser.parse_args(arguments)
-    if (group := _running_group(options.node, options.port)) is not None:
-        found = [question_for_group(group)]
-    else:
-        found = list(questions(target_at(options, options.node)))
+    first, group = locate(options, options.server)
+    found = [question_for_group(group)] if group else [*questions(first, options.sentinel_pass)]
     if not found:
-        raise ToolError(f"{options.node} is not in a cluster, nor in a group with Sentinels")
+        raise ToolError(f"{first.name} is not in a cluster, nor in a group with Sentinels")
     answered = [show(question) for question in found]
     return int(not all(answered))

@@ -32,6 +32,7 @@ import pytest
 from pyredis.base.system import files, signals
 from pyredis.protocol.client import blocking
 from pyredis.tools import cli
+from pyredis.tools.up import control
 from tests.support.transcripts import compare
 from tests.tools.peers import Peers
 
@@ -90,6 +91,7 @@ class Shell:
         monkeypatch.chdir(folder / "cwd")
         monkeypatch.delenv("REDISCLI_AUTH", raising=False)
         monkeypatch.setenv("COLUMNS", "100")
+        self.patch(control, "PREFIX", "no-group-")  # the user may be running one
         self.patch(blocking, "_connect", self.peers.connect)
         self.patch(files, "sync", self._sync)
         for name in ("on_terminate", "on_hangup"):

@@ -325,6 +325,8 @@ def test_file_names_cannot_escape_the_backup(
     before = sorted(tmp_path.rglob("*"))
     folders = [file["name"].partition("/")[0] for file in good["files"]]
     doctored = [{**good, "names": {**good["names"], key: name}} for key in good["names"]]
+    shard = {**good["files"][0], "name": "shard-1.rdb"}
+    doctored.append({**good, "files": [shard], "names": {**good["names"], "shard-1.rdb": name}})
     for file in range(len(good["files"])):
         for prefix in ("", folders[file] + "/"):
             other = json.loads(json.dumps(good))
@@ -335,6 +337,28 @@ def test_file_names_cannot_escape_the_backup(
         assert run("restore", path, "--to", tmp_path / "new", "--port", free_port()) == 1
         assert "has an invalid file name" in capsys.readouterr().err, content
         assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_a_listing_of_another_shape_is_damaged(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = {"name": "dump.rdb", "size": 1, "sha256": ""}
+    good = {
+        "format": 1,
+        "created_s": 0,
+        "node": {"name": "", "address": "", "port": 1},
+        "names": {name: name for name in ("dump.rdb", "appendonlydir", "appendonly.aof")},
+        "files": [file],
+    }
+    changes = [{"node": 1}, {"node": {}}, {"created_s": 10**30}, {"shards": 5}, {"shards": [1]}]
+    changes += [{"files": [{**file, "size": ""}]}, {"shards": ["0-1", "2"]}, {"shards": ["x"]}]
+    (tmp_path / "b").mkdir()
+    for text in ["[" * 100_000, *(json.dumps({**good, **each}) for each in changes)]:
+        (tmp_path / "b" / LISTING).write_text(text)
+        assert run("list", tmp_path) == 1
+        assert "is damaged" in capsys.readouterr().err
+    (tmp_path / "b" / LISTING).write_text(json.dumps(good))
+    assert run("list", tmp_path) == 0
 
 
 def test_restore_does_not_overwrite(

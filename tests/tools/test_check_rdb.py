@@ -128,6 +128,7 @@ def test_invalid_arguments_exit_with_the_status_of_redis(
     assert "usage: pyredis check-rdb" in capsys.readouterr().err
 
 
+@pytest.mark.linux("reads /proc/self/mem")
 @pytest.mark.parametrize(
     ("tool", "path", "message"),
     [

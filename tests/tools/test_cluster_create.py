@@ -18,7 +18,7 @@ from pyredis.cluster.model.slots import ALL, describe, span, tag_of
 from pyredis.protocol.client.blocking import ResponseError, Target
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
-from pyredis.tools.cluster import create
+from pyredis.tools.cluster import create, joining
 from pyredis.tools.cluster.create import place
 from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.open_slots import Step, migration
@@ -206,7 +206,7 @@ def test_create_waits_for_a_node_that_is_loading(program: local.Program) -> None
         server.call("SAVE")
         server.kill()
         server.launch()
-        with create._connect(server.target, 30) as client:
+        with joining.connect(server.target, 30) as client:
             assert client.call("DBSIZE") == 2000
 
 

@@ -97,7 +97,7 @@ def test_unrepaired_problems_are_reported(capsys: pytest.CaptureFixture[str]) ->
 @pytest.mark.parametrize("address", ["here", "here:", "127.0.0.1:0", "127.0.0.1:65536"])
 def test_address_requires_a_port(address: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["cluster", "doctor", address], "pyredis") == 1
-    assert capsys.readouterr().err == f"{address}: expected host:port\n"
+    assert capsys.readouterr().err == f"{address}: expected HOST:PORT or a URL\n"
 
 
 def test_cluster_nodes_output_is_parsed() -> None:

@@ -99,7 +99,7 @@ def test_doctor(shell: Shell, names: dict[str, Any]) -> None:
 def test_up(shell: Shell) -> None:
     def show(group: layout.Layout, *rest: object) -> None:
         """Print what would be started."""
-        print(group.kind, *(each.endpoint for each in group.nodes), *group.clients, "/", *rest)
+        print(group.kind, *(each.endpoint for each in group.nodes), *group.clients, "/", *rest[:4])
         settings = [each for each in group.nodes[-1].directives if not BORING.search(each)]
         print(os.path.basename(group.nodes[0].program[-1]), *settings, sep=", ")
         for snippet in (*clients.lines(group, group.servers[0]), clients.port_warning(group)):
@@ -115,7 +115,7 @@ def test_up(shell: Shell) -> None:
         return ("text\n", arguments[0].upper(), arguments[1] + 1) if name == "log" else "reply\n"
 
     shell.patch(waiting, "time", shell.clock)
-    shell.patch(clients.shutil, "which", lambda name: name if os.path.exists(name) else None)
+    shell.patch(options.shutil, "which", lambda name: name if os.path.exists(name) else None)
     modules = {each.__name__.rpartition(".")[2]: each for each in UP_MODULES}
     shell.play("up", **modules, show=show, request=request, os=os, Path=Path)
 

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
-import pty
 import subprocess
 import sys
-import termios
 from argparse import Namespace
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,6 +19,11 @@ from pyredis.tools.redis_cli.prompt import completions, hint
 from pyredis.tools.redis_cli.reply_format import pretty, raw
 from pyredis.tools.redis_cli.session import Session
 from tests.support import ROOT, Node, free_port
+from tests.support.systems import unix_module
+
+fcntl = unix_module("fcntl")
+pty = unix_module("pty")
+termios = unix_module("termios")
 
 OURS = [sys.executable, "-m", "pyredis.tools.cli", "cli"]
 
@@ -150,7 +152,8 @@ def test_a_shutdown_needs_no_reply() -> None:
 
 
 def test_h_alone_prints_help(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["cli", "-h"], "pyredis") == 0
+    with pytest.raises(SystemExit, match="0"):
+        main(["cli", "-h"], "pyredis")
     assert "usage: pyredis cli" in capsys.readouterr().out
 
 
@@ -165,10 +168,10 @@ def test_connection_failure_is_reported() -> None:
     ("arguments", "message"),
     [
         (["-h", "a..b"], "Could not connect to Redis at a..b:6379: "),
-        (["-u", "redis://h:abc"], "The URI redis://h:abc is wrong: Port could not be cast"),
-        (["-u", "redis://h:99999"], "The URI redis://h:99999 is wrong: Port out of range"),
-        (["-u", "redis://[::1"], "The URI redis://[::1 is wrong: Invalid IPv6 URL"),
-        (["-u", "http://h"], "A URI begins with redis:// or rediss://"),
+        (["-u", "redis://h:abc"], "The URL is wrong: Port could not be cast"),
+        (["-u", "redis://h:99999"], "The URL is wrong: Port out of range"),
+        (["-u", "redis://[::1"], "The URL is wrong: Invalid IPv6 URL"),
+        (["-u", "http://h"], "A URL begins with redis://, rediss:// or unix://"),
         (["--tls", "--cacert", "/no/ca"], "Could not connect to Redis at {}: /no/ca: No such file"),
         (["--tls", "--cert", "/no/cert"], "Could not connect to Redis at {}: /no/cert: No such"),
     ],

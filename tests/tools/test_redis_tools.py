@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
-import pty
 import subprocess
 
 import pytest
 
 from tests.support import Node
+from tests.support.systems import unix_module
+
+pty = unix_module("pty")
 
 pytestmark = pytest.mark.needs("redis-cli", "redis-benchmark")
 

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
 
 from pyredis import testing
+from pyredis.persistence.aof.position import Position
 from pyredis.tools import service
 from pyredis.tools.console import ToolError
 from pyredis.tools.service import (
     Answer,
+    Replace,
+    Replica,
     Wait,
     choose_primary,
+    compare,
+    informed_sentinels,
     node_lines,
     read_settings,
     sentinel_lines,
@@ -32,6 +39,8 @@ SENTINEL = NODE._replace(role="sentinel", name="s1")
         ({"REDISCLI_AUTH": ""}, "Set REDISCLI_AUTH in"),
         ({"PYREDIS_NAME": ""}, "Set PYREDIS_NAME in"),
         ({"PYREDIS_ROLE": "sentinel", "PYREDIS_PRIMARY": ""}, "Set PYREDIS_PRIMARY in"),
+        ({"PYREDIS_NAME": "a:b"}, "no host name"),
+        ({"PYREDIS_ROLE": "cluster", "PYREDIS_NAME": "a:7000"}, "no host name"),
         ({"PYREDIS_ROLE": "master"}, "must be one of"),
     ],
 )
@@ -41,17 +50,56 @@ def test_incomplete_settings_are_refused(changes: dict[str, str], message: str) 
 
 
 def test_the_newest_answer_of_a_majority_decides() -> None:
-    assert choose_primary(NODE, [Answer(1, "z", 2), Answer(2, "b", 2)], has_data=True) == "b"
+    assert choose_primary(NODE, [Answer(1, "z"), Answer(2, "b")]) == "b"
     with pytest.raises(Wait, match="majority"):
-        choose_primary(NODE, [Answer(2, "b", 2)], has_data=True)
+        choose_primary(NODE, [Answer(2, "b")])
 
 
-def test_an_empty_primary_starts_only_in_a_new_group() -> None:
-    assert choose_primary(NODE, [Answer(0, "a", 0)] * 2, has_data=False) == "a"
-    known = [Answer(0, "a", 0), Answer(0, "a", 2)]
-    assert choose_primary(NODE, known, has_data=True) == "a"
-    with pytest.raises(Wait, match="failover"):
-        choose_primary(NODE, known, has_data=False)
+def at(offset: int) -> Position:
+    return Position(offset, "a" * 8, "0" * 8)
+
+
+def test_a_returning_primary_yields_to_a_replica_with_more() -> None:
+    answers = [Answer(0, "a", limit_ms=50_000)]
+    compare(at(9), {"b": Replica(at(9), 0, True), "c": Replica(None, 0, True)}, answers, 0)
+    with pytest.raises(Replace, match="b has writes"):
+        compare(at(8), {"b": Replica(at(9), 0, True), "c": None}, answers, 99_000)
+
+
+@pytest.mark.parametrize(
+    ("other", "down_ms", "waited_ms", "waits"),
+    [
+        (None, 99_000, 39_000, True),
+        (None, 0, 40_000, False),
+        (Replica(at(1), 39_000, True), 99_000, 0, True),
+        (Replica(at(1), 99_000, True), 39_000, 0, True),
+        (Replica(at(1), 40_000, True), 40_000, 0, False),  # the Sentinels would soon promote it
+        (Replica(at(1), 0, False), 0, 0, False),
+    ],
+)
+def test_a_returning_primary_waits_for_a_replica_less_long_than_the_sentinels(
+    other: Replica | None, down_ms: int, waited_ms: int, waits: bool
+) -> None:
+    answers = [Answer(0, "a", (), down_ms, 50_000)]
+    with pytest.raises(Wait, match="40 seconds for") if waits else contextlib.nullcontext():
+        compare(at(9), {"b": other, "c": None}, answers, waited_ms)
+
+
+def test_only_a_sentinel_that_has_seen_all_replicas_is_told_to_promote_one() -> None:
+    replicas = {"b": Replica(at(5), 0, True), "c": Replica(at(9), 0, True)}
+    answers = [
+        Answer(0, "a", (("b", 5), ("c", -1)), 1, 0, "s1"),
+        Answer(0, "a", (("b", 5), ("c", 9)), 0, 0, "s2"),
+        Answer(0, "a", (("b", 5), ("c", 9)), 1, 0, "s3"),
+    ]
+    assert informed_sentinels(replicas, answers) == ["s3"]
+    assert informed_sentinels({**replicas, "c": None}, answers) == []
+
+
+def test_a_name_may_have_a_port() -> None:
+    assert read_settings(ENVIRONMENT | {"PYREDIS_NAME": "a:6379"}) == NODE
+    lines = node_lines(read_settings(ENVIRONMENT | {"PYREDIS_NAME": "a:6380"}), "a:6381")
+    assert {"port 6380", 'replica-announce-ip "a"', "replicaof a 6381"} <= set(lines)
 
 
 def test_only_a_replica_gets_replicaof() -> None:
@@ -61,7 +109,7 @@ def test_only_a_replica_gets_replicaof() -> None:
 
 def test_a_new_sentinel_monitors_the_current_primary() -> None:
     assert sentinel_lines(SENTINEL, [], [], [])[0] == "sentinel monitor mymaster a 6379 2"
-    lines = sentinel_lines(SENTINEL, [], [], [Answer(3, "c", 2)])
+    lines = sentinel_lines(SENTINEL, [], [], [Answer(3, "c")])
     assert lines[:2] == ["sentinel monitor mymaster c 6379 2", "sentinel config-epoch mymaster 3"]
 
 
@@ -79,7 +127,7 @@ def test_sentinels_without_state_find_the_primary_after_a_failover(
     with testing.Server() as first, first.client() as client:
         monkeypatch.setattr(service, "NODE_PORT", first.port)
         settings = SENTINEL._replace(first_primary="127.0.0.1", password="")
-        assert service.ask_first_primary(settings) == [Answer(0, "127.0.0.1", 0)]
+        assert service.ask_first_primary(settings) == [Answer(0, "127.0.0.1")]
         client.replicaof("127.0.0.2", 1)
-        assert service.ask_first_primary(settings) == [Answer(0, "127.0.0.2", 0)]
+        assert service.ask_first_primary(settings) == [Answer(0, "127.0.0.2:1")]
     assert service.ask_first_primary(settings) == []

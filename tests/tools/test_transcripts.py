@@ -16,6 +16,7 @@ from prompt_toolkit.completion import CompleteEvent
 from prompt_toolkit.document import Document
 
 from pyredis.base.system import processes
+from pyredis.protocol.client import blocking
 from pyredis.testing import Server
 from pyredis.tools import service
 from pyredis.tools.backup import aof_shipping, backups, folder_users
@@ -97,8 +98,9 @@ def test_service(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
         for name, value in variables.items():
             monkeypatch.setenv(name, value)
 
-    def group(epoch: int, primary: str, replicas: int = 1) -> dict[str, str]:
-        return {"config-epoch": str(epoch), "ip": primary, "num-slaves": str(replicas)}
+    def group(epoch: int, primary: str) -> dict[str, str]:
+        times = {"down-after-milliseconds": "500", "s-down-time": "1"}
+        return {"config-epoch": str(epoch), "ip": primary, "port": "6379", **times}
 
     def main(*arguments: Any, run: Any = service.main) -> int:
         service._logged.clear()  # as in a new process
@@ -109,14 +111,30 @@ def test_service(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     shell.play("service", export=export, group=group, info=info, os=os)
 
 
-def test_why(shell: Shell) -> None:
+@pytest.fixture
+def group_names(shell: Shell) -> dict[str, Any]:
+    """The names with which a transcript pretends that ``pyredis up`` is running."""
+
+    def group(kind: str, *nodes: list[Any], primary: int = 0, **more: Any) -> dict[str, Any]:
+        """Describe a group. A node is its name, host, port, ID and password."""
+        login = blocking.Target(**more.pop("login", {}))
+        targets = {n[0]: [*login._replace(host=n[1], port=n[2], password=n[4])] for n in nodes}
+        fields = {"kind": kind, "nodes": [each[:4] for each in nodes], "targets": targets}
+        return fields | {"primary": nodes[primary][0], "last_failover": []} | more
+
     def up(**groups: dict[str, Any]) -> None:
-        """Let ``pyredis up`` run these groups."""
         shell.patch(control, "running", lambda: list(groups))
         shell.patch(control, "request", lambda home, _: groups[home])
 
-    shell.patch(control.tempfile, "gettempdir", os.getcwd)
-    shell.play("why", info=info, up=up, encode=encode)
+    return {"group": group, "up": up}
+
+
+def test_why(shell: Shell, group_names: dict[str, Any]) -> None:
+    shell.play("why", info=info, encode=encode, **group_names)
+
+
+def test_naming_a_server(shell: Shell, group_names: dict[str, Any]) -> None:
+    shell.play("naming", **group_names)
 
 
 @pytest.fixture

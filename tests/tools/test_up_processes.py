@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import random
 import re
@@ -14,6 +15,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -229,6 +231,7 @@ def test_no_process_survives_when_up_is_killed(start: Start) -> None:
 def test_files_can_be_kept(start: Start, tmp_path: Path) -> None:
     kept = tmp_path / "kept"
     group = start("--keep", str(kept))
+    assert not kept.stat().st_mode & 0o077
     group.ask("SET", "a", "1")
     assert group.end(signal.SIGTERM) == 0
     assert "ready to exit" in (kept / "node-1/log").read_text()
@@ -290,7 +293,7 @@ def test_commands_of_the_manual(
 def test_actions_affect_replication(capsys: pytest.CaptureFixture[str]) -> None:
     start = f"up sentinel -d --port {new_port()} --sentinels 1 --replicas 1 --down-after 1m"
     for command, expected in [
-        (f"{start} --requirepass secret", "...-a secret"),
+        (f"{start} --requirepass secret", "...password='secret'"),
         ("up status", "...replica of node-1 ... up"),
         ("up heal", "The network has no fault"),
         ("up hold primary to node-2", "In effect: hold node-1 to node-2"),
@@ -358,7 +361,7 @@ def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
         page.goto(url)
         page.wait_for_selector(".card:has-text('follows node-1')")
         assert pyredis_up("kill", "primary") == 0
-        page.wait_for_selector(".card:has-text('uses node-2')")
+        page.wait_for_selector(".card:has-text('writes to node-2')")
         page.wait_for_selector(".outage:has-text('without service for client')")
         page.click("button.event:has-text('promoted node-2')")
         page.wait_for_selector(".causes :text('kill node-1')")
@@ -367,6 +370,23 @@ def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
         assert pyredis_up("stop") == 0
         page.wait_for_selector(".disconnected:has-text('does not answer')")
         assert page.is_visible(".causes")
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("background")
+def test_the_page_cannot_change_the_group(capsys: pytest.CaptureFixture[str]) -> None:
+    assert pyredis_up("-d", "--web", f"--port={new_port()}") == 0
+    ((url, token),) = re.findall(r"(http://\S+/)\?token=(\S+)", capsys.readouterr().out)
+    for request in (
+        {"type": "run", "scenario": "nodes n1\nconfig n1: dir /"},
+        {"type": "add-step", "time": 0, "action": "kill node-1"},
+        {"type": "act", "action": "node-1: MIGRATE 192.0.2.1 1 k 0 1"},
+    ):
+        body, headers = json.dumps(request).encode(), {"Authorization": f"Bearer {token}"}
+        with urlopen(Request(f"{url}api", body, headers)) as response:
+            answer = json.load(response)
+        assert [*answer] == ["story"]
+        assert not [each for each in answer["story"]["events"] if each["type"] == "fault"]
 
 
 def test_python_dash_m_runs_the_commands_of_pyredis(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-# Joins the pods into a cluster. It changes nothing if they already are one.
+# Joins the pods into a cluster. If they already are one, it only adds pods that have dropped out.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,6 +1,6 @@
 # The cluster nodes. There is no preStop hook: a primary hands over to its replica on SIGTERM
-# (auto-failover-on-shutdown). A pod that has lost its volume starts as a new node outside the
-# cluster, and is not ready until it has been added again.
+# (auto-failover-on-shutdown). A pod that has lost its volume asks the others for its old place,
+# and rejoins as a replica.
 apiVersion: v1
 kind: Service
 metadata:
@@ -49,6 +49,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: cluster}
+      # Only a preference, so that hosts without zones, or the zones that are left, can be used.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: cluster}
       terminationGracePeriodSeconds: 60
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -70,6 +77,14 @@ spec:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - {name: PYREDIS_NAME, value: "$(POD).cluster.$(NAMESPACE).svc"}
+            - name: PYREDIS_PEERS
+              value: >-
+                cluster-0.cluster.$(NAMESPACE).svc,
+                cluster-1.cluster.$(NAMESPACE).svc,
+                cluster-2.cluster.$(NAMESPACE).svc,
+                cluster-3.cluster.$(NAMESPACE).svc,
+                cluster-4.cluster.$(NAMESPACE).svc,
+                cluster-5.cluster.$(NAMESPACE).svc
             - name: REDISCLI_AUTH
               valueFrom: {secretKeyRef: {name: pyredis, key: password}}
           ports:
@@ -101,8 +116,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: conf, mountPath: /etc/pyredis, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
       volumes:
+        - name: conf
+          configMap: {name: pyredis-node}
         - name: tls
           secret: {secretName: pyredis-tls, defaultMode: 0440}
   volumeClaimTemplates:

@@ -1,5 +1,5 @@
 # The data nodes. Pod 0 is the primary only at first: each pod asks the Sentinels before it starts,
-# and a primary that has lost its volume waits until a replica has been promoted.
+# and a primary that has lost its volume, or writes, waits until a replica has been promoted.
 apiVersion: v1
 kind: Service
 metadata:
@@ -47,6 +47,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: redis}
+      # Only a preference, so that hosts without zones, or the zones that are left, can be used.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: redis}
       terminationGracePeriodSeconds: 60
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -106,8 +113,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: conf, mountPath: /etc/pyredis, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
       volumes:
+        - name: conf
+          configMap: {name: pyredis-node}
         - name: tls
           secret: {secretName: pyredis-tls, defaultMode: 0440}
   volumeClaimTemplates:

@@ -46,6 +46,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: sentinel}
+      # Only a preference, so that hosts without zones, or the zones that are left, can be used.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: sentinel}
       terminationGracePeriodSeconds: 60
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -102,8 +109,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: conf, mountPath: /etc/pyredis, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
       volumes:
+        - name: conf
+          configMap: {name: pyredis-sentinel}
         - name: tls
           secret: {secretName: pyredis-tls, defaultMode: 0440}
   volumeClaimTemplates:

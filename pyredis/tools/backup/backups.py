@@ -6,6 +6,8 @@
         appendonlydir/...            the append-only file, if the node has one
         redis.conf, users.acl        its configuration and its ACL file, if they can be read here
 
+A backup of a cluster has ``shard-1.rdb`` and so on instead; see ``clusters.py``.
+
 **The snapshot.** The node runs BGSAVE, and its RDB file is copied. A node replaces this file by a
 rename, so an open file is always one complete snapshot. If the node's directory is not accessible,
 ``--over-wire`` fetches the snapshot with SYNC instead.
@@ -25,10 +27,12 @@ import contextlib
 import hashlib
 import json
 import os
+import re
 import shutil
 import socket
 import time
 from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from pyredis.base.system.files import (
@@ -38,6 +42,8 @@ from pyredis.base.system.files import (
     sync,
     sync_directory,
 )
+from pyredis.cluster.model import slots
+from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import SUFFIX, AofFile, Manifest, ManifestError, decode
 from pyredis.protocol.client.blocking import Client, ResponseError, Target
 from pyredis.tools.console import CHUNK_BYTES, ToolError, cause, chunks, free_path, reason
@@ -51,8 +57,11 @@ CONFIGURATION: Final = "redis.conf"
 ACL: Final = "users.acl"
 SETTINGS: Final = (CONFIGURATION, ACL)
 FORMAT: Final = 1
+_MANIFEST: Final = f"{AOF_FOLDER}/{AOF_NAME}{SUFFIX}"
 _TEMPORARY: Final = ".unfinished-"
+_SHARD: Final = re.compile(r"shard-[0-9]+\.rdb")
 _POLL_S: Final = 0.1
+_NUMBER_END: Final = 1 << 50  # above any size, and a time that gmtime still accepts
 
 Emit = Callable[[str], None]
 
@@ -92,6 +101,11 @@ class Backup(NamedTuple):
         return f"{names[folder]}/{base}"
 
     @property
+    def shard_count(self) -> int:
+        """The number of shards in a backup of a cluster; 0 in that of a node."""
+        return len(self.listing.get("shards", ()))
+
+    @property
     def has_aof(self) -> bool:
         """Whether the backup contains an append-only file."""
         return any(file.name.startswith(AOF_FOLDER + "/") for file in self.files)
@@ -122,14 +136,29 @@ def open_backup(path: str) -> Backup:
         backup = Backup(os.path.abspath(path), listing)
         if listing["format"] != FORMAT or not backup.files or not listing["names"]:
             raise ToolError(f"{path}: unsupported backup format")
+        _check_types(backup)
         _check_names(backup)
     except FileNotFoundError as error:
         raise ToolError(f"{path} is not a backup: {reason(error)}") from error
     except OSError as error:
         raise ToolError(cause(error, path)) from error
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise ToolError(f"{path}: {LISTING} is damaged: {error}") from error
     return backup
+
+
+def _check_types(backup: Backup) -> None:
+    """Raise ValueError, KeyError or TypeError unless the listing has the shape that we write."""
+    listing, node = backup.listing, backup.listing["node"]
+    shards = listing.get("shards", [])
+    texts = [node["name"], node["address"], *shards]
+    numbers = [listing["created_s"], node["port"], *(file.size for file in backup.files)]
+    if not all(type(each) is str for each in texts) or len(shards) not in (0, len(backup.files)):
+        raise ValueError("invalid node or shards")
+    if not all(type(each) is int and 0 <= each < _NUMBER_END for each in numbers):
+        raise ValueError("invalid time, port or size")
+    for ranges in shards:
+        slots.parse(ranges)
 
 
 def _check_names(backup: Backup) -> None:
@@ -139,13 +168,15 @@ def _check_names(backup: Backup) -> None:
     """
     names = backup.listing["names"]
     parts = [names[RDB], names[AOF_FOLDER], names[AOF_NAME]]
-    parts += [names[name] for name in SETTINGS if name in names]
+    parts += [names[name] for name in names]
     for file in backup.files:
-        if file.name not in (RDB, *SETTINGS):
+        if file.name not in (RDB, *SETTINGS) and not _SHARD.fullmatch(file.name):
             folder, _, base = file.name.partition("/")
             parts.append(base if folder == AOF_FOLDER else file.name + "/")
     for part in parts:
-        if part in ("", ".", "..") or any(char in part for char in "/\\\0"):
+        # This platform's own rule too: on Windows, "C:name" is in another directory.
+        is_plain = os.path.basename(part) == part and not any(char in part for char in "/\\\0")
+        if part in ("", ".", "..") or not is_plain:
             raise ToolError(f"{backup.path}: {LISTING} has an invalid file name: {part!r}")
 
 
@@ -161,6 +192,7 @@ class BackupCreator:
         """Prepare a backup inside ``folder``. ``emit`` receives progress messages.
 
         ``data_folder`` is the local path of the node's directory, or "" to use its ``dir`` setting.
+        Raises ToolError for a Sentinel.
         """
         self._client = client
         self._folder = folder
@@ -168,13 +200,25 @@ class BackupCreator:
         self._timeout_s = timeout_s
         self._emit = emit
         self._names = {RDB: RDB, AOF_FOLDER: AOF_FOLDER, AOF_NAME: AOF_NAME}
+        self._server = client.info("server")
+        if self._mode == "sentinel":
+            raise ToolError(f"{client.target.name} is a Sentinel, and has no data. Name a node.")
+
+    @property
+    def _mode(self) -> str:
+        return self._server.get("redis_mode") or self._server.get("server_mode", "")  # Valkey's
+
+    @property
+    def is_in_cluster(self) -> bool:
+        """Whether the node runs in cluster mode."""
+        return self._mode == "cluster"
 
     def make(self, over_wire: bool) -> Backup:
         """Create and verify the backup. Raises ToolError, leaving no partial backup behind.
 
         With ``over_wire``, only a snapshot is backed up, fetched over the connection.
         """
-        server = self._client.info("server")
+        server = self._server
         path = _new_path(self._folder)
         node = {
             "name": node_name(self._client.target),
@@ -294,12 +338,26 @@ def backup_of_aof(source: str, filename: str, path: str, origin: str, emit: Emit
     return _create(path, node, {RDB: RDB, AOF_FOLDER: AOF_FOLDER, AOF_NAME: filename}, copy, emit)
 
 
+def backup_of_shards(
+    folder: str, entry: Target, slots: list[str], snapshots: Iterable[Iterable[bytes]], emit: Emit
+) -> Backup:
+    """Create a backup inside ``folder`` from the slots and the snapshot of each shard."""
+
+    def copy(target: str) -> list[File]:
+        return [_write_file(target, f"shard-{n}.rdb", each) for n, each in enumerate(snapshots, 1)]
+
+    node = {"name": f"the cluster of {node_name(entry)}", "address": entry.name, "port": entry.port}
+    names = {RDB: RDB, AOF_FOLDER: AOF_FOLDER, AOF_NAME: AOF_NAME}
+    return _create(_new_path(folder), node, names, copy, emit, shards=slots)
+
+
 def _create(
     path: str,
     node: dict[str, Any],
     names: dict[str, str],
     copy: Callable[[str], list[File]],
     emit: Emit,
+    **more: object,
 ) -> Backup:
     """Let ``copy`` fill a temporary directory, add the listing, verify, and rename to ``path``."""
     parent, name = os.path.split(os.path.abspath(path))
@@ -313,6 +371,7 @@ def _create(
             "node": node,
             "names": names,
             "files": [file._asdict() for file in files],
+            **more,
         }
         data = json.dumps(listing, indent=2) + "\n"
         _write(os.path.join(temporary, LISTING), (data.encode(),))
@@ -385,8 +444,7 @@ def _copy_parts(
             file.seek(0)
         yield _write_file(folder, f"{AOF_FOLDER}/{part.name}", _limited(file, size))
     kept = Manifest(manifest.base, manifest.increments)
-    name = f"{AOF_FOLDER}/{AOF_NAME}{SUFFIX}"
-    yield _write_file(folder, name, (kept.encode(),))
+    yield _write_file(folder, _MANIFEST, (kept.encode(),))
     sync_directory(os.path.join(folder, AOF_FOLDER))
 
 
@@ -436,7 +494,8 @@ def verify(backup: Backup, emit: Emit) -> None:
     for file in backup.files:
         path = os.path.join(backup.path, file.name)
         digest, size = hashlib.sha256(), 0
-        check_rdb = RdbCheck(0, lambda text: None) if file.name == RDB else None
+        is_snapshot = file.name == RDB or _SHARD.fullmatch(file.name)
+        check_rdb = RdbCheck(0, lambda text: None) if is_snapshot else None
         try:
             with open(path, "rb") as source:
                 for chunk in chunks(source):
@@ -451,7 +510,7 @@ def verify(backup: Backup, emit: Emit) -> None:
         if check_rdb is not None:
             if not check_rdb.finish():
                 raise ToolError(f"{path}: {check_rdb.error}")
-            emit(f"{RDB}: {check_rdb.survey.keys} keys, {size} bytes, valid")
+            emit(f"{file.name}: {check_rdb.survey.keys} keys, {size} bytes, valid")
     if backup.has_aof:
         folder = os.path.join(backup.path, AOF_FOLDER)
         try:
@@ -490,6 +549,7 @@ def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, emit: Emit
             for file in backup.files:
                 _copy_verified(backup, file, temporary)
             if backup.has_aof:
+                _cancel_position(Path(temporary, backup.name_at_node(_MANIFEST)))
                 sync_directory(os.path.join(temporary, aof_folder))
             elif from_rdb:
                 _make_aof(backup, temporary)
@@ -553,6 +613,15 @@ def _copy_verified(backup: Backup, file: File, folder: str) -> None:
         copied = _write_file(folder, name, chunks(source), mode)
     if copied[1:] != file[1:]:
         raise ToolError(f"{backup.path}: {file.name} changed while it was copied")
+
+
+def _cancel_position(manifest: Path) -> None:
+    """Keep a restored node from yielding to replicas, whose data is newer but not wanted."""
+    if position.read(manifest) is not None:
+        with position.increments(manifest)[-1].open("ab") as file:
+            file.write(position.UNKNOWN)
+            file.flush()
+            sync(file.fileno())
 
 
 def _make_aof(backup: Backup, folder: str) -> None:

@@ -6,15 +6,16 @@ import argparse
 import os
 import sys
 import time
+from collections.abc import Callable
 
-from pyredis.protocol.client.blocking import Client, Target
-from pyredis.tools.backup import aof_shipping
+from pyredis.protocol.client.blocking import Client
+from pyredis.tools.backup import aof_shipping, clusters
 from pyredis.tools.backup.backups import (
+    LISTING,
     RDB,
     Backup,
     BackupCreator,
     backups,
-    node_name,
     open_backup,
     restore,
     rotate,
@@ -22,21 +23,26 @@ from pyredis.tools.backup.backups import (
 )
 from pyredis.tools.backup.folder_users import find_folder_user
 from pyredis.tools.console import ToolError, exit_on_signals, format_size, format_table
-from pyredis.tools.login import add_login, target_of
+from pyredis.tools.login import SERVER, add_login, add_server, target_at
 
 _DESCRIPTION = """\
-Copy the data of a running node to a folder; list, verify and restore such copies.
+Copy the data of a running node or cluster to a folder; list, verify and restore such copies.
 
-  pyredis backup create --port 6379 /backups --keep 7
+  pyredis backup create 127.0.0.1:6379 /backups --keep 7
   pyredis backup list /backups
   pyredis backup verify /backups/2026-11-22T101500Z
   pyredis backup restore /backups/2026-11-22T101500Z --to /var/lib/redis
+
+On a node of a cluster, create fetches all shards. They are restored into a running cluster:
+
+  pyredis backup restore /backups --to 127.0.0.1:6379
 
 With rclone, the append-only file can be shipped to object storage as it grows:
 
   pyredis backup ship-aof /var/lib/redis/appendonlydir s3:bucket/aof
   pyredis backup fetch-aof s3:bucket/aof /backups/fetched
 """
+_BACKUP_HELP = "a backup, or the folder that was given to create, for its newest"
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
@@ -45,15 +51,16 @@ def _parser(program: str) -> argparse.ArgumentParser:
     )
     commands = parser.add_subparsers(dest="command", required=True)
 
-    create = commands.add_parser("create", help="back up a running node")
+    create = commands.add_parser("create", help="back up a running node, or its whole cluster")
+    add_server(create)
     create.add_argument("folder", help="the parent folder of all backups")
-    _add_connection(create)
     create.add_argument(
         "--over-wire",
         action="store_true",
         help="fetch a snapshot with SYNC: this needs no access to the folder of the node, but the "
         "backup has no append-only file",
     )
+    create.add_argument("--this-node", action="store_true", help="in a cluster: only its shard")
     create.add_argument("--data-dir", default="", help="the node's folder on this machine")
     create.add_argument(
         "--keep",
@@ -74,13 +81,20 @@ def _parser(program: str) -> argparse.ArgumentParser:
     listing.add_argument("folder")
 
     verifying = commands.add_parser("verify", help="check that a backup is complete and valid")
-    verifying.add_argument("backup")
+    verifying.add_argument("backup", help=_BACKUP_HELP)
 
-    restoring = commands.add_parser("restore", help="copy a backup into a node's folder")
-    restoring.add_argument("backup")
-    restoring.add_argument("--to", required=True, metavar="FOLDER", help="the node's folder (dir)")
+    restoring = commands.add_parser("restore", help="into a node's folder, or a running cluster")
+    restoring.add_argument("backup", help=_BACKUP_HELP)
     restoring.add_argument(
-        "--force", action="store_true", help="move existing data to another folder"
+        "--to",
+        required=True,
+        metavar="FOLDER|SERVER",
+        help="the node's folder (dir); for a backup of a cluster, any node of the running cluster",
+    )
+    restoring.add_argument(
+        "--force",
+        action="store_true",
+        help="move existing data to another folder; in a cluster, delete it",
     )
     restoring.add_argument(
         "--make-aof",
@@ -88,14 +102,17 @@ def _parser(program: str) -> argparse.ArgumentParser:
         help="if the backup has no append-only file, make one from the snapshot: a node with "
         "appendonly yes does not read the snapshot",
     )
-    restoring.add_argument("--host", default="127.0.0.1")
-    restoring.add_argument(
-        "--port",
-        type=_port,
-        help="port of the node that uses the folder (default: as in the backup)",
+    restoring.epilog = (
+        "For a folder, the connection is to the node that may use it (default: the backup's port)."
     )
+    add_login(restoring)
 
-    shipping = commands.add_parser("ship-aof", help="upload what is new in an append-only file")
+    _add_shipping(commands.add_parser)
+    return parser
+
+
+def _add_shipping(add_parser: Callable[..., argparse.ArgumentParser]) -> None:
+    shipping = add_parser("ship-aof", help="upload what is new in an append-only file")
     shipping.add_argument("folder", help="the node's appendonlydir")
     shipping.add_argument("remote", help="a path for rclone that only this node uses")
     shipping.add_argument(
@@ -106,7 +123,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
         help="keep at least the newest N restore points (default: 60)",
     )
 
-    fetching = commands.add_parser("fetch-aof", help="download a shipped AOF as a backup")
+    fetching = add_parser("fetch-aof", help="download a shipped AOF as a backup")
     fetching.add_argument("remote")
     fetching.add_argument("backup", help="the folder to create")
     fetching.add_argument(
@@ -115,15 +132,6 @@ def _parser(program: str) -> argparse.ArgumentParser:
         metavar="NAME",
         help="the start of a name in REMOTE/points, such as 2026-11-22T1015 (default: the newest)",
     )
-    return parser
-
-
-def _add_connection(parser: argparse.ArgumentParser) -> None:
-    """Add the options for connecting to the node to a parser."""
-    parser.add_argument("--host", "-H", default="127.0.0.1")
-    parser.add_argument("--port", "-p", type=_port, default=6379)
-    parser.add_argument("--socket", default="", help="path of a Unix socket")
-    add_login(parser)
 
 
 def _positive(text: str) -> int:
@@ -132,15 +140,18 @@ def _positive(text: str) -> int:
     return int(text)
 
 
-def _port(text: str) -> int:
-    if not text.isdecimal() or not 0 < int(text[:6]) < 1 << 16:
-        raise argparse.ArgumentTypeError("expected a port from 1 to 65535")
-    return int(text)
-
-
 def main(arguments: list[str], program: str = "pyredis backup") -> int:
     """Run ``pyredis backup``, and return the exit status. Raises ToolError."""
-    options = _parser(program).parse_args(arguments)
+    parser = _parser(program)
+    options, rest = parser.parse_known_args(arguments)
+    if options.command == "create" and SERVER.fullmatch(options.folder) and not options.server:
+        # argparse takes the server for the folder if an option stands between the two.
+        if rest and not rest[0].startswith("-"):
+            options.server, options.folder = options.folder, rest.pop(0)
+        elif not (options.url or options.host or options.port or options.socket):
+            parser.error(f"{options.folder} names a server; add the folder")
+    if rest:
+        parser.error(f"unrecognized arguments: {' '.join(rest)}")
     run = {"create": _create, "list": _list, "verify": _verify, "restore": _restore}
     run |= {"ship-aof": _ship_aof, "fetch-aof": _fetch_aof}
     run[options.command](options)
@@ -149,16 +160,19 @@ def main(arguments: list[str], program: str = "pyredis backup") -> int:
 
 def _create(options: argparse.Namespace) -> None:
     exit_on_signals()  # so that a partial backup is removed
-    target = target_of(options, options.host, options.port, options.socket)
-    client = Client(target)
-    try:
+    target = target_at(options, options.server)
+    with Client(target) as client:
         creator = BackupCreator(client, options.folder, options.data_dir, options.timeout, _emit)
-        backup = creator.make(options.over_wire)
-    finally:
-        client.close()
-    print(f"Backup {backup.path}: {_size(backup)}")
+        if not creator.is_in_cluster or options.this_node:
+            backup = creator.make(options.over_wire)
+        elif options.data_dir:
+            raise ToolError("A cluster is backed up over the wire; --data-dir needs --this-node.")
+        else:
+            backup = clusters.create(target, options.folder, options.timeout, _emit)
+    shards = f", all {backup.shard_count} shards" if backup.shard_count else ", only one shard"
+    print(f"Backup {backup.path}: {_size(backup)}{shards * creator.is_in_cluster}")
     if options.keep:
-        for name in rotate(options.folder, node_name(target), options.keep):
+        for name in rotate(options.folder, backup.listing["node"]["name"], options.keep):
             print(f"Removed {name}")
 
 
@@ -173,22 +187,44 @@ def _list(options: argparse.Namespace) -> None:
         made = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(listing["created_s"]))
         has_rdb = any(file.name == RDB for file in backup.files)
         what = " and ".join(["RDB"] * has_rdb + ["AOF"] * backup.has_aof)
+        what = what or f"{backup.shard_count} shards"
         node = listing["node"]
         rows.append((backup.name, made, _size(backup), what, node["address"]))
     print(format_table(rows, "<<><<"))
 
 
+def _chosen(path: str) -> Backup:
+    """Return the backup at a path, or the newest one in it. Raises ToolError."""
+    is_store = os.path.isdir(path) and not os.path.lexists(os.path.join(path, LISTING))
+    found = backups(path) if is_store else []
+    newest = {each.listing["node"]["name"]: each for each in found}
+    if len(newest) > 1:
+        choices = ", ".join(f"{each.name} of {node}" for node, each in newest.items())
+        raise ToolError(f"{path} has backups of several nodes; name one. The newest: {choices}")
+    return found[-1] if found else open_backup(path)
+
+
 def _verify(options: argparse.Namespace) -> None:
-    backup = open_backup(options.backup)
+    backup = _chosen(options.backup)
     verify(backup, _emit)
     print(f"{backup.name} is complete and valid")
 
 
 def _restore(options: argparse.Namespace) -> None:
-    backup = open_backup(options.backup)
-    port = options.port or backup.listing["node"]["port"]
-    password = os.environ.get("REDISCLI_AUTH", "")
-    if user := find_folder_user(options.to, Target(options.host, port, password=password)):
+    backup = _chosen(options.backup)
+    if backup.shard_count:
+        return _restore_cluster(backup, options)
+    if SERVER.fullmatch(options.to) and not os.path.isdir(options.to):
+        raise ToolError(
+            f"{backup.name} is the backup of one node: --to takes its folder, not a server. "
+            "Begin a new folder of such a name with ./"
+        )
+    options.port = options.port or backup.listing["node"]["port"]
+    options.host = options.host or "127.0.0.1"
+    target = target_at(options)
+    if not options.port and not options.url:  # the node has only a Unix socket
+        target = target._replace(port=0)
+    if user := find_folder_user(options.to, target):
         raise ToolError(
             f"{user} uses {options.to}. Stop it first, or it will overwrite the restored files."
         )
@@ -203,6 +239,17 @@ def _restore(options: argparse.Namespace) -> None:
             "Start the node with appendonly no. With appendonly yes it does not read dump.rdb and "
             "starts empty (or restore with --make-aof)."
         )
+
+
+def _restore_cluster(backup: Backup, options: argparse.Namespace) -> None:
+    if options.make_aof or not SERVER.fullmatch(options.to):
+        raise ToolError(
+            f"{backup.name} is the backup of a cluster: --to takes a node of a running cluster, "
+            "such as 127.0.0.1:6379, and --make-aof does not apply."
+        )
+    entry = target_at(options, options.to)
+    count = clusters.restore(backup, entry, options.force, _emit)
+    print(f"Restored {count} keys of {backup.shard_count} shards to the cluster of {entry.name}")
 
 
 def _ship_aof(options: argparse.Namespace) -> None:

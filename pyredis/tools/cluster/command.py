@@ -9,20 +9,25 @@ from typing import Final
 from pyredis.cluster.model import slots
 from pyredis.tools.cluster.create import create
 from pyredis.tools.cluster.inspector import Inspector, repair
+from pyredis.tools.cluster.members import add_node, forget, replicate
 from pyredis.tools.cluster.reshard import Request, reshard
 from pyredis.tools.console import Arguments
 from pyredis.tools.doctor.command import check_cluster
-from pyredis.tools.login import add_login, target_at
+from pyredis.tools.login import add_login, add_server, address_of, target_at
 
 _DESCRIPTION: Final = """\
-Create, check and reshard a cluster of pyredis or Redis nodes.
+Create, check and change a cluster of pyredis or Redis nodes.
 
   pyredis cluster create a:6379 b:6379 c:6379 a:6380 b:6380 c:6380 --replicas 1
   pyredis cluster check a:6379
   pyredis cluster check a:6379 --repair
   pyredis cluster reshard a:6379 --to b:6379 --slots 0-99,200
   pyredis cluster reshard a:6379 --balance
+  pyredis cluster add-node d:6379 a:6379
+  pyredis cluster replicate d:6379 b:6379
+  pyredis cluster forget d:6379 a:6379
 """
+_PRIMARY_HELP: Final = "a primary: as SERVER, or its ID"
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
@@ -32,7 +37,8 @@ def _parser(program: str) -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command", required=True)
 
     creating = commands.add_parser("create", help="join empty nodes into a cluster")
-    creating.add_argument("addresses", nargs="+", metavar="HOST:PORT")
+    creating.add_argument("addresses", nargs="+", metavar="SERVER", help="URL or HOST:PORT")
+    add_login(creating)
     creating.add_argument(
         "--replicas", type=_number, default=0, metavar="N", help="per primary (default: 0)"
     )
@@ -43,26 +49,46 @@ def _parser(program: str) -> argparse.ArgumentParser:
         help="the part of 'pyredis doctor' that reports interrupted slot migrations, unassigned "
         "slots, and nodes that are down or disagree",
     )
-    checking.add_argument("address", help="host:port of any node")
+    add_server(checking)
     checking.add_argument(
         "--repair", action="store_true", help="complete or roll back interrupted migrations"
     )
 
     moving = commands.add_parser("reshard", help="move slots and their keys, without a stop")
-    moving.add_argument("address", help="host:port of any node")
+    add_server(moving)
     what = moving.add_mutually_exclusive_group(required=True)
     what.add_argument("--slots", type=_slots, default=0, help="these slots, such as 0-99,200")
     what.add_argument("--count", type=_number, metavar="N", help="any N slots")
     what.add_argument(
         "--balance", action="store_true", help="equal shares for all primaries, also empty ones"
     )
-    moving.add_argument("--to", default="", metavar="NODE", help="host:port or ID of a primary")
+    moving.add_argument("--to", default="", metavar="NODE", help=_PRIMARY_HELP)
     moving.add_argument(
         "--from", dest="source", default="", metavar="NODE", help="take slots only from this one"
     )
 
-    for each in (creating, moving):
+    adding = commands.add_parser("add-node", help="add an empty node, or one that lost its files")
+    adding.description = "By default it becomes a replica of the shard that has the fewest."
+    adding.add_argument("node", metavar="NEW", help="the new node, named as SERVER is")
+    add_server(adding)
+    role = adding.add_mutually_exclusive_group()
+    role.add_argument("--replica-of", default="", metavar="NODE", help=_PRIMARY_HELP)
+    role.add_argument("--primary", action="store_true", help="a primary, for reshard to fill")
+
+    following = commands.add_parser("replicate", help="make a member a replica of a primary")
+    following.add_argument("node", metavar="SERVER", help="a member without slots")
+    following.add_argument("primary", metavar="NODE", help=_PRIMARY_HELP)
+    add_login(following)
+
+    forgetting = commands.add_parser("forget", help="remove a node from all members")
+    forgetting.add_argument(
+        "node", metavar="NODE", help="a member without slots: as SERVER, or its ID"
+    )
+    add_server(forgetting)
+
+    for each in (creating, moving, adding, following, forgetting):
         each.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    for each in (creating, moving, adding, following):
         each.add_argument(
             "--timeout",
             type=_number,
@@ -70,8 +96,6 @@ def _parser(program: str) -> argparse.ArgumentParser:
             metavar="SECONDS",
             help="how long to wait for nodes to start or to agree (default: 60)",
         )
-    for each in (creating, checking, moving):
-        add_login(each)
     return parser
 
 
@@ -95,7 +119,15 @@ def main(arguments: list[str], program: str = "pyredis cluster") -> int:
     if options.command == "create":
         targets = [target_at(options, address) for address in options.addresses]
         return create(targets, options.replicas, options.yes, options.timeout)
-    entry = target_at(options, options.address)
+    if options.command == "replicate":
+        node, primary = target_at(options, options.node), address_of(options, options.primary)
+        return replicate(node, primary, options.yes, options.timeout)
+    entry = target_at(options, options.server)
+    if options.command == "add-node":
+        of = None if options.primary else address_of(options, options.replica_of)
+        return add_node(entry, target_at(options, options.node), of, options.yes, options.timeout)
+    if options.command == "forget":
+        return forget(entry, address_of(options, options.node), options.yes)
     if options.command != "reshard":
         if not options.repair:
             return check_cluster(entry)
@@ -105,5 +137,6 @@ def main(arguments: list[str], program: str = "pyredis cluster") -> int:
         parser.error("--balance takes neither --to nor --from")
     if not options.balance and not options.to:
         parser.error("--slots and --count need --to")
-    request = Request(options.to, options.slots, options.count or 0, options.source)
+    to, source = (address_of(options, each) for each in (options.to, options.source))
+    request = Request(to, options.slots, options.count or 0, source)
     return reshard(entry, request, options.yes, options.timeout)

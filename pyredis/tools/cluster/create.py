@@ -1,29 +1,29 @@
 """``pyredis cluster create``: joins empty nodes into a cluster.
 
 The plan depends only on the arguments, and every step is skipped if it has been done. So the same
-command completes an interrupted creation, and changes nothing in a finished cluster.
+command completes an interrupted creation, and changes nothing in a finished cluster. If nodes of
+that cluster have lost their files, it adds them again as replicas.
 """
 
 from __future__ import annotations
 
-import socket
-import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing
 from ipaddress import ip_address
 from typing import Final
 
 from pyredis.cluster.model.slots import describe, span
 from pyredis.local.cluster import is_converged
-from pyredis.local.waiting import WaitTimeoutError, wait_until
-from pyredis.protocol.client.blocking import Client, Target, TransportError
+from pyredis.protocol.client.blocking import Client, Target
 from pyredis.protocol.nodes import SLOTS, divide_slots
+from pyredis.tools.cluster.inspector import Inspector
+from pyredis.tools.cluster.joining import connect, resolve, wait_for
+from pyredis.tools.cluster.members import add_node, forget_everywhere, wait_for_failover
 from pyredis.tools.cluster.views import View, read_view, uncovered
 from pyredis.tools.console import ToolError, confirm, format_table
 
 MIN_SHARDS: Final = 3  # with fewer primaries, the loss of one leaves no majority for a failover
-POLL_S: Final = 0.2
 
 
 def place(hosts: Sequence[str], replicas: int) -> list[list[int]]:
@@ -63,7 +63,7 @@ class _Node:
         self.view = self.read_view()
         self.id = self.view.myself.id
         # CLUSTER MEET takes no host names.
-        self.ip = _resolve(client.target.host)
+        self.ip = resolve(client.target.host)
         self.slots = (0, -1)  # the first and last slot of a primary
         self.primary: _Node | None = None
 
@@ -85,7 +85,9 @@ def create(targets: Sequence[Target], replicas: int, yes: bool, timeout_s: float
     """
     place([target.host for target in targets], replicas)  # reject a wrong count before any wait
     with ExitStack() as stack:
-        nodes = [_Node(stack.enter_context(_connect(each, timeout_s))) for each in targets]
+        nodes = [_Node(stack.enter_context(connect(each, timeout_s))) for each in targets]
+        if lost := _lost_ids(nodes):
+            return _repair(nodes, lost, yes, timeout_s)
         _check_unused(nodes)
         shards = [[nodes[n] for n in shard] for shard in place([n.ip for n in nodes], replicas)]
         for (primary, *others), slots in zip(shards, divide_slots(len(shards)), strict=True):
@@ -106,34 +108,28 @@ def create(targets: Sequence[Target], replicas: int, yes: bool, timeout_s: float
     return 0
 
 
-def _resolve(host: str) -> str:
-    """Return an IP address of a host; IPv4 if it has both kinds."""
-    try:
-        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except OSError as error:
-        raise ToolError(f"Cannot resolve {host}: {error.strerror}") from error
-    return str(min(found, key=lambda each: each[0] != socket.AF_INET)[4][0])
+def _lost_ids(nodes: Sequence[_Node]) -> set[str]:
+    """Return the members whose places the listed nodes that are alone can take, one each."""
+    alone = {node.id for node in nodes if len(node.view.lines) == 1}
+    known = {e.id for n in nodes for e in n.view.lines.values() if "handshake" not in e.flags}
+    strangers = known - {node.id for node in nodes}
+    return strangers if len(strangers) == len(alone) else set()
 
 
-def _connect(target: Target, timeout_s: float) -> Client:
-    """Connect to a node that may still be starting, or loading its data. Raises ClientError."""
-    deadline_s = time.monotonic() + timeout_s
-    is_first = True
-    while True:
-        try:
-            client = Client(target)
-            break
-        except TransportError as error:
-            is_absent = isinstance(error.__cause__, (ConnectionRefusedError, socket.gaierror))
-            if not is_absent or time.monotonic() > deadline_s:
-                raise
-            if is_first:
-                print(f"{error}. Trying for up to {timeout_s:g} seconds.", flush=True)
-        is_first = False
-        time.sleep(POLL_S)
-    while str(client.request("PING")).startswith("LOADING") and time.monotonic() < deadline_s:
-        time.sleep(POLL_S)
-    return client
+def _repair(nodes: Sequence[_Node], lost: set[str], yes: bool, timeout_s: float) -> int:
+    entry = next(node.client.target for node in nodes if len(node.view.lines) > 1)
+    alone = [node for node in nodes if len(node.view.lines) == 1]
+    with closing(Inspector(entry)) as inspector:
+        if running := [view.myself for view in inspector.views if view.myself.id in lost]:
+            raise ToolError(f"{entry.name} is already in a cluster with {running[0].address}.")
+        names = ", ".join(node.name for node in alone)
+        if not confirm(f"Add {names} again, in place of {', '.join(sorted(lost))}?", yes):
+            return 1
+        for line in inspector.absent():
+            if line.id in lost:
+                wait_for_failover(inspector, line, timeout_s)
+                forget_everywhere(inspector, line)
+    return max(add_node(entry, node.client.target, "", True, timeout_s) for node in alone)
 
 
 def _check_unused(nodes: Sequence[_Node]) -> None:
@@ -200,11 +196,3 @@ def _join(nodes: Sequence[_Node], primaries: Sequence[_Node], timeout_s: float) 
         timeout_s,
         "all nodes agree and the replicas are in sync. Is masterauth set, if there is a password?",
     )
-
-
-def wait_for(condition: Callable[[], bool], timeout_s: float, what: str) -> None:
-    """Poll until ``condition`` holds. Raises ToolError, with ``what`` as the condition."""
-    try:
-        wait_until(condition, timeout_s, what, POLL_S)
-    except WaitTimeoutError as error:
-        raise ToolError(str(error)) from error

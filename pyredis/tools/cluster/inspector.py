@@ -8,7 +8,9 @@ from __future__ import annotations
 import contextlib
 from typing import Final
 
+from pyredis.local.cluster import is_served
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError, Target
+from pyredis.protocol.client.replies import Reply
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.open_slots import STAGES, Diagnosis, Step, diagnose, opened
 from pyredis.tools.cluster.views import View, query_view
@@ -33,19 +35,22 @@ class Inspector:
         for line in first.lines.values():
             if line is not first.myself and line.is_member:
                 try:
-                    self._add(self._connect(line))
+                    self._add(self._connect(line), line.id)
                 except ClientError as error:
                     self.unreachable[line.address] = str(error)
 
     def _connect(self, line: Line) -> Client:
-        target = self._target._replace(host=line.host, port=line.port)
+        target = self._target._replace(host=line.host, port=line.port, unix_path="")
         if target.tls and line.hostname:  # the certificate may be valid only for the name
             with contextlib.suppress(ClientError):
                 return Client(target._replace(host=line.hostname), REPLY_S)
         return Client(target, REPLY_S)
 
-    def _add(self, client: Client) -> View:
+    def _add(self, client: Client, expected_id: str = "") -> View:
         view = query_view(client)
+        if expected_id not in ("", view.myself.id):
+            client.close()
+            raise ClientError(f"Another node than {expected_id} answers at {client.target.name}")
         self._clients[view.myself.id] = client
         self.views.append(view)
         return view
@@ -55,13 +60,25 @@ class Inspector:
         self.views = [query_view(client) for client in self._clients.values()]
         return self.views
 
+    def absent(self) -> list[Line]:
+        """Return the members that some node knows, and that have not answered."""
+        lines = {line.id: line for view in self.views[::-1] for line in view.lines.values()}
+        return [
+            e for e in lines.values() if e.id not in self._clients and "handshake" not in e.flags
+        ]
+
+    def call(self, node: Line, *words: object) -> Reply:
+        """Send a command to a reachable node. Raises ClientError."""
+        return self._clients[node.id].call(*words)
+
     def find(self, name: str) -> Line:
         """Return the reachable node with this ID, or at this ``host:port``. Raises ToolError."""
         node_id = name
         host, _, port = name.rpartition(":")
         if port.isdecimal() and host and 0 < int(port[:6]) < 1 << 16:
             # The node is asked, since it has any number of names.
-            with Client(self._target._replace(host=host.strip("[]"), port=int(port))) as client:
+            target = self._target._replace(host=host.strip("[]"), port=int(port), unix_path="")
+            with Client(target) as client:
                 node_id = client.call("CLUSTER", "MYID").decode()
         for view in self.views:
             if view.myself.id == node_id:
@@ -72,6 +89,10 @@ class Inspector:
         """Close all connections."""
         for client in (*self._clients.values(), *self._movers.values()):
             client.close()
+
+    def is_served(self) -> bool:
+        """Return whether all primaries report ``cluster_state:ok``. Raises ClientError."""
+        return all(is_served(self._clients[view.myself.id]) for view in self.primaries())
 
     def count(self, slot: int) -> dict[str, int]:
         """Return the number of keys in a slot on each primary, by node ID."""

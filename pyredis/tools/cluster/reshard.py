@@ -16,8 +16,8 @@ from typing import NamedTuple
 from pyredis.cluster.model.slots import describe, members, of
 from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.nodes import SLOTS, Line
-from pyredis.tools.cluster.create import wait_for
 from pyredis.tools.cluster.inspector import Inspector, repair
+from pyredis.tools.cluster.joining import wait_for
 from pyredis.tools.cluster.open_slots import migration
 from pyredis.tools.cluster.views import disputed, uncovered
 from pyredis.tools.console import ToolError, confirm, format_table
@@ -101,6 +101,8 @@ def reshard(entry: Target, request: Request, yes: bool, timeout_s: float) -> int
             print(f"To resume after an interruption, replace --count with --slots {ranges}")
         if not confirm(f"Move {total} slots?", yes):
             return 1
+        # A node that has just joined refuses keys until its rejoin delay is over.
+        wait_for(inspector.is_served, timeout_s, "all primaries report cluster_state:ok")
         _perform(inspector, moves, total)
         _wait_for_agreement(inspector, timeout_s)
     print(f"Moved {total} slots.")

@@ -7,11 +7,16 @@ the slots that the node actually serves.
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Container
 from dataclasses import dataclass
+from typing import Final
 
 from pyredis.cluster.model.slots import ALL
 from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.nodes import Line, read_line
+
+_BROKEN: Final = frozenset({"fail", "fail?", "noaddr"})
 
 
 @dataclass
@@ -51,6 +56,17 @@ def uncovered(views: list[View]) -> int:
     for view in views:
         covered |= view.myself.slots
     return ALL & ~covered
+
+
+def neediest_primary(view: View, absent: Container[str] = ()) -> Line:
+    """Return the primary with slots that has the fewest working replicas. There must be one.
+
+    ``absent`` has the IDs of members that are known to be gone, but may not be flagged yet.
+    """
+    working = [e for e in view.lines.values() if not e.flags & _BROKEN and e.id not in absent]
+    replicas = Counter(line.primary_id for line in working)
+    primaries = (line for line in view.lines.values() if line.slots)
+    return min(primaries, key=lambda line: (line not in working, replicas[line.id]))
 
 
 def disputed(views: list[View]) -> dict[int, list[View]]:

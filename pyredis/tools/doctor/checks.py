@@ -29,14 +29,14 @@ class Finding(NamedTuple):
     cure: str  # further lines are steps, which must not be wrapped
 
 
-def examine(deployment: Deployment) -> list[Finding]:
+def examine(deployment: Deployment, checks_placement: bool = True) -> list[Finding]:
     """Return all findings, those that can lose or expose data first."""
     found = list(_open_servers([*deployment.nodes, *deployment.sentinels]))
     found += _persistence(deployment)
     found += _split_brain(deployment)
     found += _voters(deployment)
     found += _replicas(deployment)
-    found += _placement(deployment)
+    found += _placement(deployment) if checks_placement else ()
     found += present_faults(deployment)
     found += _memory(deployment.nodes)
     found += _connections(deployment)
@@ -261,7 +261,7 @@ def _replicas(deployment: Deployment) -> Iterator[Finding]:
                 "wrong-address",
                 f"{group.name} has no running replica with a replica-priority above 0.",
                 "If the primary fails, the Sentinels have no replica to promote.",
-                "Add a replica, or raise the priority of one. A diverged replica reports 0.",
+                "Add a replica, or raise the priority of one.",
             )
         yield from _each(
             candidates,
@@ -322,6 +322,7 @@ def present_faults(deployment: Deployment) -> Iterator[Finding]:
     if views := deployment.views:
         yield from _ownership(views)
         yield from _disagreements(views)
+        yield from _lost_members(views)
     risk = "Unless a reshard is running, the slot stays split, and multi-key commands fail."
     for slot, error in deployment.uncounted_slots.items():  # no repair is safe without the counts
         yield Finding(
@@ -356,6 +357,22 @@ def _ownership(views: list[View]) -> Iterator[Finding]:
             f"Several nodes claim slots {describe(of(contested))}: {', '.join(claimants)}.",
             "The writes to all but one are discarded when they agree.",
             "They agree within seconds if they reach each other on the cluster bus.",
+        )
+
+
+def _lost_members(views: list[View]) -> Iterator[Finding]:
+    """Yield the members at whose address another node has answered. Nobody connects to them."""
+    running = {view.myself.id for view in views}
+    lines = {e.id: e for view in views for e in view.lines.values() if "noaddr" in e.flags}
+    for line in (each for each in lines.values() if each.id not in running):
+        entry = views[0].myself.address
+        yield Finding(
+            "wrong-address",
+            f"The member {line.hostname or line.id} has no address: another node has answered in "
+            "its place, as it does after the loss of its files.",
+            "Its shard has one copy less, and the node in its place is not in the cluster.",
+            f"Run 'pyredis cluster add-node {line.hostname or 'HOST'}:PORT {entry}' for that node. "
+            f"If this finding remains, run 'pyredis cluster forget {line.id} {entry}'.",
         )
 
 

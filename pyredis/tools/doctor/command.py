@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import shutil
 import textwrap
 from contextlib import closing
@@ -15,7 +14,7 @@ from pyredis.tools.console import Arguments, ToolError
 from pyredis.tools.doctor.checks import Finding, examine, present_faults
 from pyredis.tools.doctor.discovery import Discovery
 from pyredis.tools.doctor.facts import Deployment
-from pyredis.tools.login import add_login, target_at
+from pyredis.tools.login import add_sentinel_login, add_server, locate
 
 _DESCRIPTION: Final = """\
 Check a running node, Sentinel group or cluster, of pyredis or Redis, for common mistakes. The other
@@ -23,6 +22,9 @@ servers are found from the one that you name. Nothing is changed.
 
 The exit status is 0 without findings, and otherwise 1.
 """
+_ONE_MACHINE: Final = (
+    "Placement was not checked: pyredis up runs all nodes on this machine, and they fail with it."
+)
 _INVISIBLE: Final = (
     "Servers cannot show their clients' timeouts, or which containers share a machine."
 )
@@ -33,22 +35,17 @@ def main(arguments: list[str], program: str = "pyredis doctor") -> int:
     parser = Arguments(
         program, description=_DESCRIPTION, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument(
-        "address",
-        nargs="?",
-        default="127.0.0.1:6379",
-        help="host:port of any node or Sentinel (default: 127.0.0.1:6379)",
-    )
-    add_login(parser)
-    parser.add_argument(
-        "--sentinel-pass",
-        default=os.environ.get("REDISCLI_SENTINEL_AUTH", ""),
-        help="the Sentinels' password, if it differs; safer in REDISCLI_SENTINEL_AUTH",
-    )
+    add_server(parser)
+    add_sentinel_login(parser)
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     options = parser.parse_args(arguments)
-    deployment = _explore(target_at(options, options.address), options.sentinel_pass)
-    findings = examine(deployment)
+    entry, group = locate(options, options.server)
+    if group and not entry.password:  # its Sentinels may need none, although its servers do
+        entry = entry._replace(password=Target(*group["targets"][group["primary"]]).password)
+    deployment = _explore(entry, options.sentinel_pass)
+    findings = examine(deployment, checks_placement=not group)
+    if group:
+        deployment.not_checked.append(_ONE_MACHINE)
     if options.json:
         report = {
             "nodes": [each.name for each in deployment.nodes],

@@ -169,6 +169,8 @@ class Discovery:
         """Return the server at an address, asking it only once. Raises ClientError."""
         if address not in self._by_address:
             target = self._login._replace(host=address[0], port=address[1], password="")
+            if address != (self._login.host, self._login.port) or self._by_address:
+                target = target._replace(unix_path="")  # a socket leads only to the first server
             client = self._log_in(target)
             try:
                 self._by_address[address] = self._identify(client)

@@ -4,6 +4,8 @@ A *group* is everything that one command starts. Its *nodes* are processes: data
 Sentinels. ``pyredis.lab.real`` runs and observes them, and carries out the actions.
 
     layout.py      the addresses of the nodes; ``pyredis.local`` configures them
+    production.py  adds TLS, users and limits, for ``--production``
+    companions.py  runs Prometheus and HAProxy beside such a group
     watch.py       polls the nodes, and subscribes to Sentinel events
     load.py        clients that write all the time, and notice outages and lost writes
     events.py      turns Sentinel messages, decisions and state changes into events for display

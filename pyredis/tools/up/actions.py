@@ -167,7 +167,8 @@ class Actions:
         if not isinstance(seen, ServerStatus) or seen.primary:
             return False
         if seen.member is None:
-            return group.primaries() == [process.node] and self._find_primary(0) == process.name
+            names = [node.name for node in group.primaries()]
+            return names == [process.name] and self._find_primary(0) == process.name
         slots = [int(each.partition("-")[0]) for each in seen.member.slots[:1]]
         return all(self._find_primary(slot) == process.name for slot in slots)
 

@@ -1,46 +1,31 @@
-"""Code snippets that connect a client to a group, for pasting into a shell, Python or Node.js."""
+"""How to connect a client to a group: code for a shell, Python or Node.js, and variables."""
 
 from __future__ import annotations
 
 import json
 import shlex
-import shutil
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Iterator, Sequence
 
 from pyredis.local import GROUP_NAME, Node
 from pyredis.tools.up.layout import Layout
 
-_DECODE: Final = "decode_responses=True"
-_IOREDIS: Final = 'const Redis = require("ioredis")'
-
 
 def lines(layout: Layout, primary: Node) -> list[list[str]]:
-    """Return the snippets for redis-cli, redis-py and ioredis, each as a list of lines."""
-    program = "redis-cli" if shutil.which("redis-cli") else "pyredis cli"
-    if layout.kind == "cluster":
-        program += " -c"
-    cli, python, javascript = f"{program} -h {primary.host} -p {primary.port}", _DECODE, ""
-    if password := layout.password:
-        cli += f" -a {shlex.quote(password)}"
-        python += f", password={password!r}"
-        javascript = f", password: {json.dumps(password)}"
-    if layout.sentinels:
-        return [[cli], _python(layout.sentinels, python), _javascript(layout.sentinels, javascript)]
-    where = f'"{primary.host}", {primary.port}'
-    place = f'host: "{primary.host}", port: {primary.port}'
-    if layout.kind == "cluster":
-        options = f", {{ redisOptions: {{{javascript[1:]} }} }}" if password else ""
-        return [
-            [cli],
-            ["from redis.cluster import RedisCluster", f"r = RedisCluster({where}, {python})"],
-            [_IOREDIS, f"const r = new Redis.Cluster([{{ {place} }}]{options})"],
-        ]
-    return [
-        [cli],
-        ["import redis", f"r = redis.Redis({where}, {python})"],
-        [_IOREDIS, f"const r = new Redis({{ {place}{javascript} }})"],
-    ]
+    """Return the snippets for a shell, redis-py and ioredis, each as a list of lines."""
+    return [["pyredis cli"], [*_python(layout, primary)], [*_javascript(layout, primary)]]
+
+
+def variables(layout: Layout) -> list[str]:
+    """Return the commands of a shell that export what an application needs to connect."""
+    login = layout.application_login
+    values = {
+        "REDIS_NODES": ",".join(node.endpoint for node in layout.servers),
+        "REDIS_SENTINELS": ",".join(node.endpoint for node in layout.sentinels),
+        "REDIS_USER": login.user,
+        "REDIS_PASSWORD": login.password,
+        "REDIS_CA": login.ca_file,
+    }
+    return [f"export {name}={shlex.quote(value)}" for name, value in values.items()]
 
 
 def port_warning(layout: Layout) -> list[str]:
@@ -57,16 +42,57 @@ def port_warning(layout: Layout) -> list[str]:
     ]
 
 
-def _python(sentinels: Sequence[Node], options: str) -> list[str]:
-    hosts = ", ".join(f'("{node.host}", {node.port})' for node in sentinels)
-    return [
-        "from redis.sentinel import Sentinel",
-        f"hosts = [{hosts}]",
-        f'r = Sentinel(hosts).master_for("{GROUP_NAME}", {options})',
-    ]
+def _python(layout: Layout, primary: Node) -> Iterator[str]:
+    login, options = layout.application_login, "decode_responses=True"
+    yield {
+        "node": "import redis",
+        "sentinel": "from redis.sentinel import Sentinel",
+        "cluster": "from redis.cluster import RedisCluster",
+    }[layout.kind]
+    if login.tls:
+        options, ca_file = f"{options}, **login", json.dumps(login.ca_file, ensure_ascii=False)
+        yield f'login = dict(username="{login.user}", password="{login.password}",'
+        yield f"    ssl=True, ssl_ca_certs={ca_file})"
+    elif login.password:
+        options += f", password={login.password!r}"
+    if not layout.sentinels:
+        name = "RedisCluster" if layout.kind == "cluster" else "redis.Redis"
+        yield f'r = {name}("{primary.host}", {primary.port}, {options})'
+        return
+    hosts = ", ".join(f'("{node.host}", {node.port})' for node in layout.sentinels)
+    yield f"hosts = [{hosts}]"
+    if login.tls:
+        yield "sentinel = Sentinel(hosts, sentinel_kwargs=login)"
+    finder = "sentinel" if login.tls else "Sentinel(hosts)"
+    yield f'r = {finder}.master_for("{GROUP_NAME}", {options})'
 
 
-def _javascript(sentinels: Sequence[Node], options: str) -> list[str]:
+def _javascript(layout: Layout, primary: Node) -> Iterator[str]:
+    login = layout.application_login
+    options = f", password: {json.dumps(login.password)}" if login.password else ""
+    yield 'const Redis = require("ioredis")'
+    if login.tls:
+        options = ", username, password, tls: { ca }"
+        yield f'const username = "{login.user}", password = "{login.password}"'
+        yield f'const ca = require("fs").readFileSync({json.dumps(login.ca_file)})'
+    place = f'host: "{primary.host}", port: {primary.port}'
+    if layout.kind == "node":
+        yield f"const r = new Redis({{ {place}{options} }})"
+    elif layout.kind == "cluster":
+        gap = "\n  " if login.tls else " "
+        options = f",{gap}{{ redisOptions: {{{options[1:]} }} }}" if options else ""
+        yield f"const r = new Redis.Cluster([{{ {place} }}]{options})"
+    else:
+        yield from _sentinel_list(layout.sentinels)
+        if login.tls:
+            options = (
+                f",\n {options[1:]},\n  sentinelUsername: username, sentinelPassword: password,"
+            )
+            options += "\n  sentinelTLS: { ca }, enableTLSForSentinelMode: true"
+        yield f'const r = new Redis({{ sentinels, name: "{GROUP_NAME}"{options} }})'
+
+
+def _sentinel_list(sentinels: Sequence[Node]) -> Iterator[str]:
     first = sentinels[0]
     if all(node.port == first.port for node in sentinels):
         name, values = "host", json.dumps([node.host for node in sentinels])
@@ -74,9 +100,5 @@ def _javascript(sentinels: Sequence[Node], options: str) -> list[str]:
     else:
         name, values = "port", json.dumps([node.port for node in sentinels])
         place = f'host: "{first.host}", port'
-    return [
-        _IOREDIS,
-        f"const {name}s = {values}",
-        f"const sentinels = {name}s.map({name} => ({{ {place} }}))",
-        f'const r = new Redis({{ sentinels, name: "{GROUP_NAME}"{options} }})',
-    ]
+    yield f"const {name}s = {values}"
+    yield f"const sentinels = {name}s.map({name} => ({{ {place} }}))"

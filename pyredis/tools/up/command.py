@@ -15,7 +15,7 @@ from typing import Final
 from pyredis.base.system.processes import start_detached
 from pyredis.local import WaitTimeoutError, wait_until
 from pyredis.tools.console import ToolError, reason
-from pyredis.tools.up import control
+from pyredis.tools.up import control, production
 from pyredis.tools.up.layout import PORT_MAX, address_in_use
 from pyredis.tools.up.options import (
     KINDS,
@@ -31,10 +31,12 @@ HELP: Final = """\
   pyredis up sentinel            a primary, two replicas, and three Sentinels
   pyredis up cluster             a cluster of three primaries, each with a replica
 
+With --production, a group has TLS, users, metrics, Prometheus and HAProxy.
 Any directive of redis.conf applies to all data servers: --maxmemory 10mb.
 Ctrl-C ends a group, and leaves nothing behind. From a second terminal:
 
   pyredis up status              show the status, and how to connect
+  pyredis up env                 print how to connect, as variables for a shell
   pyredis up logs [NODE] [-f]    show the group's events, or a node's log
   pyredis up load [rate N|stop]  write all the time; count outages and losses
   pyredis up stop                end the group, as Ctrl-C does
@@ -79,7 +81,7 @@ def main(arguments: Sequence[str], program: str) -> int:
         )
     while verb.startswith("primary") and not verb.endswith(":") and words:
         verb += f" {words.pop(0)}"  # primary of slot 7: COMMAND
-    known = ("status", "logs", "load", *NODE_ACTIONS, *NETWORK_ACTIONS)
+    known = ("status", "env", "logs", "load", *NODE_ACTIONS, *NETWORK_ACTIONS)
     if verb not in known and not verb.endswith(":"):
         raise ToolError(f"{program}: unknown command {verb!r}; see {program} --help")
     if "-h" in words or "--help" in words:
@@ -91,6 +93,10 @@ def main(arguments: Sequence[str], program: str) -> int:
             raise ToolError(f"{program} status shows all nodes: remove {' '.join(words)}")
         for home in [control.choose((), port)] if port else control.running():
             _print_status(home)
+    elif verb == "env":
+        if words:
+            raise ToolError(f"{program} env takes no arguments: remove {' '.join(words)}")
+        print(*control.request(control.choose((), port), "env"), sep="\n")
     elif verb == "logs":
         _print_log(words, port)
     elif verb == "stop" and not words:
@@ -161,6 +167,8 @@ def _stop(home: Path) -> None:
 def _start(program: str, kind: str, words: Sequence[str]) -> None:
     description, options = parse(program, kind, words, "" if kind else HELP)
     layout = description.layout()
+    if options.production:
+        production.check_libraries()
     if busy := address_in_use(layout):
         raise ToolError(f"{busy} is in use. {_suggest_port(program, description)}")
     keep = None
@@ -173,7 +181,13 @@ def _start(program: str, kind: str, words: Sequence[str]) -> None:
     from pyredis.tools.up.terminal import run
 
     home = Path(options.home) if options.home else control.new_control_folder()
-    run(layout, home, keep, options.load, options.web)
+    if options.production:
+        try:
+            layout = production.secured(layout, keep or home)
+        except (OSError, ValueError) as error:
+            shutil.rmtree(home, ignore_errors=True)
+            raise ToolError(f"Cannot prepare the secrets in {keep or home}: {error}") from error
+    run(layout, home, keep, options.load, options.web, options.scrape)
 
 
 def _start_in_background(words: Sequence[str]) -> None:
@@ -224,10 +238,12 @@ def _reserve_folder(folder: Path, line: str) -> None:
             known = stamp.read_text("utf-8").strip()
             if known != line:
                 raise ToolError(f"{folder} holds another group: {known} --keep {folder}")
-            return
-        folder.mkdir(parents=True, exist_ok=True)
-        if any(folder.iterdir()):
-            raise ToolError(f"{folder} is not empty")
-        stamp.write_text(f"{line}\n", "utf-8")
+        else:
+            folder.mkdir(parents=True, exist_ok=True)
+            if any(folder.iterdir()):
+                raise ToolError(f"{folder} is not empty")
+        folder.chmod(0o700)  # the command line and the nodes' files may have passwords
+        if not stamp.exists():
+            stamp.write_text(f"{line}\n", "utf-8")
     except OSError as error:
         raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error

@@ -38,7 +38,8 @@ class Description(TypedDict):
 
     kind: str  # as in ``Layout``
     nodes: list[list[Any]]  # name, host, port and ID; the data servers come first
-    password: str  # of the data servers
+    targets: dict[str, list[Any]]  # by name: the fields of a ``Target``, with its login
+    primary: str  # the name of the node that the tools connect to by default
     keep: str  # the directory of ``--keep``, or ""
     is_ready: bool
     last_failover: list[str]  # lines of text

@@ -36,7 +36,6 @@ _DECISIONS: Final = {
     "VoteRefused": ("candidate_id", "gets no vote: {why}"),
     "ElectionWon": ("", "is elected to replace {primary_id}"),
     "ElectionTimedOut": ("", "is not elected: {votes} of {needed} votes"),
-    "ElectionCanceled": ("", "cancels its election: {why}"),
     "ManualFailoverPaused": ("", "pauses writes for {replica_id}"),
     "ManualFailoverTimedOut": ("", "gives up the manual failover"),
     "EpochCollisionResolved": ("", "takes config epoch {new_epoch}"),

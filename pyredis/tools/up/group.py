@@ -23,7 +23,7 @@ from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.load import new_writers
 from pyredis.tools.up.screen import View
-from pyredis.tools.up.watch import ClientStatus, Observation, ServerStatus, Watch
+from pyredis.tools.up.watch import ClientStatus, Observation, SentinelStatus, ServerStatus, Watch
 
 if TYPE_CHECKING:
     from pyredis.lab.story import format as story_format
@@ -47,6 +47,7 @@ class WatchedGroup(Group):
         self._poll_s = 0.0  # when the next poll is due
         self.writers = new_writers(layout, self.hub)
         self.network: tuple[str, ...] = ()  # the actions on the network that are in effect
+        self.alerts: tuple[str, ...] = ()  # those that Prometheus reports as firing
         self._ready_us: int | None = None
         self._origin_s = 0.0  # the wall clock at time 0 of the story
         self._last_step: Event | None = None
@@ -133,17 +134,28 @@ class WatchedGroup(Group):
         """The current state of all nodes, for display."""
         states = {name: process.state for name, process in self.processes.items()}
         clients = dict(self._load)
-        return View(self.layout, states, dict(self.seen), clients, self.network, self._last_step)
+        notes = self.network, self._last_step, self.alerts
+        return View(self.layout, states, dict(self.seen), clients, *notes)
 
     def primaries(self) -> list[Node]:
         """Return the running servers that are primaries."""
         return [
-            process.node
-            for name, process in self.processes.items()
-            if process.state is State.RUNNING
-            and isinstance(seen := self.seen[name], ServerStatus)
+            node
+            for node in self.layout.servers
+            if self.processes[node.name].state is State.RUNNING
+            and isinstance(seen := self.seen[node.name], ServerStatus)
             and not seen.primary
         ]
+
+    def entry(self) -> Node:
+        """Return the server to connect to: a primary if one runs, and the Sentinels' choice."""
+        view, primaries = self.view, self.primaries()
+        seen = map(view.now, self.layout.sentinels)
+        named = [each.primary for each in seen if isinstance(each, SentinelStatus)]
+        return max(
+            self.layout.servers,
+            key=lambda node: (node in primaries, bool(view.now(node)), named.count(node.endpoint)),
+        )
 
     def story(self) -> story_format.Story:
         """Return the story of the group so far."""
@@ -209,6 +221,10 @@ class WatchedGroup(Group):
         return bool(seen) and (member is None or (member.is_served and own.isdisjoint(member.down)))
 
     # Events
+
+    def announce(self, event: Event) -> None:
+        """Display an event that the group does not observe itself. Any thread may call this."""
+        self._events.put(event)
 
     def _compare_polls(self, name: str, seen: ServerStatus) -> None:
         """Report the changes of a server without a probe."""

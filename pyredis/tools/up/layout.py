@@ -8,7 +8,8 @@ server gets its own port. Sentinels listen 20000 ports higher, as they do by def
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from pyredis.base.system.sockets import allow_rebind
@@ -31,6 +32,7 @@ class Layout(NamedTuple):
     nodes: tuple[Node, ...]
     shards: int = 1
     is_pyredis: bool = True  # whether the data servers are; the Sentinels always are
+    logins: Mapping[str, Target] = MappingProxyType({})  # by user, with ``--production``
 
     @property
     def servers(self) -> list[Node]:
@@ -50,9 +52,9 @@ class Layout(NamedTuple):
         return [f"client-{index + 1}" for index in range(self.shards)]
 
     @property
-    def password(self) -> str:
-        """The password of the data servers, or ""."""
-        return self.nodes[0].login.password
+    def application_login(self) -> Target:
+        """The credentials and the TLS options with which applications reach the data servers."""
+        return self.logins.get("app", self.nodes[0].login)
 
     def configured(self, lines: Iterable[str], password: str) -> Layout:
         """Return a copy whose data servers have these further lines of redis.conf.

@@ -34,6 +34,13 @@ _OWN_DIRECTIVES: Final = re.compile(
     "|cluster-(enabled|port|config-file)"
 )
 """The directives that a group's addresses, roles and files depend on."""
+_PRODUCTION_DIRECTIVES: Final = (
+    "requirepass",
+    "masterauth",
+    "masteruser",
+    "metrics-port",
+    "metrics-bind",
+)
 _UNCHECKED_DIRECTIVES: Final = ("user", "rename-command", "loadmodule", "include")
 
 
@@ -106,6 +113,7 @@ class Description(NamedTuple):
     numbers: Mapping[str, int]
     directives: tuple[tuple[str, ...], ...]  # each is a name with its arguments
     server: str  # the program of the data servers; "" for pyredis
+    is_production: bool = False
 
     def layout(self) -> Layout:
         """Return the group's layout. Raises ToolError."""
@@ -136,6 +144,7 @@ class Description(NamedTuple):
     def command_line(self, program: str) -> str:
         """Return the command that starts this group, without the options that have defaults."""
         words = ["--server", self.server] if self.server else []
+        words += ["--production"] * self.is_production
         for name, value in self.numbers.items():
             if value != (option := KINDS[self.kind][name]).default:
                 words += f"--{name}", option.show(value)
@@ -169,6 +178,12 @@ def parse(
         )
     text = f"{LOAD.help} ({LOAD.default})"
     add("--load", metavar="RATE", nargs="?", type=LOAD.parse, const=LOAD.default, help=text)
+    if kind:
+        text = "add TLS, users, maxmemory and metrics; run Prometheus and HAProxy if installed"
+        add("--production", action="store_true", help=text)
+        text = "with --production: let Prometheus also scrape an application"
+        add("--scrape", metavar="HOST:PORT", action="append", type=_address, help=text)
+    parser.set_defaults(production=False, scrape=[])
     add("--web", action="store_true", help="also show the group in a browser")
     add("-d", "--detach", action="store_true", help="run in the background")
     add("--server", metavar="PROGRAM", default="", help="run another server, such as redis-server")
@@ -180,7 +195,19 @@ def parse(
     directives = _directives(parser, rest)
     for name, *arguments in directives:
         _check_directive(parser, kind, name, arguments, is_pyredis=not options.server)
-    return Description(kind, numbers, directives, options.server), options
+        if options.production and name in _PRODUCTION_DIRECTIVES:
+            parser.error(f"--{name} cannot be set here, since --production sets it")
+    if options.production and options.server:
+        parser.error("--production needs the metrics of pyredis, so it excludes --server")
+    if options.scrape and not options.production:
+        parser.error("--scrape needs --production")
+    return Description(kind, numbers, directives, options.server, options.production), options
+
+
+def _address(text: str) -> str:
+    if not re.fullmatch(r"[^/\s]+:\d{1,5}", text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT")
+    return text
 
 
 def _without_set(words: Sequence[str]) -> Iterator[str]:
@@ -207,6 +234,8 @@ def _check_directive(
 ) -> None:
     if _OWN_DIRECTIVES.fullmatch(BY_NAME[name].name if name in BY_NAME else name):
         parser.error(f"--{name} cannot be set here; start servers with your own files instead")
+    if name in ("production", "scrape"):
+        parser.error(f"--{name} is an option of: pyredis up sentinel, pyredis up cluster")
     if owner := next((each for each in KINDS if name in KINDS[each]), None):
         parser.error(f"--{name} is an option of: pyredis up {owner}")
     if is_pyredis and name not in BY_NAME and name not in _UNCHECKED_DIRECTIVES:

@@ -41,6 +41,7 @@ class View(NamedTuple):
     clients: Mapping[str, ClientStatus] = MappingProxyType({})
     network: Sequence[str] = ()  # the actions on the network that are in effect
     last_step: Event | None = None
+    alerts: Sequence[str] = ()
 
     def now(self, node: Node) -> Observation:
         """Return a node's last poll result, or "" if its process is not in the state RUNNING."""
@@ -55,6 +56,8 @@ def status(view: View) -> RenderableType:
     notes: list[RenderableType] = [*_cluster_warnings(view), *_load(view.clients)]
     if view.network:
         notes.append(Text(f"Network: {'; '.join(view.network)}", "yellow"))
+    if view.alerts:
+        notes.append(Text(f"Alerts: {', '.join(view.alerts)}", "bold red"))
     return Group(*tables, *([""] if notes else []), *notes)
 
 

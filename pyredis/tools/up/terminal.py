@@ -8,7 +8,7 @@ import itertools
 import signal
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from types import FrameType
 from typing import Any, Final, NoReturn
@@ -24,6 +24,7 @@ from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import clients, control, screen
 from pyredis.tools.up.actions import Actions
+from pyredis.tools.up.companions import Companions
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import WatchedGroup
 from pyredis.tools.up.layout import Layout
@@ -31,11 +32,19 @@ from pyredis.tools.up.layout import Layout
 _EVENTS_KEPT: Final = 10_000
 
 
-def run(layout: Layout, home: Path, keep: Path | None, rate: int | None, has_page: bool) -> None:
+def run(
+    layout: Layout,
+    home: Path,
+    keep: Path | None,
+    rate: int | None,
+    has_page: bool,
+    applications: Sequence[str],
+) -> None:
     """Run a group until Ctrl-C or ``stop``, with load if there is a ``rate``.
 
     Its files go into ``keep``, or else into its control directory ``home``, which is removed at the
     end. Raises ToolError if the group cannot start. No node is left running in either case.
+    ``applications`` are the addresses that Prometheus scrapes in addition to the nodes.
     """
     signal.signal(signal.SIGINT, _interrupt)
     signals.on_terminate(_interrupt)
@@ -44,7 +53,10 @@ def run(layout: Layout, home: Path, keep: Path | None, rate: int | None, has_pag
         try:
             group = stack.enter_context(contextlib.closing(WatchedGroup(layout, home, keep)))
             group.prepare()
-            session = Session(group, keep, _serve_page(group) if has_page else "")
+            companions = Companions(group, home, applications) if layout.logins else None
+            if companions is not None:
+                stack.callback(companions.close)
+            session = Session(group, keep, _serve_page(group) if has_page else "", companions)
             control.serve(home, session.answer)
         except OSError as error:
             raise ToolError(f"Cannot prepare {keep or home}: {reason(error)}") from error
@@ -70,8 +82,10 @@ def _serve_page(group: WatchedGroup) -> str:
 class Session:
     """The user's side of a running group: its terminal, and the requests of other terminals."""
 
-    def __init__(self, group: WatchedGroup, keep: Path | None, url: str) -> None:
-        self._group, self._keep, self._url = group, keep, url
+    def __init__(
+        self, group: WatchedGroup, keep: Path | None, url: str, companions: Companions | None = None
+    ) -> None:
+        self._group, self._keep, self._url, self._companions = group, keep, url, companions
         self._actions = Actions(group)
         self._is_ready = False
         self._stopping = threading.Event()
@@ -79,6 +93,7 @@ class Session:
         self._requests: dict[str, Callable[..., object]] = {
             "describe": self._describe,
             "status": self._status,
+            "env": lambda: clients.variables(group.layout),
             "log": self._log,
             "act": self._actions.run,
             "stop": self._stopping.set,
@@ -109,6 +124,8 @@ class Session:
         group.on_poll = refresh
         with live if is_live else contextlib.nullcontext():
             group.start()
+            if self._companions is not None:
+                self._companions.start()
             for writer in group.writers if rate else ():
                 writer.start(rate or 0)
             self._is_ready = True
@@ -131,8 +148,9 @@ class Session:
     def _welcome(self) -> Text:
         """Return the text that says how to connect."""
         group, layout = self._group, self._group.layout
-        parts = clients.lines(layout, next(iter(group.primaries()), layout.servers[0]))
+        parts = clients.lines(layout, group.entry())
         parts += filter(None, [clients.port_warning(layout)])
+        parts += [[*self._companions.lines()]] if self._companions and self._is_ready else []
         parts += [[f"In a browser: {self._url}"]] if self._url else []
         return Text("".join("\n" + "\n".join(lines) + "\n" for lines in parts))
 
@@ -141,7 +159,8 @@ class Session:
         return {
             "kind": layout.kind,
             "nodes": [[each.name, each.host, each.port, each.run_id] for each in layout.nodes],
-            "password": layout.password,
+            "targets": {each.name: [*each.target] for each in layout.nodes},
+            "primary": self._group.entry().name,
             "keep": str(self._keep or ""),
             "is_ready": self._is_ready,
             "last_failover": self._group.last_failover(),
@@ -154,7 +173,8 @@ class Session:
     def _log(self, name: str, position: int, width: int, has_colors: bool) -> tuple[str, str, int]:
         """Return a node's log or else the events from ``position`` on, its name, and the end."""
         if name:
-            process = self._actions.node_named(name)
+            others = self._companions.processes if self._companions else {}
+            process = others.get(name) or self._actions.node_named(name)
             with process.log_path.open("rb") as file:
                 file.seek(position)
                 return file.read().decode(errors="replace"), process.name, file.tell()

@@ -1,0 +1,61 @@
+"""What the commands that change a cluster share: reaching a new node, and waiting."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable
+from typing import Final
+
+from pyredis.local.waiting import WaitTimeoutError, wait_until
+from pyredis.protocol.client.blocking import Client, ResponseError, Target, TransportError
+from pyredis.tools.console import ToolError
+
+POLL_S: Final = 0.2
+
+
+def resolve(host: str) -> str:
+    """Return an IP address of a host; IPv4 if it has both kinds."""
+    try:
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    except OSError as error:
+        raise ToolError(f"Cannot resolve {host}: {error.strerror}") from error
+    return str(min(found, key=lambda each: each[0] != socket.AF_INET)[4][0])
+
+
+def connect(target: Target, timeout_s: float) -> Client:
+    """Connect to a node that may still be starting, or loading its data. Raises ClientError."""
+    deadline_s = time.monotonic() + timeout_s
+    is_first = True
+    while True:
+        try:
+            client = Client(target)
+            break
+        except TransportError as error:
+            is_absent = isinstance(error.__cause__, (ConnectionRefusedError, socket.gaierror))
+            if not is_absent or time.monotonic() > deadline_s:
+                raise
+            if is_first:
+                print(f"{error}. Trying for up to {timeout_s:g} seconds.", flush=True)
+        is_first = False
+        time.sleep(POLL_S)
+    while str(client.request("PING")).startswith("LOADING") and time.monotonic() < deadline_s:
+        time.sleep(POLL_S)
+    return client
+
+
+def wait_for(condition: Callable[[], bool], timeout_s: float, what: str) -> None:
+    """Poll until ``condition`` holds. Raises ToolError, with ``what`` as the condition."""
+
+    def holds() -> bool:
+        try:
+            return condition()
+        except ResponseError as error:
+            if error.reply.startswith("LOADING"):  # a replica is loading a full synchronization
+                return False
+            raise
+
+    try:
+        wait_until(holds, timeout_s, what, POLL_S)
+    except WaitTimeoutError as error:
+        raise ToolError(str(error)) from error

@@ -1,0 +1,170 @@
+"""``pyredis cluster add-node``, ``replicate`` and ``forget``: who is a member, and in which shard.
+
+Every step is skipped if it has been done, so the same command completes an interrupted one.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+from pyredis.local.cluster import is_synced
+from pyredis.protocol.client.blocking import Client, ResponseError, Target
+from pyredis.protocol.nodes import Line
+from pyredis.tools.cluster.inspector import Inspector
+from pyredis.tools.cluster.joining import connect, resolve, wait_for
+from pyredis.tools.cluster.views import neediest_primary, query_view
+from pyredis.tools.console import ToolError, confirm
+
+
+def add_node(entry: Target, new: Target, primary: str | None, yes: bool, timeout_s: float) -> int:
+    """Add an empty node to the cluster of ``entry``, and return the exit status.
+
+    It becomes a replica of ``primary``; with "", of the primary that has the fewest; with None, a
+    primary without slots. Raises ToolError or ClientError.
+    """
+    with connect(new, timeout_s) as client, closing(Inspector(entry)) as inspector:
+        view, ip = query_view(client), resolve(new.host)
+        own, known = view.myself, inspector.views[0].lines
+        if not any(line.slots for line in known.values()):
+            raise ToolError(
+                f"{entry.name} is in no cluster. Name the new node first, then a member."
+            )
+        if own.id in known and (own.slots or own.primary_id):
+            print(f"{new.name} is already a member. Nothing was changed.")
+            return 0
+        if own.id not in known:
+            if any(
+                line.is_member and line.id not in known
+                for line in view.lines.values()
+                if line is not own
+            ):
+                raise ToolError(f"{new.name} is already in another cluster.")
+            if own.slots or client.call("DBSIZE"):
+                raise ToolError(f"{new.name} has keys or slots; a new member must be empty.")
+        former = [line for line in inspector.absent() if _is_predecessor(line, own, ip)]
+        for line in former:
+            wait_for_failover(inspector, line, timeout_s)
+        source = _primary(inspector, primary) if primary else None
+        if primary == "":
+            source = neediest_primary(inspector.views[0], {e.id for e in inspector.absent()})
+        role = f"a replica of {source.address}" if source else "a primary without slots"
+        instead = "".join(f", in place of the lost node {line.id}" for line in former)
+        if not confirm(f"Add {new.name} as {role}{instead}?", yes):
+            return 1
+        for line in former:
+            forget_everywhere(inspector, line)
+        _introduce(inspector, client, own, ip, timeout_s)
+        if source:
+            _follow(inspector, client, own, source, timeout_s)
+    print(f"{new.name} is {role}." + " Give it some with reshard --balance." * (source is None))
+    return 0
+
+
+def _is_predecessor(absent: Line, own: Line, ip: str) -> bool:
+    """Return whether an absent member was the node ``own`` before it lost its files."""
+    if absent.hostname and absent.hostname == own.hostname:
+        return absent.port in (0, own.port)  # the others drop an address that has another ID
+    return (absent.host, absent.port) == (ip, own.port)
+
+
+def wait_for_failover(inspector: Inspector, lost: Line, timeout_s: float) -> None:
+    """Wait until no node assigns slots to a member that is gone. Raises ToolError."""
+    wait_for(
+        lambda: not any(v.lines[lost.id].slots for v in inspector.refresh() if lost.id in v.lines),
+        timeout_s,
+        f"a replica has replaced the lost primary {lost.id}. Send it CLUSTER FAILOVER FORCE.",
+    )
+
+
+def _introduce(inspector: Inspector, client: Client, own: Line, ip: str, timeout_s: float) -> None:
+    for view in inspector.views:
+        if own.id not in view.lines:
+            inspector.call(view.myself, "CLUSTER", "MEET", ip, own.port, own.bus_port)
+    ids = {view.myself.id for view in inspector.views} | {own.id}
+
+    def is_known() -> bool:
+        new, old = query_view(client), inspector.refresh()
+        if not all(view.lines.keys() >= ids for view in (new, *old)):
+            return False
+        # The slots of a node arrive later than its ID.
+        return all(new.lines[view.myself.id].slots == view.myself.slots for view in old)
+
+    what = "all nodes know each other. Can they reach each other's cluster bus ports?"
+    wait_for(is_known, timeout_s, what)
+
+
+def _primary(inspector: Inspector, name: str) -> Line:
+    found = inspector.find(name)
+    if not found.is_primary:
+        raise ToolError(f"{name} is a replica; name a primary.")
+    return found
+
+
+def _follow(
+    inspector: Inspector, client: Client, own: Line, source: Line, timeout_s: float
+) -> None:
+    def is_done() -> bool:
+        lines = (view.lines.get(own.id) for view in inspector.refresh())
+        return all(line and line.primary_id == source.id for line in lines) and is_synced(client)
+
+    if own.primary_id != source.id:
+        client.call("CLUSTER", "REPLICATE", source.id)
+    wait_for(
+        is_done,
+        timeout_s,
+        "all nodes agree and the replica is in sync. Is masterauth set, if there is a password?",
+    )
+
+
+def replicate(node: Target, primary: str, yes: bool, timeout_s: float) -> int:
+    """Make a member a replica of ``primary``; return the exit status. Raises as ``add_node``."""
+    with Client(node) as client, closing(Inspector(node)) as inspector:
+        own = inspector.views[0].myself
+        if len(inspector.views[0].lines) == 1:
+            raise ToolError(f"{node.name} is in no cluster; use add-node.")
+        if own.slots:
+            raise ToolError(f"{node.name} serves slots. Move them away with reshard first.")
+        source = _primary(inspector, primary)
+        question = f"Replace the data of {node.name} with that of {source.address}?"
+        if own.primary_id != source.id and not confirm(question, yes):
+            return 1
+        _follow(inspector, client, own, source, timeout_s)
+    print(f"{node.name} is a replica of {source.address}.")
+    return 0
+
+
+def forget(entry: Target, name: str, yes: bool) -> int:
+    """Remove the member with this ID or address; return the exit status. Raises as ``add_node``."""
+    with closing(Inspector(entry)) as inspector:
+        absent = inspector.absent()
+        named = [e for e in absent if name in (e.id, e.address, f"{e.hostname}:{e.port}")]
+        line = named[0] if named else inspector.find(name)
+        if line.slots:
+            how = "Promote its replica" if named else "Move them away with reshard"
+            raise ToolError(f"{name} serves slots. {how} first.")
+        if replicas := [
+            v.myself.address for v in inspector.views if v.myself.primary_id == line.id
+        ]:
+            raise ToolError(f"{name} has replicas: {', '.join(replicas)}. Use replicate on them.")
+        reset = "" if named else ", and delete its copy of the data"
+        if not confirm(f"Remove {line.id} from the cluster{reset}?", yes):
+            return 1
+        forget_everywhere(inspector, line)
+        if not named:  # else it would go on serving the old cluster's redirections
+            # HARD gives it a new ID. The others refuse the old one for a minute, also in add-node.
+            inspector.call(line, "CLUSTER", "RESET", "HARD")
+    print(f"Removed {line.id}.")
+    if others := [each.address for each in absent if each.id != line.id and each.is_member]:
+        print(f"Not told: {', '.join(others)}. Run this again when they are back.")
+    return 0
+
+
+def forget_everywhere(inspector: Inspector, line: Line) -> None:
+    """Send CLUSTER FORGET to all other nodes that answer. Raises ClientError."""
+    for view in inspector.views:
+        if view.myself.id != line.id:
+            try:
+                inspector.call(view.myself, "CLUSTER", "FORGET", line.id)
+            except ResponseError as error:
+                if "Unknown node" not in error.reply:  # gossip has been faster
+                    raise

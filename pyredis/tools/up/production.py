@@ -1,0 +1,128 @@
+"""``--production``: gives a layout the settings of a real deployment.
+
+Every connection uses TLS, with a certificate from an authority that is made for this group. The
+user ``default`` is off, and each party has a user with only the commands that it needs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.util
+import json
+import secrets
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from pyredis.config.kinds import quoted
+from pyredis.local import GROUP_NAME, HOST, Node
+from pyredis.protocol.client.blocking import Target
+from pyredis.tools.console import ToolError
+from pyredis.tools.up.layout import Layout
+
+_EVERYTHING: Final = "allkeys allchannels +@all"
+# Whoever may publish to __sentinel__:hello can name any primary to the Sentinels. ACL cannot deny a
+# channel, so these patterns match the names that differ from this prefix at some position.
+_HELLO: Final = "__sentinel__"
+_OTHER_CHANNELS: Final = " ".join(f"&{_HELLO[:at]}[^{char}]*" for at, char in enumerate(_HELLO))
+_SERVER_USERS: Final = {
+    "admin": _EVERYTHING,
+    # Clients send INFO and ROLE to learn whether a server is ready, and whether it is the primary.
+    "app": f"{_EVERYTHING} -@admin -@dangerous +info +role -publish (+publish {_OTHER_CHANNELS})",
+    "replica": "+psync +replconf +ping",
+    # The rules in Redis' documentation, and those for a switch that loses no write.
+    "sentinel": "allchannels +multi +exec +ping +info +role +subscribe +publish +slaveof "
+    "+config|rewrite +client|setname +client|kill +script|kill "
+    "+failover +client|pause +client|unpause",
+    "proxy": "+info",
+}
+_SENTINEL_USERS: Final = {
+    "admin": _EVERYTHING,
+    "app": "allchannels +@connection -@admin +info +role +subscribe +psubscribe +sentinel|masters "
+    "+sentinel|master +sentinel|replicas +sentinel|slaves +sentinel|sentinels "
+    "+sentinel|get-master-addr-by-name",
+    "sentinel": _EVERYTHING,
+}
+_SERVER_DIRECTIVES: Final = (
+    "maxmemory 100mb",
+    "maxmemory-policy volatile-lru",  # a key without a TTL, such as a queue, is never evicted
+    "tcp-keepalive 60",
+)
+_LIBRARIES: Final = {"trustme": "trustme", "prometheus_client": "prometheus-client"}
+
+
+def check_libraries() -> None:
+    """Raise ToolError unless the libraries for certificates and metrics are installed."""
+    if missing := [name for key, name in _LIBRARIES.items() if not importlib.util.find_spec(key)]:
+        raise ToolError(f"--production needs libraries: pip install {' '.join(missing)}")
+
+
+def secured(layout: Layout, folder: Path) -> Layout:
+    """Return a copy of a layout with TLS, users and limits. Raises OSError.
+
+    The certificates and the passwords are written to the private ``folder``, unless it has them.
+    """
+    passwords = _load_secrets(layout, folder)
+    admin = Target(tls=True, ca_file=str(folder / "ca.pem"))
+    logins = {user: admin._replace(user=user, password=each) for user, each in passwords.items()}
+
+    def secure(node: Node) -> Node:
+        lines = [*_tls(node, folder)]
+        # What the user has set for the servers comes last. Sentinel must know its group first.
+        if node.is_sentinel:
+            lines += (*node.directives, *_for_sentinel(passwords))
+        else:
+            lines += (*_for_server(layout, passwords), *node.directives)
+        return node._replace(directives=tuple(lines), login=logins["admin"])
+
+    return layout._replace(nodes=tuple(map(secure, layout.nodes)), logins=logins)
+
+
+def _load_secrets(layout: Layout, folder: Path) -> dict[str, str]:
+    """Return the password of each user. The first call for a folder creates all secrets."""
+    path = folder / "passwords.json"
+    if not path.exists():
+        import trustme
+
+        # One certificate for all nodes, since a proxy leads to any of them under its own address.
+        # The authority's key is never saved, so nobody can issue another.
+        authority = trustme.CA(organization_name="pyredis up")
+        hosts = dict.fromkeys([HOST, "localhost", *(node.host for node in layout.nodes)])
+        certificate = authority.issue_cert(*hosts).private_key_and_cert_chain_pem
+        certificate.write_to_path(folder / "server.pem")
+        authority.cert_pem.write_to_path(folder / "ca.pem")
+        passwords = {user: secrets.token_hex(16) for user in _SERVER_USERS}
+        path.write_text(json.dumps(passwords, indent=2), "utf-8")
+        for each in path, folder / "server.pem":
+            each.chmod(0o600)  # for copies; the folder protects the originals
+    found: dict[str, str] = json.loads(path.read_text("utf-8"))
+    return found
+
+
+def _tls(node: Node, folder: Path) -> Iterator[str]:
+    yield from ("port 0", f"tls-port {node.port}", "tls-auth-clients no", "tls-replication yes")
+    for kind, name in ("cert", "server.pem"), ("key", "server.pem"), ("ca-cert", "ca.pem"):
+        yield f"tls-{kind}-file {quoted(str(folder / name))}"
+
+
+def _users(rules: Mapping[str, str], passwords: Mapping[str, str]) -> Iterator[str]:
+    yield "user default off"
+    for user, rule in rules.items():
+        yield f"user {user} on #{hashlib.sha256(passwords[user].encode()).hexdigest()} {rule}"
+
+
+def _for_server(layout: Layout, passwords: Mapping[str, str]) -> Iterator[str]:
+    yield from _users(_SERVER_USERS, passwords)
+    yield from ("masteruser replica", f"masterauth {passwords['replica']}", *_SERVER_DIRECTIVES)
+    if layout.kind == "cluster":
+        yield "tls-cluster yes"
+    elif len(layout.servers) > 2:  # with fewer, a new primary would have no replica
+        yield from ("min-replicas-to-write 1", "min-replicas-max-lag 5")
+
+
+def _for_sentinel(passwords: Mapping[str, str]) -> Iterator[str]:
+    yield from _users(_SENTINEL_USERS, passwords)
+    yield f"sentinel auth-user {GROUP_NAME} sentinel"
+    yield f"sentinel auth-pass {GROUP_NAME} {passwords['sentinel']}"
+    yield "sentinel sentinel-user sentinel"
+    yield f"sentinel sentinel-pass {passwords['sentinel']}"
