@@ -1,10 +1,19 @@
 # Every target creates the virtual environment in the checkout and installs the packages that it
-# needs. The only requirements are make and Python 3.11 or newer.
+# needs. The only requirements are make and Python 3.11 or newer; on Windows, also a POSIX shell
+# such as that of Git.
 
 PYTHON ?= python3
 PORT ?= 6379
 VENV := .venv
+ifeq ($(OS),Windows_NT)
+BIN := $(VENV)/Scripts
+# The tests read and write text files without naming their encoding.
+test test-all: export PYTHONUTF8 := 1
+else
 BIN := $(VENV)/bin
+endif
+# An older version with a wheel is better than the newest one if that needs a compiler.
+INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --prefer-binary
 DATA := data/$(PORT)
 SOURCES := $(wildcard pyredis sentinel cluster tests bench compat docs examples deploy)
 # If pytest finds its plugins itself, it recompiles their whole packages, and so all of pyredis.
@@ -15,16 +24,17 @@ TESTS_OF_COMPILED := $(addprefix tests/,protocol data engine commands server/net
 IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
-.PHONY: help run up shop docs test test-all rewrite style style-js check bench bench-results \
-    bench-failover bench-cluster profile compat suites programs today deploy-check wine soak \
-    campaign command-matrix coverage mutation compiled test-compiled bench-compiled clean
+.PHONY: help run up shop docs site test test-all test-versions rewrite style style-js check dist \
+    wheels bench bench-results bench-failover bench-cluster profile compat suites programs today \
+    deploy-check wine soak campaign command-matrix coverage mutation compiled test-compiled \
+    bench-compiled clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
 	@awk -F ':.*  ## ' '/^[a-z-]+:.*  ## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
 
 # The first Python that is new enough. Most systems have older ones, too.
-PYTHONS := $(PYTHON) python3.14 python3.13 python3.12 python3.11
+PYTHONS := $(PYTHON) python3.14 python3.13 python3.12 python3.11 python
 define FIND_PYTHON
 for each in $(PYTHONS); do \
     case "$$($$each --version 2>&1)" in \
@@ -44,21 +54,29 @@ $(VENV)/.created: pyproject.toml
 	@touch $@
 
 $(VENV)/.run: $(VENV)/.created
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[client]'
+	@$(INSTALL) -e '.[client]'
 	@touch $@
+
+$(VENV)/.production: $(VENV)/.created
+	@$(INSTALL) -e '.[client,production]'
+	@touch $(VENV)/.run $@
 
 # Tests import a small part of these packages, so it is not worth compiling all of them.
 $(VENV)/.dev: $(VENV)/.created
 	@echo "Installing what tests need. This happens once and takes half a minute or more."
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -e '.[dev]'
+	@$(INSTALL) --no-compile -e '.[dev]'
 	@touch $(VENV)/.run $@
 
 $(VENV)/.style: $(VENV)/.dev
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[style]'
+	@$(INSTALL) -e '.[style]'
 	@touch $@
 
 $(VENV)/.frameworks: $(VENV)/.dev
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev,frameworks,browser,shop]'
+	@$(INSTALL) -e '.[dev,frameworks,browser,shop]'
+	@touch $@
+
+$(VENV)/.release: $(VENV)/.run
+	@$(INSTALL) -e '.[release]'
 	@touch $@
 
 run: $(VENV)/.run  ## start a node; with other settings: make run PORT=7000 ARGS="--appendonly yes"
@@ -70,17 +88,20 @@ run: $(VENV)/.run  ## start a node; with other settings: make run PORT=7000 ARGS
 	@echo "    pyredis cli -p $(PORT)"
 	@$(BIN)/pyredis-server --port $(PORT) --dir $(DATA) $(ARGS)
 
-up: $(VENV)/.run  ## start a group and see it live: make up ARGS=sentinel
+up: $(VENV)/$(if $(findstring --production,$(ARGS)),.production,.run)  ## start a group and see it live: make up ARGS=sentinel
 	@$(BIN)/pyredis up $(ARGS)
 
 shop: $(VENV)/.run  ## start a shop with a cache, and kill its primary under load; needs Node.js
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[shop]'
+	@$(INSTALL) -e '.[shop]'
 	@$(BIN)/python examples/shop/run.py $(ARGS)
 
 docs: $(VENV)/.run  ## build the manual, in build/manual
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[docs,testing]'
+	@$(INSTALL) -e '.[docs,testing]'
 	$(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
 	@echo "Open in a browser: build/manual/index.html"
+
+site: docs  ## add the lab's static site to the manual, in build/manual/sandbox; needs npm
+	$(BIN)/pyredis lab site build/manual/sandbox
 
 # Tests start hundreds of servers, and the two workers share the compilation of the test modules.
 # Both need Python to write bytecode.
@@ -93,6 +114,9 @@ test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
 test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves out: ARGS="-m slow"
 	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) $(ARGS)
+
+test-versions: $(VENV)/.release  ## run the quick tests with other versions: ARGS="--python 3.12 --oldest"
+	$(BIN)/python -m compat.release.versions $(ARGS)
 
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py
@@ -112,11 +136,17 @@ style-js:  ## check the format and the types of the JavaScript; needs Node.js
 
 check: style test  ## run style and test, as before a commit
 
+dist: $(VENV)/.release  ## build the sdist and the wheel, in dist, and check them; needs git
+	$(BIN)/python -m compat.release.dist
+
+wheels: $(VENV)/.release  ## check that no platform needs a compiler; with extras: ARGS=testing
+	$(BIN)/python -m compat.release.wheels $(ARGS)
+
 bench: $(VENV)/.dev  ## measure speed beside redis-server
 	$(BIN)/python -m bench $(ARGS)
 
 bench-results: $(VENV)/.dev  ## measure the figures of bench/RESULTS.md again
-	$(BIN)/python -m bench --only programs cpu commands memory --output bench/RESULTS.md $(ARGS)
+	$(BIN)/python -m bench --only programs cpu commands memory pauses --output bench/RESULTS.md $(ARGS)
 
 bench-failover: $(VENV)/.dev  ## measure failover time beside redis-sentinel: ARGS="--trials 5"
 	$(BIN)/python -m bench.failover $(ARGS)
@@ -184,4 +214,4 @@ bench-compiled: compiled  ## measure the speed of the compiled build beside redi
 	$(IN_COMPILED) -m bench $(ARGS)
 
 clean:  ## delete the virtual environment, caches, and the data of all nodes
-	rm -rf $(VENV) data build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) data build dist *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

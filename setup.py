@@ -26,6 +26,8 @@ PACKAGES = sorted(
         for name in find_packages(include=["pyredis*", "sentinel*", "cluster*"])
     }
 )
+if Path("deploy").is_dir():  # for `pyredis up --production`; the container image does without
+    PACKAGES.append("pyredis.deploy")
 
 # Compiling a class only pays off if the functions that use it are compiled too.
 COMPILED = {
@@ -36,7 +38,7 @@ COMPILED = {
     "data/keyspace": "access database keyspace unit",
     "engine/sessions": "session",
     "engine": "hotpath general engine gates hooks context limits stats",
-    "engine/memory": "ledger eviction",
+    "engine/memory": "ledger eviction sampling",
     "data/codec": "lzf",
     "commands": "args",
     "commands/data": "strings counters lists sets hashes zsets zset_pops zset_ranges streams",

@@ -1,7 +1,8 @@
 """``python -m compat.wine``: run pyredis on a Python for Windows, under Wine.
 
 It runs ``tests/platforms/test_end_to_end.py`` there, and compares the trace hashes of some lab runs
-with those of this system. Further arguments go to pytest. It needs ``wine`` and ``micromamba``.
+with those of this system. With ``--quick``, it runs the tests of ``make test`` instead. Further
+arguments go to pytest. It needs ``wine`` and ``micromamba``.
 
 The first run installs conda-forge's CPython for Windows, the wheels that pyredis needs, and a Wine
 prefix into the cache of ``environments.py``. The tests run in a virtual environment, as on a user's
@@ -25,21 +26,25 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from compat.environments import ROOT, cache, is_installed, mark_installed, own_requirements, run
+from compat.environments import ROOT, cache, is_installed, mark_installed, run
+from compat.release import requirements
 from pyredis.tools.console import exit_on_signals
 
 PYTHON_VERSION: Final = "3.12"
-TEST_PACKAGES: Final = ("pytest", "pytest-timeout", "colorama", "redis")
+TEST_PACKAGES: Final = ("pytest", "pytest-timeout", "colorama", "redis", "time-machine")
 TESTS: Final = "tests/platforms/test_end_to_end.py"
+QUICK_PYTHON_VERSION: Final = "3.11"  # newer ones copy files with a call that Wine 8 lacks
 LAB_RUNS: Final = (("first-failover",), ("cluster-failover", "--seed", "2"))
 LIMIT_S: Final = 900.0
+QUICK_LIMIT_S: Final = 3600.0
 
 
 class Wine:
     """A Wine prefix with a Python for Windows, in a folder of the cache."""
 
-    def __init__(self) -> None:
-        self.folder = cache() / "wine"
+    def __init__(self, is_quick: bool) -> None:
+        self.is_quick = is_quick
+        self.folder = cache() / ("wine-quick" if is_quick else "wine")
         self.base = self.folder / "python"
         self.python = self.folder / "venv" / "Scripts" / "python.exe"
         self.environment = {
@@ -51,27 +56,34 @@ class Wine:
             "PYTHONPATH": f"Z:{ROOT}",
             "PYTHONPYCACHEPREFIX": f"Z:{self.folder}/bytecode",
             "PYTHONUNBUFFERED": "1",
+            "PYTHONUTF8": str(int(is_quick)),  # as in the Makefile; the programs must do without
         }
 
     def install(self) -> None:
         """Install whatever the cache lacks. Raises subprocess.CalledProcessError."""
         # pip evaluates markers for this system, so it would look for a uvloop for Windows.
-        packages = [each for each in own_requirements() if "!= 'win32'" not in each]
-        packages += TEST_PACKAGES
-        if is_installed(self.folder, [PYTHON_VERSION, *packages]):
+        packages = requirements("dev") if self.is_quick else requirements()
+        packages = [each for each in packages if "!= 'win32'" not in each] + [*TEST_PACKAGES]
+        version = QUICK_PYTHON_VERSION if self.is_quick else PYTHON_VERSION
+        if is_installed(self.folder, [version, *packages]):
             return
         shutil.rmtree(self.folder, ignore_errors=True)
         print("Installing Python for Windows. This happens once and takes a minute or more.")
         run(["env", "CONDA_OVERRIDE_WIN=10", "micromamba", "create", "--quiet", "--yes",
              "--prefix", str(self.base), "--platform", "win-64", "--override-channels",
-             "--channel", "conda-forge", f"python={PYTHON_VERSION}"])  # fmt: skip
+             "--channel", "conda-forge", f"python={version}"])  # fmt: skip
         venv = self.python.parent.parent
         self.check(self.base / "python.exe", "-m", "venv", "--without-pip", f"Z:{venv}")
         run([sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-             "--platform", "win_amd64", "--python-version", PYTHON_VERSION, "--no-compile",
+             "--platform", "win_amd64", "--python-version", version, "--no-compile",
              "--only-binary", ":all:", "--target", str(venv / "Lib" / "site-packages"),
              *packages])  # fmt: skip
-        mark_installed(self.folder, [PYTHON_VERSION, *packages])
+        if self.is_quick:  # these tests need the metadata of pyredis, and its plugin for pytest
+            run([sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
+                 "--no-deps", "--no-compile", "--target", str(venv / "Lib" / "site-packages"),
+                 str(ROOT)])  # fmt: skip
+            shutil.rmtree(venv / "Lib" / "site-packages" / "pyredis")  # the checkout is tested
+        mark_installed(self.folder, [version, *packages])
 
     def check(self, program: Path, *arguments: str) -> str:
         """Run a Windows program and return its output. Raises subprocess.CalledProcessError."""
@@ -96,8 +108,8 @@ class Wine:
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
-        """Kill all processes of this prefix at the end of the block, or after ``LIMIT_S``."""
-        timer = threading.Timer(LIMIT_S, self._kill)
+        """Kill all processes of this prefix at the end of the block, or after a time limit."""
+        timer = threading.Timer(QUICK_LIMIT_S if self.is_quick else LIMIT_S, self._kill)
         timer.start()
         try:
             yield
@@ -111,11 +123,12 @@ class Wine:
 
 
 def run_tests(wine: Wine, arguments: Sequence[str]) -> bool:
-    """Run the end-to-end tests on Windows, and return whether they passed."""
+    """Run the end-to-end tests or the quick tests on Windows, and return whether they passed."""
     with tempfile.TemporaryDirectory(prefix="wine-") as folder:
-        options = ["--noconftest", "-p", "no:cacheprovider", "-vv", f"--basetemp=Z:{folder}"]
+        options = ["-m", "not slow"] if wine.is_quick else [TESTS, "--noconftest", "-vv"]
+        options += ["-p", "no:cacheprovider", f"--basetemp=Z:{folder}"]
         options += ["--timeout=300", "--tb=short", "--durations=10", *arguments]
-        with wine.start(wine.python, "-m", "pytest", TESTS, *options) as process:
+        with wine.start(wine.python, "-m", "pytest", *options) as process:
             assert process.stdout is not None
             try:
                 for line in process.stdout:
@@ -145,11 +158,11 @@ def main(arguments: Sequence[str]) -> int:
         if shutil.which(program) is None:
             sys.exit(f"This check needs {program}, which is not on the path.")
     exit_on_signals()  # so that the Windows processes are killed after SIGTERM too
-    wine = Wine()
+    wine = Wine("--quick" in arguments)
     try:
         with wine.running():
             wine.install()
-            results = [run_tests(wine, arguments)]
+            results = [run_tests(wine, [each for each in arguments if each != "--quick"])]
             results += [compare_lab(wine, each) for each in LAB_RUNS if not arguments]
     except subprocess.CalledProcessError as error:
         sys.exit(f"{error.output or ''}{error}")

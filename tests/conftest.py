@@ -7,6 +7,8 @@ finish within four minutes on two cores. A test is slow if
 - it needs another program, declared by ``needs("redis-cli")`` or by using the ``redis_server`` or
   ``reference_server`` fixture, directly or through another fixture;
 - it is a case of a parametrized test marked ``sample(n)`` and not one of the n sampled cases.
+
+A quick test that cannot run on every system is marked ``linux`` or ``unix``, with the reason.
 """
 
 from __future__ import annotations
@@ -14,8 +16,10 @@ from __future__ import annotations
 import contextlib
 import gc
 import importlib
+import os
 import shutil
 import signal
+import sys
 from collections import defaultdict
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -25,6 +29,7 @@ from hypothesis import settings
 
 from compat import environments
 from pyredis.base.compiling import is_compiled
+from pyredis.base.system.usage import raise_descriptor_limit
 from pyredis.lab.simulator import reduced_gc
 from tests.support import ROOT, EngineClient, Node, RealRedis, Twin, new_client
 
@@ -98,7 +103,19 @@ def _require(program: str) -> str:
     return shutil.which(program) or pytest.skip(f"{program} is not installed")
 
 
+def pytest_configure() -> None:
+    if sys.platform == "win32" and not sys.flags.utf8_mode:
+        raise pytest.UsageError("On Windows, the tests need the environment variable PYTHONUTF8=1.")
+    if sys.platform == "darwin":
+        # The default folder is too deep for the path of a Unix socket, and the default limit low.
+        os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", "/tmp")
+        raise_descriptor_limit(4096)
+
+
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    for system, is_here in ("linux", sys.platform == "linux"), ("unix", sys.platform != "win32"):
+        if not is_here and (only := item.get_closest_marker(system)):
+            pytest.skip(f"needs {system.title()}: {only.args[0]}")
     for marker in item.iter_markers("needs"):
         for program in marker.args:
             _require(program)
@@ -138,9 +155,9 @@ def reference_server() -> str:
         pytest.skip(f"installing Redis {environments.REFERENCE} needs micromamba, on Unix")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def real_redis(reference_server: str) -> Iterator[RealRedis]:
-    """A process of the reference, shared by the whole run."""
+    """A process of the reference. Each module has its own, so that no setting outlasts it."""
     server = RealRedis(program=reference_server)
     yield server
     server.close()

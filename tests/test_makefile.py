@@ -12,7 +12,10 @@ import pytest
 
 from tests.support import ROOT
 
-pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="there is no make here")
+pytestmark = [
+    pytest.mark.skipif(shutil.which("make") is None, reason="there is no make here"),
+    pytest.mark.unix("shell scripts stand in for Python"),
+]
 
 PYTHON = """#!/bin/sh
 [ "$1" = --version ] && echo "Python {version}" || echo "$0 $*" >> log

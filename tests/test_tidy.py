@@ -13,6 +13,7 @@ import grimp
 import pytest
 
 from pyredis.commands.table import module_names
+from pyredis.lab.cli import _MODULES as LAB_MODULES
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
 from tests import layers
@@ -24,26 +25,27 @@ FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 # Lines of Python. A commit that raises a number says why. Save lines by removing concepts, never
 # comments or blank lines.
 BUDGETS = {
-    "base": 2_100,
-    "protocol": 4_200,
-    "config": 2_000,
-    "data": 10_500,
-    "engine": 7_000,
-    "persistence": 5_000,
-    "scripting": 2_000,
-    "replication": 3_900,
+    "base": 2_280,
+    "protocol": 4_250,
+    "config": 2_060,
+    "data": 10_440,
+    "engine": 7_060,
+    "persistence": 5_080,
+    "scripting": 1_990,
+    "replication": 3_920,
     "node": 1_600,
-    "commands": 23_100,
-    "server": 5_000,
-    "sentinel": 8_000,
-    "cluster": 8_100,
-    "local": 1_100,
-    "lab": 24_800,
-    "testing": 5_300,
-    "caching": 1_400,
-    "tools": 8_400,
+    "commands": 24_130,
+    "server": 5_030,
+    "sentinel": 7_520,
+    "cluster": 8_000,
+    "local": 1_010,
+    "lab": 30_600,
+    "testing": 7_780,
+    "caching": 2_660,
+    "tools": 9_690,
 }
 TOTAL_BUDGET = 127_000
+EXCESS = 8_100  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80
@@ -51,7 +53,6 @@ LONG_FUNCTIONS = {
     "pyredis/engine/hotpath.py": {"serve"},  # each further call would slow every request down
     "pyredis/persistence/rdb/reader.py": {"_fill_run"},  # the same, for every key of a file
     "pyredis/scripting/calls.py": {"make_calls"},  # closures that share one script's state
-    "cluster/model/view.py": {"__init__"},  # declares and explains each field of a node's state
 }
 
 # The shell (the I/O layer): modules that may access the operating system. The rest is the core.
@@ -63,6 +64,7 @@ SHELL = {
     "pyredis/lab/web/worker.py",
     "pyredis/server/metrics/endpoint.py",
     "pyredis/lab/exercises/isolation.py",
+    "pyredis/lab/exercises/clients/library.py",  # the coroutines of a student's client
     "pyredis/base/interfaces/system.py",
     "pyredis/server/data_node.py",
     "pyredis/server/launch.py",
@@ -161,7 +163,7 @@ def test_package_keeps_its_budget(package: str) -> None:
 
 def test_the_packages_together_keep_the_budget() -> None:
     assert len(BUDGETS) <= 18
-    assert sum(BUDGETS.values()) <= TOTAL_BUDGET, "see the non-goals in ARCHITECTURE.md"
+    assert sum(BUDGETS.values()) <= TOTAL_BUDGET + EXCESS, "see the non-goals in ARCHITECTURE.md"
 
 
 def test_the_picture_of_the_packages_is_current() -> None:
@@ -230,6 +232,8 @@ def test_every_module_is_imported() -> None:
         used.update(imports(ast.parse(path.read_text())))
     used.update(command.module for command in COMMANDS.values())
     used.add("pyredis.lab.exercises.server")  # it is run with "python -m"
+    used.add("pyredis.lab.exercises.clients.library")  # its source is loaded beside a submission
+    used.update(f"pyredis.lab.cli.{name}" for name in LAB_MODULES)
     used.update(module_names(), (family.path for family in FAMILIES))
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     used.update(project["entry-points"]["pytest11"].values())

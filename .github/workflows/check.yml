@@ -12,36 +12,86 @@ on:
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash # on Windows, too: the Makefile needs a POSIX shell
+
 jobs:
-  linux:
-    runs-on: ubuntu-latest
-    timeout-minutes: 20
+  check:
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 30
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13"]
+        system: [ubuntu-latest, macos-latest, windows-latest]
+    steps:
+      - if: runner.os == 'Windows'
+        run: |
+          git config --global core.symlinks true # mypy follows the links in pyredis/
+          choco install make --no-progress
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: make check PYTHON=python
+      - if: runner.os == 'Linux'
+        run: make style-js
+
+  versions:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14"]
+        options: [""]
+        include:
+          - { python: "3.11", options: --oldest }
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
-      - run: make check style-js
+      - run: make test-versions ARGS="${{ matrix.options }} -n 2"
 
-  # Most tests need Linux. These are written for every system (docs/platforms.md).
-  other-systems:
-    runs-on: ${{ matrix.system }}
-    timeout-minutes: 20
-    strategy:
-      fail-fast: false
-      matrix:
-        system: [macos-latest, windows-latest]
+  dist:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - run: make dist wheels
+      - run: pipx install dist/*.whl && pyredis lab run first-failover
+      - uses: actions/upload-artifact@v4
         with:
-          python-version: "3.13"
-      - run: python -m pip install -e ".[dev]"
-      - run: python -m pytest --noconftest tests/platforms/test_end_to_end.py
+          name: dist
+          path: dist/
+
+  site:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v4
+      - run: make site
+      - uses: actions/upload-pages-artifact@v3
+        with:
+          path: build/manual
+
+  # In the repository's settings, the source of Pages must be "GitHub Actions".
+  publish:
+    if: github.event_name == 'push'
+    needs: [check, site]
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    concurrency: pages
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.pages.outputs.page_url }}
+    steps:
+      - id: pages
+        uses: actions/deploy-pages@v4
 
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -2,12 +2,14 @@
 
 - The README becomes the first page.
 - Any other file of the repository that a page links to is published under ``repository/``. So the
-  same relative links work in a checkout and in the manual.
+  same relative links work in a checkout and in the manual. If the text of a link is the name of a
+  function or class in that file, it leads to the line of the definition.
 - ``reference.py`` generates the reference from the code.
 - ``<!-- lab: NAME -->`` embeds the page of that scenario, and ``<!-- api: pyredis.testing -->``
   documents that package's public names.
 """
 
+import ast
 import posixpath
 import re
 import subprocess
@@ -22,7 +24,10 @@ from mkdocs.structure.files import File
 ROOT = Path(__file__).resolve().parents[2]
 _LINK = re.compile(r"(?<=\]\()(?!\w+:)([^()#\s]+)(?=(#[^()\s]*)?\))")
 _PICTURE = re.compile(r"<!-- lab: (\S+) -->")
+_API = re.compile(r"<!-- api: (\S+) -->")
+_DEFINITION = re.compile(r'<a href="([^"#]+\.py)\.html"><code>([\w.]+)</code>')
 _IMAGES = (".png", ".svg")
+_SOURCE_SETTINGS = "---\nsearch: { exclude: true }\nhide: [navigation, toc]\n---\n"
 
 _origins = {}  # the file in the repository, for each page
 
@@ -78,7 +83,10 @@ def on_files(files, config):
             add(location, path.read_bytes())
         else:
             title, source = path.relative_to(ROOT).as_posix(), path.read_text("utf-8")
-            add(location, f"# {title}\n\n`````{path.suffix[1:]}\n{source}`````\n")
+            # Highlighting the many linked tests would make the build much slower.
+            language = "text" if title.startswith("tests/") else path.suffix[1:]
+            block = f'`````{language} linenums="1"\n{source}`````'
+            add(location, f"{_SOURCE_SETTINGS}# {title}\n\n{block}\n")
     return files
 
 
@@ -93,7 +101,7 @@ def on_page_markdown(markdown, page, config, files):
         return posixpath.relpath(target, posixpath.dirname(location) or ".")
 
     markdown = _LINK.sub(relocate, markdown)
-    markdown = markdown.replace("<!-- api: pyredis.testing -->", reference.testing_api())
+    markdown = _API.sub(lambda found: reference.api(found[1]), markdown)
     # The page needs about 1280 pixels, so it is drawn at twice the column's width and scaled down.
     return _PICTURE.sub(
         r'<div style="aspect-ratio: 16/10; overflow: hidden; border: 1px solid #8886">'
@@ -103,3 +111,18 @@ def on_page_markdown(markdown, page, config, files):
         r"<code>pyredis lab run \1 --html run.html</code></p>",
         markdown,
     )
+
+
+def on_page_content(html, page, config, files):
+    """Point each link that names a definition at its line."""
+
+    def at_line(link):
+        location = posixpath.normpath(posixpath.join(posixpath.dirname(page.file.src_uri), link[1]))
+        node = ast.parse((ROOT / location.removeprefix("repository/")).read_text("utf-8"))
+        for name in link[2].split("."):
+            node = next((each for each in node.body if getattr(each, "name", "") == name), None)
+            if node is None:
+                return link[0]  # the text is something else, such as the name of the file
+        return link[0].replace('.html"', f'.html#line-0-{node.lineno}"')
+
+    return _DEFINITION.sub(at_line, html)

@@ -2,7 +2,9 @@
 site_name: pyredis
 docs_dir: ..
 site_dir: ../../build/manual
-exclude_docs: site/
+exclude_docs: |
+  site/
+  answers/
 use_directory_urls: false # so that the pages also work from a folder
 strict: true
 validation: { anchors: warn, unrecognized_links: warn, omitted_files: warn }
@@ -17,10 +19,17 @@ theme:
     - { media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey }
     - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey }
 
-markdown_extensions: [pymdownx.highlight, pymdownx.superfences, toc: { permalink: true }]
+extra: { polyfills: [iframe-worker.js] }
+extra_css: [manual.css]
+
+markdown_extensions:
+  - pymdownx.highlight: { line_spans: line } # hooks.py links to these
+  - pymdownx.superfences
+  - toc: { permalink: true }
 
 plugins:
   - search
+  - offline # so that the search works from a folder, too
   - mkdocstrings:
       handlers:
         python:
@@ -38,43 +47,55 @@ plugins:
 nav:
   - Overview: index.md
   - Tutorials:
-      - Run a group: tutorial-run.md
-      - Test a program: tutorial-test.md
-      - Study a failover: tutorial-study.md
-  - Run:
+      - Run your first failover: tutorial-run.md
+      - Test your first function: tutorial-test.md
+      - Simulate your first experiment: tutorial-study.md
+  - How to run a group:
       - up.md
+      - production.md
       - tools.md
-      - caching.md
-      - The shop example: repository/examples/shop/README.md
-      - deploy.md
       - monitoring.md
-      - platforms.md
-  - Test:
+      - caching.md
+      - Try the example shop: repository/examples/shop/README.md
+      - deploy.md
+      - migrate.md
+  - How to test a program:
       - testing.md
+      - search.md
+      - frameworks.md
       - fakeredis.md
-  - Study and teach:
-      - lab.md
+  - How to study:
       - course.md
       - exercises.md
+      - clients.md
+      - lab.md
+      - browser.md
+      - histories.md
+  - How to teach:
       - lecturers.md
       - lessons.md
+      - own-exercises.md
   - Explanations:
-      - failover.md
-      - features.md
       - redis.md
-      - Replication: repository/pyredis/replication/README.md
-      - Sentinel: repository/sentinel/README.md
-      - Cluster: repository/cluster/README.md
+      - failover.md
+      - tour.md
       - Architecture: repository/ARCHITECTURE.md
+      - Inside replication: repository/pyredis/replication/README.md
+      - Inside Sentinel: repository/sentinel/README.md
+      - Inside the cluster: repository/cluster/README.md
+      - Security and the threat model: repository/SECURITY.md
   - Reference:
+      - features.md
       - reference/commands.md
       - reference/command-matrix.md
       - modules.md
       - reference/directives.md
       - reference/command-line.md
-      - Scenario language: repository/pyredis/lab/README.md
       - api.md
+      - Scenario language: repository/pyredis/lab/README.md
+      - platforms.md
+      - stability.md
+  - The project:
       - Benchmarks: repository/bench/RESULTS.md
       - Changelog: repository/CHANGELOG.md
       - Contributing: repository/CONTRIBUTING.md
-      - Security: repository/SECURITY.md

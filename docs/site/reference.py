@@ -2,6 +2,7 @@
 
 import contextlib
 import html
+import importlib
 import io
 import re
 import subprocess
@@ -9,13 +10,14 @@ import sys
 from collections import defaultdict
 from pathlib import Path
 
-from pyredis import testing
 from pyredis.config.kinds import INT_MAX, Choice, Integer, Memory, Octal, YesNo
 from pyredis.config.table import TABLE, Mutability
 from pyredis.protocol.specs.synopsis import plain
 from pyredis.sentinel.configuration import DIRECTIVES
 from pyredis.tools import cli
 from pyredis.tools.redis_cli.prompt import all_specs
+
+_INHERITING = ("caching.cache.Cache", "local.process.Server")  # their bases have the main methods
 
 
 def _text(text):
@@ -29,7 +31,11 @@ def commands():
     groups = defaultdict(list)
     for name, spec in sorted(all_specs().items()):
         groups[spec.group].append((name, spec))
-    lines = ["# Commands", "", "This page has the same source as the reply of `COMMAND DOCS`."]
+    lines = [
+        "# Server commands",
+        "",
+        "This page has the same source as the reply of `COMMAND DOCS`.",
+    ]
     for group, specs in sorted(groups.items()):
         lines += ["", f"## {group.capitalize()}"]
         for name, spec in specs:
@@ -56,7 +62,7 @@ def _values(kind):
 
 def directives():
     lines = [
-        "# Directives",
+        "# Configuration directives",
         "",
         "A directive is a line of the configuration file, or an option `--name value`. Unless a "
         "remark says otherwise, it means the same as in Redis, and `CONFIG SET` can change it.",
@@ -87,7 +93,7 @@ def _help(*words):
 
 
 def command_line():
-    lines = ["# Command line", "", f"```text\n{cli.USAGE}```"]
+    lines = ["# Command-line options", "", f"```text\n{cli.USAGE}```"]
     for name in cli.COMMANDS:
         text = _help(name)
         lines += ["", f"## pyredis {name}", "", f"```text\n{text}```"]
@@ -98,12 +104,18 @@ def command_line():
     return "\n".join(lines)
 
 
-def testing_api():
-    """Return mkdocstrings' markers for the names that ``pyredis.testing`` imports on first use."""
-    objects = dict.fromkeys(getattr(testing, name) for name in testing.__all__)
-    paths = (f"{each.__module__}.{each.__name__}" for each in objects)
-    helpers = "pyredis.testing.faults.Faults", "pyredis.testing.clock.MovableClock"
-    return "\n".join(f"::: {path}" for path in dict.fromkeys([*paths, *helpers]))
+def api(package):
+    """Return mkdocstrings' markers for a package's public names, at their definitions."""
+    module = importlib.import_module(package)
+    paths = []
+    for name in module.__all__:
+        value = getattr(module, name)
+        is_defined_here = getattr(value, "__qualname__", "") and "pyredis" in value.__module__
+        place = (value.__module__, value.__name__) if is_defined_here else (package, name)
+        paths.append(".".join(place))
+    inherits = "\n    options: { inherited_members: true }"
+    markers = (f"::: {path}" + inherits * path.endswith(_INHERITING) for path in paths)
+    return "\n".join(dict.fromkeys(markers))
 
 
 def command_matrix():

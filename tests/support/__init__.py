@@ -64,6 +64,7 @@ class EngineClient:
         """Return the bytes sent to this client since the last call."""
         wire = b"".join(self.session.out)
         self.session.out.clear()
+        self.session.measured_bytes = self.session.measured_pieces = 0  # as in ``take_output``
         return wire
 
     def send(self, *args: Any) -> None:

@@ -71,7 +71,7 @@ def serve_directory(directory: Path) -> Iterator[str]:
 
 def choose(page: Any, node: str, label: str) -> None:
     """Choose an item from the menu of a node in the sandbox."""
-    page.click(f'.card[data-node="{node}"]')
+    page.click(f'.card[data-node="{node}"] .name')
     page.get_by_role("menuitem", name=label, exact=True).click()
 
 

@@ -5,7 +5,7 @@ adversarial: numbers with thousands of digits, globs full of stars and brackets,
 huge counts, damaged payloads, or thousands of arguments. Such requests are mostly refused, so half
 of all are *plausible*: as large and costly, but with the keys and numbers that the command expects.
 An input can also be a small request repeated up to 64 KB. Each key holds a few thousand elements,
-since the sender could add them.
+since the sender could add them. A *large* input is one request of up to 1 MB.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from tests.support import new_client
 from tests.support.payloads import seal
 
 INPUT_MAX_BYTES: Final = 64 * 1024
+LARGE_BYTES: Final = 1024 * 1024
 
 _ALSO: Final = ("SORT", "SORT_RO", "KEYS")
 _EXTENDED: Final = ("BITOP", "XREADGROUP", "RESTORE", "GEOSEARCH", "GEOSEARCHSTORE")
@@ -139,6 +140,17 @@ def populate() -> Iterator[Argv]:
         rule = b"AGGREGATION", aggregator, b"1000"
         yield [b"TS.CREATERULE", big, b"timeseries:%d" % number, *rule]
     yield [b"TS.MADD", *(word for at in numbers for word in (big, at + b"0", at))]
+
+
+def day_of_samples() -> Iterator[Argv]:
+    """Return the requests that give a series one sample a second for a day, and daily rules."""
+    big = b"timeseries:big"
+    for aggregator in (b"avg", b"min", b"max", b"twa"):
+        daily = b"timeseries:" + aggregator
+        yield [b"TS.CREATE", daily, b"LABELS", b"room", b"b"]
+        yield [b"TS.CREATERULE", big, daily, b"AGGREGATION", aggregator, b"86400000"]
+    samples = ((big, b"%d000" % second, b"%d" % (second % 97)) for second in range(30, 86_400))
+    yield [b"TS.MADD", *(word for sample in samples for word in sample)]
 
 
 @cache
@@ -275,16 +287,19 @@ _POOLS_BY_COMMAND: Final[dict[bytes, dict[str, Sequence[bytes]]]] = {
 class _Writer:
     """Generates one request, argument by argument."""
 
-    def __init__(self, rng: Random, entry: Entry) -> None:
+    def __init__(self, rng: Random, entry: Entry, is_large: bool) -> None:
         self.rng = rng
         self.argv: Argv = entry.spec.name.encode().split(b" ")
         self.keys = _KEYS.get(entry.spec.group, _ALL_KEYS)
         self.is_json = entry.spec.group == "json"
-        self.room = INPUT_MAX_BYTES - 500
-        self.heavy = rng.choice((0.2, 0.5, 0.9))  # probability of an adversarial argument
+        self.room = (LARGE_BYTES if is_large else INPUT_MAX_BYTES) - 500
+        self.is_large = is_large
+        # The probability of an adversarial argument.
+        self.heavy = 0.9 if is_large else rng.choice((0.2, 0.5, 0.9))
         self.options = rng.choice((0.1, 0.5, 0.5, 0.9))  # probability of an optional argument
         self.is_plausible = rng.random() < 0.5
         self.count_at = 0  # position of the count of the following arguments
+        self.is_repeating = False
         self.repeats = 0  # of the last repeated argument
         self.variant = ""  # what is counted separately, such as the type of a payload
 
@@ -298,16 +313,17 @@ class _Writer:
             return
         times = rng.choice((1, 2, 3))
         if rng.random() < self.heavy:
-            times = rng.choice((100, 1000, 300_000))
+            times = 300_000 if self.is_large else rng.choice((100, 1000, 300_000))
         if self.is_plausible and argument.token == "WEIGHTS":
             times = self.repeats
         if argument.token and not argument.multiple_token:
             self._add(argument.token.encode())
-        start, done = self.room, 0
-        while done < times and self.room > 100 and (done < 3 or self.room > start // 4):
+        reserve, done = self.room // (50 if self.is_large else 4), 0  # for the later arguments
+        self.is_repeating = True
+        while done < times and self.room > 100 and (done < 3 or self.room > reserve):
             self._once(argument, argument.token if argument.multiple_token else None)
             done += 1
-        self.repeats = done
+        self.repeats, self.is_repeating = done, False
         if self.count_at:
             self.argv[self.count_at] = b"%d" % done
             self.count_at = 0
@@ -355,7 +371,7 @@ class _Writer:
         self.argv += key, b"0", seal(_damaged(self.rng, payload[:-10]), version), b"REPLACE"
 
     def load_chunk(self) -> None:
-        """Send a damaged header or table of a filter, with a correct checksum."""
+        """Send a damaged header or table of a filter."""
         key = self.rng.choice(self.keys[:-1])
         value = _values()[key]
         assert isinstance(value, filters.Filter)
@@ -363,8 +379,7 @@ class _Writer:
         key, cursor, data = self.rng.choice(
             ((b"new", 1, value.header()), (key, 1 + len(table), table))
         )
-        data = _damaged(self.rng, data)
-        self.argv += key, b"%d" % cursor, data + filters._checksum(type(value), cursor, data)
+        self.argv += key, b"%d" % cursor, _damaged(self.rng, data)
 
     def _vector(self) -> None:
         rng = self.rng
@@ -396,6 +411,8 @@ class _Writer:
     def _value(self, argument: Argument) -> bytes:
         rng, kind, name = self.rng, argument.type, argument.name
         aims = rng.random() < self.heavy and self.room > 1000
+        if self.is_large and self.is_plausible and (self.is_repeating or kind != "string"):
+            aims = False  # the room is for many arguments
         size = rng.choice((100, 4000, self.room - 200)) if aims else 0
         if self.is_plausible and (pool := self._expected(argument)):
             return rng.choice(pool)
@@ -429,6 +446,8 @@ class _Writer:
             return rng.choice(_DOUBLES)
         if "id" in name or name in ("start", "end", "threshold"):
             return rng.choice(_IDS)
+        if self.is_large and rng.random() < 0.98:
+            return b"%x" % rng.getrandbits(20)  # as many different ones as fit
         return b"member:%d" % rng.randrange(_SIZE)
 
     def _add(self, word: bytes) -> None:
@@ -501,12 +520,13 @@ class Input(NamedTuple):
         return " ".join(words) + more + (f"  {self.times} times" if self.times > 1 else "")
 
 
-def case(entries: Sequence[Entry], seed: int, number: int) -> Input:
+def case(entries: Sequence[Entry], seed: int, number: int, is_large: bool = False) -> Input:
     """Generate the random request that a seed and a case number determine."""
     rng = Random(f"{seed}.{number}")
-    often = rng.random() < 0.15
-    entry = rng.choice(entries)
-    writer = _Writer(rng, entry)
+    often = rng.random() < 0.15 and not is_large
+    # Large cases are slow, so a search has time for only a few for each command.
+    entry = entries[number % len(entries)] if is_large else rng.choice(entries)
+    writer = _Writer(rng, entry, is_large)
     if often:
         writer.heavy = 0.0
     if entry.spec.name in _BY_HAND and rng.random() < 0.8:

@@ -1,0 +1,94 @@
+"""The functions of docs/tour.md are called in the order in which the tour visits them."""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from pyredis import local
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
+from tests.support import ROOT, calls
+
+pytestmark = [pytest.mark.slow, pytest.mark.pure]
+
+TOURS = {
+    section.partition("\n")[0]: section
+    for section in (ROOT / "docs/tour.md").read_text("utf-8").split("\n## ")
+}
+EVICTION = """
+nodes n1 n2
+config n2: replicaof {n1}
+config *: repl-diskless-sync-delay 0
+config n1: maxmemory 8mb
+config n1: maxmemory-policy allkeys-lru
+at 3s n1: SETRANGE old 3000000 x
+at 4s n1: EVAL "redis.call('SET', 'new', string.rep('x', 6000000))" 0
+end 5s
+"""
+FAILOVER = """
+nodes n1 n2 n3
+config {n2,n3}: replicaof {n1}
+config *: repl-diskless-sync-delay 0
+set ha-extensions none
+sentinels s1 s2 s3
+monitor mymaster n1 quorum 2 down-after 1s failover-timeout 10s
+at 5s kill n1
+end 35s
+"""
+
+
+def stops(text: str) -> list[str]:
+    """Return the function with which each numbered step begins."""
+    found = re.findall(r"(?m)^\d+\. \[`([\w.]+)`\]\(\.\./(.*?)\)", text)
+    assert 0 < len(found) == len(re.findall(r"(?m)^\d+\. ", text)) <= 10
+    return [f"{path}::{name}" for name, path in found]
+
+
+def first_calls(called: list[str], first: str, event: str) -> list[str]:
+    """Return the functions in the order of their first calls, in the turn that reaches ``event``.
+
+    A turn begins with a call of ``first``. Without this, the functions of a loop would be called in
+    every order.
+    """
+    end = next(at for at, each in enumerate(called) if each.endswith(f"::{event}"))
+    start = max(at for at in range(end + 1) if called[at] == first)
+    return [*dict.fromkeys(called[start:])]
+
+
+@pytest.mark.parametrize(
+    ("title", "scenario", "event"),
+    [("One eviction", EVICTION, "evict"), ("One failover", FAILOVER, "start")],
+    ids=["eviction", "failover"],
+)
+def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -> None:
+    tour, called = stops(TOURS[title]), list[str]()
+    with calls.tracing(tour, called.append):
+        assert Runner().run(parse_scenario(scenario), 1).succeeded
+    assert first_calls(called, tour[0], event) == tour
+
+
+def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:
+    text = TOURS["One SET, from socket to replica"]
+    tour, count = stops(text), len(stops(text.partition("**on the replica**")[0])) - 1
+    parts = {tmp_path / "primary": tour[:count], tmp_path / "replica": tour[count:]}
+    primary, replica = (
+        local.Server(
+            *("--save", "", "--repl-diskless-sync-delay", "0"),
+            program=(sys.executable, calls.__file__, str(output), ",".join(part)),
+        )
+        for output, part in parts.items()
+    )
+    with primary, replica:
+        primary.call("SET", "other", "x")  # the first use of a command takes the general path
+        replica.call("REPLICAOF", *primary.address)
+        local.wait_until(lambda: replica.info()["master_link_status"] == "up", 60, "a full sync")
+        local.wait_until(lambda: "online" in primary.info()["slave0"], 60, "the stream flows")
+        earlier = {output: len(output.read_text().split()) for output in parts}
+        primary.call("SET", "greeting", "hello")
+        local.wait_until(lambda: replica.call("GET", "greeting"), 60, "the replica has the key")
+    for output, part in parts.items():
+        assert first_calls(output.read_text().split()[earlier[output] :], part[0], "set_") == part
