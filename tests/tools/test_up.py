@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import re
+import sys
 from pathlib import Path
 from typing import Any, cast
 
@@ -65,6 +66,19 @@ def test_directives_go_to_the_data_servers_and_the_password_to_all() -> None:
     assert description.command_line("up") == (
         "up --down-after 1500ms --maxmemory 10mb --save 60 1 --requirepass x"
     )
+
+
+@pytest.mark.parametrize("is_pyredis", [True, False])
+def test_sentinels_get_the_directives_for_failovers_and_the_log(is_pyredis: bool) -> None:
+    words = "--ha-extensions none --ha-data-wait 500 --loglevel debug --maxclients 9".split()
+    words += [] if is_pyredis else ["--server", sys.executable]
+    group = options.parse("up", "sentinel", words, "")[0].layout()
+    own, log = {'ha-extensions "none"', 'ha-data-wait "500"'}, {'loglevel "debug"'}
+    given = own | log | {'maxclients "9"'}
+    for node in group.sentinels:
+        assert given & {*node.directives} == own | log
+    for node in group.servers:  # Redis would not start with a directive of pyredis
+        assert given & {*node.directives} == (given if is_pyredis else given - own)
 
 
 @pytest.mark.parametrize("name", GROUP_OPTIONS)

@@ -23,6 +23,9 @@ from pyredis.tools.console import ToolError, reason
 SENTINEL_PORT_OFFSET: Final = 20_000
 PORT_MAX: Final = 65_535
 _DIRECTIVES: Final = ("appendonly yes",)  # so that acknowledged writes survive ``kill``
+_HA_PREFIX: Final = "ha-"
+_SHARED_PREFIXES: Final = (_HA_PREFIX, "loglevel ", "log-", "syslog-", "hide-user-data-from-log ")
+"""What Sentinels get too. A limit such as ``maxclients`` is meant for the application's servers."""
 
 
 class Layout(NamedTuple):
@@ -57,14 +60,17 @@ class Layout(NamedTuple):
         return self.logins.get("app", self.nodes[0].login)
 
     def configured(self, lines: Iterable[str], password: str) -> Layout:
-        """Return a copy whose data servers have these further lines of redis.conf.
+        """Return a copy whose nodes have those of these lines of redis.conf that concern them.
 
-        ``password`` is their ``requirepass``, which replicas and Sentinels must know.
+        ``password`` is the data servers' ``requirepass``, which replicas and Sentinels must know.
         """
-        own, monitoring = tuple(lines), tuple[str, ...]()
+        own = tuple(lines)
+        monitoring = tuple(line for line in own if line.startswith(_SHARED_PREFIXES))
+        if self.sentinels and not self.is_pyredis:  # another server would refuse to start
+            own = tuple(line for line in own if not line.startswith(_HA_PREFIX))
         if password:
             own = (f"masterauth {quoted(password)}", *own)
-            monitoring = (f"sentinel auth-pass {GROUP_NAME} {quoted(password)}",)
+            monitoring += (f"sentinel auth-pass {GROUP_NAME} {quoted(password)}",)
         login = Target(password=password)
         servers = (n._replace(directives=n.directives + own, login=login) for n in self.servers)
         sentinels = (n._replace(directives=n.directives + monitoring) for n in self.sentinels)

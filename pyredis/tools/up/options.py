@@ -134,12 +134,11 @@ class Description(NamedTuple):
                 for name in ("down-after", "failover-timeout", "parallel-syncs")
             ]
             layout = monitored(numbers["port"], numbers["replicas"], count, quorum, *rest)
-        layout = layout.configured(lines, password)
-        if not self.server:
-            return layout
-        if (path := shutil.which(self.server)) is None:
-            raise ToolError(f"Program not found: {self.server}")
-        return layout.served_by((os.path.abspath(path),))
+        if self.server:
+            if (path := shutil.which(self.server)) is None:
+                raise ToolError(f"Program not found: {self.server}")
+            layout = layout.served_by((os.path.abspath(path),))
+        return layout.configured(lines, password)
 
     def command_line(self, program: str) -> str:
         """Return the command that starts this group, without the options that have defaults."""
