@@ -42,10 +42,10 @@ BUDGETS = {
     "lab": 30_600,
     "testing": 7_780,
     "caching": 2_660,
-    "tools": 9_690,
+    "tools": 9_700,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_100  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_110  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

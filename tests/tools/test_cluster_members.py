@@ -105,6 +105,11 @@ def test_a_node_is_added_moved_replaced_and_removed(rig: Rig) -> None:
     run("cluster", "forget", names[3], names[0], "--yes")
     assert [len(each.call("CLUSTER", "NODES").splitlines()) for each in rig.members] == [3, 3, 3, 1]
     assert new.call("CLUSTER", "MYID") != removed  # which the others refuse for a minute
+    library = "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
+    first.call("FUNCTION", "LOAD", library)
+    for _ in range(2):  # the second run finds the library there
+        run(*add, "--primary")
+        assert new.call("FUNCTION", "DUMP") == first.call("FUNCTION", "DUMP")
     run(*add)
 
 

@@ -51,6 +51,8 @@ def add_node(entry: Target, new: Target, primary: str | None, yes: bool, timeout
         instead = "".join(f", in place of the lost node {line.id}" for line in former)
         if not confirm(f"Add {new.name} as {role}{instead}?", yes):
             return 1
+        if source is None:
+            _copy_functions(inspector, client)
         for line in former:
             forget_everywhere(inspector, line)
         _introduce(inspector, client, own, ip, timeout_s)
@@ -58,6 +60,14 @@ def add_node(entry: Target, new: Target, primary: str | None, yes: bool, timeout
             _follow(inspector, client, own, source, timeout_s)
     print(f"{new.name} is {role}." + " Give it some with reshard --balance." * (source is None))
     return 0
+
+
+def _copy_functions(inspector: Inspector, client: Client) -> None:
+    """Load the libraries of the first primary with slots: they do not move with the keys."""
+    for owner in [view.myself for view in inspector.views if view.myself.slots][:1]:
+        # As source code, since an older server refuses the FUNCTION DUMP of a newer one.
+        for library in inspector.call(owner, "FUNCTION", "LIST", "WITHCODE"):
+            client.call("FUNCTION", "LOAD", "REPLACE", library[library.index(b"library_code") + 1])
 
 
 def _is_predecessor(absent: Line, own: Line, ip: str) -> bool:
