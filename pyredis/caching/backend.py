@@ -282,7 +282,9 @@ class Backend:
         keys: set[bytes] = set()
         for node in self.primaries():
             target = {"target_nodes": self._client.get_node(node_name=node)} if node else {}
-            scan = partial(self._client.scan, match=pattern, count=1000, **target)
+            scan = partial(
+                self._client.scan, match=pattern, count=1000, NEVER_DECODE=True, **target
+            )
             cursor = None
             while cursor != 0:
                 try:
@@ -290,7 +292,7 @@ class Backend:
                 except _ERRORS as error:
                     raise UnavailableError(f"Redis is unavailable: {error}") from error
                 cursor = cursor[node] if node else cursor
-                keys.update(key.encode() if isinstance(key, str) else key for key in page)
+                keys.update(page)
         return keys
 
     def _pool(self, node: str) -> Any:

@@ -341,10 +341,13 @@ class Logic(Generic[D]):
             return shared
         own = Outcome()
         while (outcome := self._local_loads.setdefault(request.key, own)) is not own:
+            if outcome in _callers.get():  # that loader waits for this very read
+                return self._encode((yield from self._load(request.loader)))
             while not outcome.done():
                 yield from self._pause(request)
             if (shared := outcome.result()) is not None:
                 return shared
+        _callers.set(_callers.get() | {own})
         try:
             own.set_result(data := self._encode((yield from self._load(request.loader))))
             return data
@@ -352,6 +355,7 @@ class Logic(Generic[D]):
             own.set_exception(error)
             raise
         finally:
+            _callers.set(_callers.get() - {own})
             if self._local_loads.get(request.key) is own:
                 self._local_loads.pop(request.key, None)
             if not own.done():
@@ -444,6 +448,8 @@ class Logic(Generic[D]):
         awaited = [key for key in keys if key in outcomes]
         try:
             loaded = (yield from self._load(partial(loader, keys[:]))) if keys else {}
+            if not all(isinstance(key, str) for key in loaded):  # or each value would be None
+                raise TypeError("The keys that a loader returns must be strings, as those it gets.")
             encoded = {key: self._encode(loaded.get(key)) for key in keys}
         except Exception as error:
             for key in awaited:

@@ -92,9 +92,18 @@ def state_of(value: Any) -> dict[str, Any] | None:
     if isinstance(value, enum.Enum):
         return {"value": value.value}
     names = _field_names(type(value))
-    if names is None or not set(getattr(value, "__dict__", ())) <= set(names):
+    if names is None or _holds_more(value, names):
         return None
     return {name: getattr(value, name) for name in names}
+
+
+def _holds_more(value: Any, fields: list[str]) -> bool:
+    """Return whether an object has other attributes, or the content of a base such as dict."""
+    bases = {each for each in type(value).__mro__ if each.__module__ == "builtins"}
+    state: Any = object.__getstate__(value)  # its __dict__, or a pair of that and its slots
+    parts = state if isinstance(state, tuple) else (state,)
+    names = {name for part in parts for name in part or ()}
+    return bool(names - set(fields) or bases - {object, tuple})
 
 
 def _field_names(kind: type) -> list[str] | None:

@@ -9,6 +9,7 @@ import re
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import Context
 from functools import partial
 
 import pytest
@@ -75,7 +76,7 @@ def test_concurrent_callers_share_one_load(server, new_cache, redis_is_up):
         else:
             eventually(lambda: cache.stats["bypassed"] == 4)
             with pytest.raises(OverloadError, match="No value"):
-                cache.get("k", broken, wait=0.05)
+                Context().run(cache.get, "k", broken, wait=0.05)  # as another caller
         return load()
 
     with ThreadPoolExecutor(4) as pool:

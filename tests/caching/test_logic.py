@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import contextvars
 from concurrent.futures import Future
+from contextvars import Context
 
 import pytest
 
@@ -176,9 +177,9 @@ def test_callers_without_redis_share_a_load_only_until_the_key_changes(server, m
 
     def outer():
         with pytest.raises(OverloadError):
-            cache.get("k", broken)
+            Context().run(cache.get, "k", broken)  # as another caller
         cache.invalidate("k")
-        assert cache.get("k", lambda: "new") == "new"
+        assert Context().run(cache.get, "k", lambda: "new") == "new"
         cache._local_loads[b"cache:k"] = Future()  # a third caller is still loading
         return "old"
 

@@ -275,6 +275,26 @@ def test_clear_removes_the_keys_with_a_prefix_in_its_namespace(request, new_cach
     assert (cache.get_many([*keys, "late"]), list(other.get_many(keys))) == ({}, keys)
 
 
+def test_clear_does_not_depend_on_the_encoding_of_the_client(server, new_cache):
+    cache = new_cache(server, {"decode_responses": True, "encoding": "latin-1"})
+    assert cache.set("é", 1)
+    assert cache.clear()
+    assert cache.get("é") is None
+
+
+def test_bulk_loader_with_other_keys_than_strings_is_refused(server, new_cache):
+    cache = new_cache(server)
+    with pytest.raises(TypeError, match="must be strings"):
+        cache.get_many(["7"], lambda keys: {int(key): "row" for key in keys})
+    assert cache.get("7", lambda: "row") == "row"
+
+
+def test_loader_may_read_its_own_key_while_redis_is_down(server, new_cache):
+    cache = new_cache(server, wait=0)
+    server.kill()
+    assert cache.get("k", lambda: cache.get("k", lambda: 1) + 1) == 2
+
+
 def test_exported_hit_rate_is_that_of_the_application(server):
     cache = Cache(
         server.client(), namespace="exported", metrics=True, stale_if_error=1e6, timeout=60

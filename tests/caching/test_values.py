@@ -27,6 +27,15 @@ class Open:
     number: int
 
 
+class Slotted(Open):
+    __slots__ = ("other",)
+
+
+@dataclasses.dataclass
+class Items(list):
+    number: int
+
+
 class Pair(typing.NamedTuple):
     left: object
     right: object
@@ -85,9 +94,10 @@ def test_value_that_would_change_is_refused():
     class Local:
         pass
 
-    extended = Open(1)
-    extended.other = 2
-    for value in (Local(), extended, collections.OrderedDict(), collections.Counter(), [object()]):
+    extended, slotted = Open(1), Slotted(1)
+    extended.other = slotted.other = 2
+    with_more_state = extended, slotted, Items(1), collections.OrderedDict(), collections.Counter()
+    for value in (Local(), *with_more_state, [object()]):
         with pytest.raises(TypeError, match="neither plain data nor"):
             values.dumps(value)
 
