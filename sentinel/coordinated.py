@@ -125,6 +125,11 @@ class CoordinatedFailover(PlannedSwitch):
         elif state is State.WAIT_PROMOTION:
             self._watch_handover(now_ms)
 
+    def hold(self, now_ms: int) -> Hold | None:
+        # No client waits yet, so there is time to learn a priority that the operator has just set.
+        hold = super().hold(now_ms)
+        return hold and hold._replace(end_ms=self.group.failover.state_ms + self._timeout_ms)
+
     def revise(self, now_ms: int, selection: Selection) -> None:
         if selection.mode is self.mode:  # a primary hands over only to a replica that it feeds
             for node in self.group.replicas.values():

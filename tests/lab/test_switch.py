@@ -45,6 +45,17 @@ def test_a_switch_promotes_the_named_replica_and_loses_nothing(kind: str) -> Non
     assert (outcome.violations, outcome.remarks) == ([], [])
 
 
+def test_a_switch_promotes_the_named_replica_even_if_that_answers_slowly() -> None:
+    outcome = run(
+        f"""{GROUP}config c: replica-priority 200
+at 500ms delay c -> s 400ms
+at 500ms switch c
+eventually from 500ms within 3s primary m == c
+end 4s"""
+    )
+    assert (outcome.violations, outcome.remarks) == ([], [])
+
+
 @pytest.mark.parametrize(
     ("steps", "problem"),
     [

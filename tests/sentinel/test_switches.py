@@ -84,11 +84,11 @@ def test_the_new_primary_dies_before_the_leader_has_seen_it(
     steps = f"""
 config b: replica-priority 1
 at 2s a: SET k v
-at 2900ms pause b
+at 2900ms hold a -> b
 at 2950ms a: SET k w
 {PLANNED}
 at 3250ms pause s
-at 3260ms resume b
+at 3260ms release a -> b
 expect at 3350ms b: ROLE contains master
 at 3360ms kill b
 {leader}
@@ -103,11 +103,11 @@ end 4800ms
 def test_a_leader_that_enters_tilt_does_not_hold_up_the_others() -> None:
     steps = f"""
 config b: replica-priority 1
-at 2900ms pause b
+at 2900ms hold a -> b
 at 2950ms a: SET k w
 {PLANNED}
 at 3250ms pause s
-at 3260ms resume b
+at 3260ms release a -> b
 at 7s resume s
 expect at 8500ms events -failover-abort-tilt == 1
 expect at 8500ms primary m == b
