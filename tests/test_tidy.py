@@ -39,13 +39,13 @@ BUDGETS = {
     "sentinel": 7_520,
     "cluster": 8_000,
     "local": 1_010,
-    "lab": 30_600,
+    "lab": 30_640,
     "testing": 7_780,
     "caching": 2_670,
     "tools": 9_700,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_120  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_160  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

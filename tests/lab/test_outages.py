@@ -103,14 +103,55 @@ def test_each_phase_ends_with_an_event(text: str, phases: str) -> None:
 
 def test_a_step_that_the_end_needed_ends_a_wait() -> None:
     told = events(f"{FAILOVER}; 8.5 heal; 8.6 kill c")
-    states: Any = [{"time": S, "node": "", "set": {"blocked": [["w", "b"]]}}]
+    changes = states((1, "", {"blocked": [["w", "b"]]}))
     tested, untested = (
-        describe_outage(LOAD, ENDED, told, states, None, each)["phases"] for each in ([5], None)
+        describe_outage(LOAD, ENDED, told, changes, None, each)["phases"] for each in ([5], None)
     )
     assert tested[-2]["text"] == "w could not reach b until 'heal'"
     assert untested[-1]["text"] == (
         "w could not reach b until b acknowledged a write of w, after 'heal' and 'kill c'"
     )
+
+
+def states(*changes: tuple[float, str, dict[str, Any]]) -> Any:
+    return [{"time": round(at * S), "node": node, "set": new} for at, node, new in changes]
+
+
+CUT_OFF = {"blocked": [["w", "a"]]}
+
+
+@pytest.mark.parametrize(
+    ("text", "changes", "start"),
+    [
+        (
+            "7 MarkedSdown a",
+            states((4, "", CUT_OFF), (6, "a", {"status": "down"})),
+            "w could not reach a; a was down (1.0 s of this time) until MarkedSdown",
+        ),
+        ("7 MarkedSdown a", states((5.1, "a", {"status": "down"})), "until MarkedSdown"),
+        (
+            "",
+            states((4, "a", {"status": "paused"}), (6, "a", {"status": "up"}), (6, "", CUT_OFF)),
+            "a was paused (1.0 s of this time); w could not reach a (3.0 s of this time);",
+        ),
+        ("", states((8.9, "", CUT_OFF), (9.5, "a", {"status": "down"})), "plain replication"),
+        ("8 error a", [], "w got READONLY from a (first at 8.000 s);"),
+    ],
+)
+def test_a_phase_names_each_of_overlapping_obstacles(text: str, changes: Any, start: str) -> None:
+    phase = describe_outage(LOAD, UNENDED, events(text), changes)["phases"][0]
+    assert phase["text"].startswith(start)
+
+
+@pytest.mark.parametrize(
+    ("role", "text"),
+    [("primary", "w did not reach the new primary"), ("replica", "no failover, according to s: x")],
+)
+def test_a_failover_can_precede_the_outage(role: str, text: str) -> None:
+    told = events("1 up s; 4 ElectionWon a; 6 why s x")
+    changes = states((4.5, "b", {"status": "up", "role": role}))
+    (phase,) = describe_outage(LOAD._replace(group="g"), UNENDED, told, changes)["phases"]
+    assert phase["text"] == text
 
 
 WHY = "1 up s; 1 up t; 6 why s state: fail, a reason; 7 why t another"
@@ -124,7 +165,7 @@ PLAIN = "plain replication has no automatic failover"
         (LOAD, "4.899999 error a; 4.9 error b", f"w got READONLY from b; {PLAIN}"),
         (LOAD._replace(finds_primary=False), FAILOVER, "w writes only to a or b"),
         (LOAD._replace(group="g"), "", "no node has given a reason"),
-        (LOAD._replace(group="g"), WHY, "no failover, according to s: fail, a reason"),
+        (LOAD._replace(group="g"), WHY, "s reported the cluster state fail, a reason"),
         (LOAD._replace(group="g"), f"{WHY}; 8 down s", "no failover, according to t: another"),
         (
             LOAD._replace(group="g"),
@@ -172,9 +213,6 @@ def test_an_outage_is_a_missed_write(load: Load, times_ms: Any, gaps_ms: Any) ->
     ],
 )
 def test_a_story_has_the_outages_of_200_ms(end_us: int, blocked: Any, texts: list[str]) -> None:
-    states: Any = [
-        {"time": S, "node": "", "set": {"blocked": blocked}},
-        {"time": end_us, "node": "", "set": {"blocked": []}},
-    ]
-    found = find_outages([client(LOAD, 1101)], [], states, end_us)
+    changes = states((1, "", {"blocked": blocked}), (end_us / S, "", {"blocked": []}))
+    found = find_outages([client(LOAD, 1101)], [], changes, end_us)
     assert [each["phases"][0]["text"] for each in found] == texts

@@ -210,6 +210,7 @@ def test_each_condition_points_at_a_line_that_checks_it(kind: str, names: list[E
 def test_explain_names_the_first_unmet_condition() -> None:
     lines = "\n".join(explain(story_of(NO_MAJORITY), 6_000_000))
     assert "first unmet condition: no extension delays the start (pyredis/sentinel/rules/" in lines
+    assert "; election delay ends at " in lines  # no election has begun
 
 
 def test_the_summary_says_why_there_is_no_failover() -> None:

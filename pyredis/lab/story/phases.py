@@ -15,6 +15,7 @@ node's reply to SENTINEL WHY or CLUSTER WHY.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 
 SHORTEST_US: Final = 200 * US_PER_MS
 """A story leaves out shorter outages, such as those of a redirection or a reconnection."""
+_IN_PART: Final = " of this time)"
 _SETBACKS: Final = ("FailoverAborted", "ElectionLost", "ElectionTimedOut")
 _UNNEEDED: Final = ("SDOWN", "NOT_A_REPLICA", "PRIMARY_NOT_FAILED")  # a node sees no need to act
 
@@ -171,24 +173,40 @@ class _Obstacles:
         """``events`` are all of the client's group before the end of the phase."""
         self._load, self._gap, self._events = load, gap, events
         self._start_us, self._length_us = start_us, end_us - start_us
-        self._states: dict[str, dict[str, Any]] = {}  # in the middle of the phase, by node
-        for change in states:
-            if change["time"] <= (start_us + end_us) // 2:
-                self._states.setdefault(change["node"], {}).update(change["set"])
-        ours = (each for each in events if each["time"] >= gap.start_us)
-        promoted = [event for name, event in failover_phases(gap, [*ours]) if _is_promotion(event)]
-        # The server that has replaced the client's, or ""
-        self._successor = "".join(
-            each["numbers"].get("replica", each["node"]) for each in promoted if load.finds_primary
-        )
+        self._states = states
+        self._successor = ""  # the server that has replaced the client's
+        for _, event in failover_phases(gap, events) if load.finds_primary else ():
+            if _is_promotion(event):
+                server = event["numbers"].get("replica", event["node"])
+                # A primary that is cut off can serve its client for a while after the failover.
+                _, state = next(self._periods(server))
+                leads = (state.get("role"), state.get("status")) == ("primary", "up")
+                if event["time"] >= gap.start_us or (leads and server != gap.before):
+                    self._successor = server
+
+    def _periods(self, server: str) -> Iterator[tuple[int, dict[str, Any]]]:
+        """Split the phase where a server or the network changes. Yield each length and state."""
+        state: dict[str, Any] = {}
+        from_us, end_us = self._start_us, self._start_us + self._length_us
+        for change in (each for each in self._states if each["node"] in ("", server)):
+            if (time_us := min(change["time"], end_us)) > from_us:
+                yield time_us - from_us, state
+                from_us = time_us
+            if change["time"] > from_us:
+                break
+            state = state | change["set"]
+        yield end_us - from_us, state
 
     def of_phase(self, name: str) -> list[str]:
         """Return a clause for each obstacle that the name of the phase does not imply."""
         if name == "tilt":
             entered = [each["text"] for each in self._events if each.get("rule") == "TiltEntered"]
             return [*entered[-1:], "there was no quorum"]
+        if name == "detect":  # the outage may have begun before the fault that is detected
+            clauses = [*self._of_server(self._gap.before)]
+            return clauses if any(each.endswith(_IN_PART) for each in clauses) else []
         # Once there is a leader, the setbacks of the other candidates are no obstacle.
-        if name in ("detect", "promote") or (name != "wait" and self._length_us < SHORTEST_US):
+        if name == "promote" or (name != "wait" and self._length_us < SHORTEST_US):
             return []
         load, gap = self._load, self._gap
         if name not in ("wait", "reconnect"):
@@ -209,13 +227,23 @@ class _Obstacles:
         return found or ["no node has given a reason"]
 
     def _of_server(self, server: str) -> Iterator[str]:
-        client, network = self._load.name, self._states.get("", {})
+        """Yield what kept the client from a server, and for how long if not in the whole phase."""
+        lengths_us: Counter[str] = Counter()
+        for length_us, state in self._periods(server):
+            lengths_us.update(dict.fromkeys(self._of_state(server, state), length_us))
+        for clause, length_us in lengths_us.items():
+            if length_us >= min(SHORTEST_US, self._length_us / 2):
+                is_whole = self._length_us - length_us < SHORTEST_US
+                yield clause if is_whole else f"{clause} ({duration(length_us)}{_IN_PART}"
+
+    def _of_state(self, server: str, state: dict[str, Any]) -> Iterator[str]:
+        client = self._load.name
         routes = [client, server], [server, client]
-        if (status := self._states.get(server, {}).get("status", "up")) != "up":
+        if (status := state.get("status", "up")) != "up":
             yield f"{server} was {status}"
-        if any(each in routes for each in network.get("blocked", ())):
+        if any(each in routes for each in state.get("blocked", ())):
             yield f"{client} could not reach {server}"
-        lag_us = sum(lag_us for *route, lag_us in network.get("slow", ()) if route in routes)
+        lag_us = sum(lag_us for *route, lag_us in state.get("slow", ()) if route in routes)
         if lag_us >= self._load.interval_us:
             yield f"the way to {server} and back took {duration(lag_us)} longer"
 
@@ -233,7 +261,9 @@ class _Obstacles:
         own = [each for each in errors if each["time"] >= self._start_us - load.interval_us]
         if own or (errors and not self._successor and self._length_us >= SHORTEST_US):
             named = (f"{each['name']} from {each['node']}" for each in own or errors[-1:])
-            yield f"{load.name} got {listed(named)}"
+            first_us = errors[0]["time"]
+            is_late = first_us - self._start_us >= SHORTEST_US + load.interval_us
+            yield f"{load.name} got {listed(named)}" + is_late * f" (first at {seconds(first_us)})"
 
     def _of_failover(self, is_last_resort: bool = False) -> Iterator[str]:
         """Yield why there was no failover: an attempt failed, or a running node gave a reason."""
@@ -250,18 +280,17 @@ class _Obstacles:
         running = [each for node, each in answers.items() if status[node] == "up"]
         # In a cluster, the state of a node says more than why it is not a candidate.
         reasons = [
-            (each["id"], each["node"], line.removeprefix("state: "))
+            (each["id"], f"{each['node']} reported the cluster {line.replace(': ', ' ', 1)}")
             for each in running
             for line in each["lines"]
             if line.startswith("state: fail")
         ] or [
-            (each["id"], each["node"], each["text"])
+            (each["id"], f"no failover, according to {each['node']}: {each['text']}")
             for each in running
             if is_last_resort or each["unmet"] not in _UNNEEDED
         ]
         if reasons:
-            _, node, reason = max(reasons)
-            yield f"no failover, according to {node}: {reason}"
+            yield max(reasons)[1]
         elif answers and not running:
             yield "no running node could start a failover"
 

@@ -166,7 +166,7 @@ def _sentinel_timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator
         if group.odown_since_ms is not None and not group.failover.is_active:
             yield next_attempt_ms(group), group.voted_ms, "wait for the last attempt"
             if hold := group.extensions.hold(_now_ms(clock)):
-                yield hold.end_ms, group.odown_since_ms, "election"
+                yield hold.end_ms, group.odown_since_ms, "election delay"
 
 
 def _cluster_state(node: ClusterNode, clock: Clock, names: Names) -> State:
@@ -224,7 +224,7 @@ def _cluster_timers(node: ClusterNode, clock: Clock, names: Names) -> Iterator[_
             name = f"node timeout of {names.named(peer.id)}"
             yield since_ms + cluster.node_timeout_ms, since_ms, name
     if (election := cluster.election) is not None and election.start_ms > cluster.now_ms:
-        yield election.start_ms, election.scheduled_ms, "election"
+        yield election.start_ms, election.scheduled_ms, "election delay"
 
 
 class Answer(TypedDict):
