@@ -56,6 +56,11 @@ def parse_history(lines: Iterable[str | bytes]) -> list[Operation]:
             raise HistoryError(f"line {number}: the value is nested too deeply") from error
     if not operations:
         raise HistoryError("there are no operations")
+    # Redis returns a count as a string, which must not be mistaken for a wrong count.
+    are_counters = {op.f for op in operations} == {"add", "read"}
+    for op in operations:
+        if (are_counters or "add" in functions[op.key]) and not isinstance(op.result, int | None):
+            raise HistoryError(f"line {op.end}: a count must be null or an integer below 2**53")
     return operations
 
 
