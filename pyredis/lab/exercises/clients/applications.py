@@ -138,7 +138,8 @@ class Lock(Application):
         elif type(call.result) is not int:
             yield Finding("a token", f"{call} returned {call.result!r}, not an int.", (call,))
         else:
-            for other in reversed(self._grants):
+            # The nearest token first: a paused holder is overtaken many times for one mistake.
+            for other in sorted(self._grants, key=lambda each: abs(each.result - call.result)):
                 yield from self._compare(other, call)
             self._grants.append(call)
 

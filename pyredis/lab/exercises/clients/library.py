@@ -134,3 +134,7 @@ def resume(now_s: float, result: object) -> object:
             stop.value.close()
             raise TypeError(f"the result of {stop.value.__name__} lacks an 'await'") from None
         return "return", stop.value
+    except RuntimeError as error:
+        if "event loop" in str(error):
+            error.args = ("asyncio does not work in simulated time; use lab.sleep and lab.send",)
+        raise

@@ -142,7 +142,9 @@ class Session:
             # A client that is refused again and again may have a call under way, too.
             is_stuck = not call.has_returned and call.call_us < self.world.now_us - US_PER_S
             what = f"{call} had not returned" if is_stuck else f"{call.client} was still refused"
-            self.end(Finding("clients are served", f"{what} at {end}.", (call,)))
+            # Without faults, a call is stuck because of its own commands, which the log shows.
+            needs_hint = not (is_stuck and self.application.conditions.is_calm)
+            self.end(Finding("clients are served", f"{what} at {end}.", (call,), needs_hint))
         if limit and (mean := self.score.round_trips) > limit:
             needs = f"The average call needed {mean:.2f} round trips; this level allows {limit:g}."
             self.end(Finding("few round trips", needs))

@@ -15,6 +15,8 @@ from pyredis.base.system import IS_LINUX
 from pyredis.lab.cli import main
 from pyredis.lab.exercises import batch
 from pyredis.lab.exercises.clients import runs
+from pyredis.lab.exercises.clients.applications import Conditions, Lock
+from pyredis.lab.exercises.clients.calls import Call
 from pyredis.lab.exercises.clients.exercise import Client
 from pyredis.lab.exercises.clients.session import Session, loaded
 from pyredis.lab.exercises.grading import grade
@@ -99,6 +101,7 @@ def test_a_client_that_does_nothing_fails(name: str) -> None:
         ("await lab.send(lab.servers[0], 'BLPOP', 'k', 0)", "TimeoutError"),
         ("return lab.send(lab.servers[0], 'INCR', 'k')", "lacks an 'await'"),
         ("import asyncio; await asyncio.sleep(0)", "not from the module lab"),
+        ("import asyncio; await asyncio.sleep(1)", "line 3: RuntimeError: asyncio does not work"),
         ("await lab.sleep(float('nan'))", "a time of nan"),
         ("await lab.load('k')", "has no database"),
         ("await lab._request('send', 'n1:6379', [7], 1.0)", "not a list of words"),
@@ -108,6 +111,21 @@ def test_a_client_that_does_nothing_fails(name: str) -> None:
 )
 def test_a_slip_gets_a_plain_message(body: str, says: str) -> None:
     assert says in problem(body)
+
+
+def test_a_call_that_is_stuck_without_faults_gets_no_hint_on_the_design() -> None:
+    session = simulate("client-counter", "import lab\nasync def increment(): await lab.sleep(99)")
+    assert session.finding is not None
+    assert session.hint == ""
+
+
+def test_a_holder_that_was_overtaken_is_shown_with_the_first_to_do_so() -> None:
+    lock = Lock(Conditions((), False, True, ()))
+    for token, call_us, return_us in (2, 20, 30), (3, 40, 50), (1, 10, 60):
+        call = Call("x", "acquire", (), call_us)
+        call.return_us, call.result = return_us, token
+        findings = [*lock.judge(call)]
+    assert [each.result for each in findings[0].calls] == [1, 2]
 
 
 def test_a_connection_that_was_lost_is_never_replaced_silently() -> None:
