@@ -47,6 +47,14 @@ def test_it_finds_a_lost_write_that_needs_two_faults(
     assert main(["run", str(found), "--quiet"]) == 1
 
 
+def test_it_does_not_claim_to_have_tried_a_fault_that_does_not_fit(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (path := tmp_path / "s.txt").write_text("nodes a\nend 4s")
+    assert main(["hunt", str(path), "--faults", "cut,promote", "--depth", "1"]) == 0
+    assert "the faults cut. None fails." in capsys.readouterr().out
+
+
 def test_it_says_how_many_runs_have_passed(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

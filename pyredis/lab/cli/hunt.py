@@ -11,7 +11,15 @@ from pathlib import Path
 from pyredis.lab.cli.arguments import Commands, LabError, add_changes, seed_number, virtual_time
 from pyredis.lab.cli.files import prepare, write_file
 from pyredis.lab.display import echo, track
-from pyredis.lab.hunt import DEFAULT_FAULTS, FAULTS, START_US, Hunt, Placement, lines
+from pyredis.lab.hunt import (
+    DEFAULT_FAULTS,
+    FAULTS,
+    START_US,
+    Hunt,
+    Placement,
+    lines,
+    possible_faults,
+)
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
@@ -101,7 +109,7 @@ def _hunt(options: argparse.Namespace) -> int:
         placements = hunt.next_round()
     if harmless:
         return _show(hunt, harmless[0], covered, runner, options)
-    kinds = ", ".join(options.faults)
+    kinds = ", ".join(each for each in options.faults if any(possible_faults(scenario, [each])))
     print(f"Covered {covered} runs with seed {options.seed} and the faults {kinds}. None fails.")
     return 0
 
