@@ -35,17 +35,17 @@ BUDGETS = {
     "replication": 3_920,
     "node": 1_600,
     "commands": 24_130,
-    "server": 5_030,
-    "sentinel": 7_520,
-    "cluster": 8_000,
+    "server": 5_040,
+    "sentinel": 7_530,
+    "cluster": 8_070,
     "local": 1_010,
-    "lab": 30_640,
+    "lab": 30_660,
     "testing": 7_780,
     "caching": 2_670,
     "tools": 9_700,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_160  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_270  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80
