@@ -10,7 +10,8 @@ server holds, as far as INFO shows. A primary that has restarted empty under ``s
 down at once, before the replicas copy it.
 
 **The price:** an outage of up to ``ha-data-wait`` if the server with the data does not come back.
-If all servers were down, it counts from the start of the first. SENTINEL FAILOVER ends it.
+If all servers were down, it counts from the start of the first; further restarts do not renew it.
+SENTINEL FAILOVER ends it.
 """
 
 from collections.abc import Iterator
@@ -33,6 +34,9 @@ class BestCopy(Extension):
 
     name = "best-copy"
 
+    _back_ms = NEVER  # the first return from a full stop, during the present failure
+    _failure: tuple[Node, int | None] | None = None  # the primary, and since when it is down
+
     def primary_down_at(self) -> Iterator[tuple[int, SdownReason]]:
         if has_lost_data(self.group):
             yield 0, SdownReason.RESTARTED_EMPTY
@@ -41,6 +45,7 @@ class BestCopy(Extension):
         group, attempt = self.group, self.group.failover
         for node in group.nodes():  # a new connection may lead to a new process
             toolkit.refresh(group, now_ms, node, toolkit.failure_ms(group))
+        self._note_return(now_ms)
         # The best copy was lost during our election. Waiting as the leader would replace a primary
         # that has come back meanwhile.
         is_selecting = attempt.state is State.SELECT_SLAVE and attempt.mode is Mode.AUTOMATIC
@@ -79,13 +84,23 @@ class BestCopy(Extension):
         order = (nodes[each.name] for each in ranked)
         selection.eligible = sorted(order, key=lambda node: not has_taken_over(group, node))
 
+    def _note_return(self, now_ms: int) -> None:
+        """Remember the end of a full stop, or a replica that keeps restarting would renew it."""
+        group, primary = self.group, self.group.primary
+        if self._failure != (failure := (primary, primary.down_since_ms)):
+            self._failure, self._back_ms = failure, NEVER
+        if primary.is_down and self._back_ms == NEVER:
+            eligible = selection.select(group, now_ms, Mode.AUTOMATIC).eligible
+            if (back_ms := min(map(_started_ms, eligible), default=NEVER)) > _failed_ms(group):
+                self._back_ms = back_ms
+
     def _wait(self, now_ms: int) -> copies.Wait | None:
         group = self.group
         eligible = selection.select(group, now_ms, Mode.AUTOMATIC).eligible
         if not eligible or not group.primary.is_down:
             return None
         # After a full stop, the others get the whole wait from the return of the first node.
-        back_ms = min(_started_ms(node) for node in eligible)
+        back_ms = min(self._back_ms, *map(_started_ms, eligible))
         failed_ms = max(_failed_ms(group), back_ms)
         away_ms = {group.primary: failed_ms}
         holders = {

@@ -97,6 +97,21 @@ end {at_ms + 200}ms
 """)
 
 
+@pytest.mark.slow
+def test_only_the_first_return_after_a_full_stop_renews_the_wait() -> None:
+    restarts = "\n".join(f"at {at}s kill b\nat {at}100ms start b" for at in (8, 10))
+    steps = f"""
+at 2s a: SET k v
+at 3s kill {{a,b}}
+at 6s start b
+{restarts}
+expect at 9900ms primary m == a
+expect at 11500ms primary m == b
+end 11500ms
+"""
+    play(steps, nodes="a b", replicas="b", sentinels="s")
+
+
 def test_an_operator_can_promote_an_empty_replica_while_the_others_are_silent() -> None:
     play("""
 at 3s kill c
