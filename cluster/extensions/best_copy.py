@@ -1,44 +1,84 @@
-"""``best-copy``: do not promote an empty replica while a server with the data may come back.
+"""``best-copy``: elect the replica that provably holds the most, and wait a while for a better.
 
-**In Redis**, with ``cluster-replica-validity-factor 0``, a replica that has restarted without its
-data replaces a primary that has crashed. The primary returns with all its keys on disk, becomes a
-replica, and is emptied. Scenario: ``cluster-extensions/best-copy``.
+**In Redis** a replica that has restarted, or lost its primary long ago, is never elected, so its
+shard stays down. With ``cluster-replica-validity-factor 0`` it is elected at once, even if it is
+empty. The primary returns with all its keys on disk, becomes a replica, and is emptied. Scenario:
+``cluster-extensions/best-copy``.
 
-**Here** such a replica waits for the primary, or for a sibling with data, for ``ha-data-wait`` at
-most. The rule is the one that Sentinel uses: ``pyredis/replication/copies.py``.
+**Here** such a replica waits for its primary for ``ha-data-wait``, and then stands for election,
+unless a sibling with more data can. The rule is that of Sentinel: ``replication/copies.py``.
+
+Siblings see only each other's offsets, and both an empty replica and one that has loaded an AOF
+have the offset 0. So while the primary is away, the second announces 1: less than any known part of
+the stream, and more than nothing. Redis nodes rank themselves by that too.
 """
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
+from pyredis.base.quorum import majority
 from pyredis.cluster.model.hooks import Hooks
-from pyredis.cluster.rules import election
+from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules import election, health
 from pyredis.replication import copies
 from pyredis.replication.copies import Copy, Holding
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import KnownNode
 
 
 class BestCopy(Hooks):
     """Postpones the election of a replica that has not been following its primary."""
 
+    def revise_offset(self, offset: int) -> int:
+        """Show whether a restarted replica has keys of its shard, while its primary is away."""
+        server, primary = self.cluster.server, self.cluster.myself.primary
+        # Otherwise 0 must stay: it keeps clients from reading a replica that is synchronizing.
+        is_away = primary is not None and (primary.health is not Health.OK or not primary.pong_ms)
+        if not is_away or server.silence_ms() is not None:
+            return offset
+        # The snapshot of a first full sync has an offset, and often no keys.
+        return max(1, offset) if server.holding() < Holding.EMPTY else 0
+
+    def waives_data_age(self) -> bool:
+        """Old data is a reason to wait, not to stay down for ever."""
+        return True
+
     def why_postponed(self) -> str:
         """Return the wait, if there is one, with the time left and the command that ends it."""
         cluster, server, primary = self.cluster, self.cluster.server, self.cluster.myself.shard
-        silence_ms, failover = server.silence_ms(), cluster.manual_failover
+        has_restarted, failover = server.silence_ms() is None, cluster.manual_failover
         if failover.is_electing:
             # If the primary has restarted, offsets can be equal although the data is not.
-            is_following = silence_ms is not None and server.is_linked()
+            is_following = not has_restarted and server.is_linked()
             is_forced = failover.offset is None
             return "" if is_following or is_forced else "its link to the primary is down"
-        if silence_ms is not None:
+        if not has_restarted and not election.is_data_too_old(cluster):
             return ""
-        own = Copy("it", server.holding(), 0, has_restarted=True)
+        own = Copy("it", server.holding(), 0, has_restarted=has_restarted, is_outdated=True)
+        # Its wait may have begun later than ours, and our election would replace its data.
+        if (best := self._best_sibling()) is not None:
+            return (
+                f"it {own.defect}, and {best.host}:{best.port} has more data, so it goes first. "
+                "CLUSTER FAILOVER FORCE on that node promotes it now."
+            )
         # A restart forgets the offsets of the others, so the primary is assumed to have had data.
-        siblings = election.siblings(cluster)
-        better = [node for node in siblings if node.offset > server.offset()]
         failed_ms = primary.health_since_ms
-        holders = {f"{node.host}:{node.port}": failed_ms for node in (*better, primary)}
+        holders = {f"{primary.host}:{primary.port}": failed_ms}
         limit_ms = copies.wait_limit_ms(cluster.settings.ha_data_wait, cluster.node_timeout_ms)
-        # Siblings see only each other's offsets, which may all be 0. An empty one must go last.
-        if siblings and own.holding <= Holding.OLD_DATA:
-            limit_ms -= limit_ms // 10
         wait = copies.wait_for(own, holders, failed_ms, limit_ms, cluster.now_ms)
         return "" if wait is None else wait.describe(cluster.now_ms, "CLUSTER FAILOVER FORCE")
+
+    def _best_sibling(self) -> KnownNode | None:
+        """Return the best sibling with more data that both we and the voters reach, if any."""
+        cluster = self.cluster
+        offset, needed = cluster.offset(), majority(len(cluster.voters()))
+        better = [
+            node
+            for node in election.siblings(cluster)
+            if node.offset > offset
+            and node.health is Health.OK
+            and health.count_reports(cluster, node) < needed
+        ]
+        return max(better, key=lambda node: node.offset, default=None)

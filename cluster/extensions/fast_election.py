@@ -110,11 +110,11 @@ class FastElection(Hooks):
         is_retry = bool(self._attempts) and self._attempts[0].epoch is not None
         if is_retry or cluster.manual_failover.is_electing:
             return 0
-        ties = sum(n.offset == cluster.server.offset() and n.id < cluster.myself.id for n in rivals)
+        ties = sum(n.offset == cluster.offset() and n.id < cluster.myself.id for n in rivals)
         steps = 2 * (election.rank(cluster, rivals) + ties) + self._shard_rank()
         if not steps and all((node.last_message_ms or 0) >= since_ms for node in rivals):
             return 0
-        no_data_ms = 0 if cluster.server.offset() else NO_DATA_MS
+        no_data_ms = 0 if cluster.offset() else NO_DATA_MS
         return int(self._base_ms() * (1 + self._jitter + steps)) + no_data_ms
 
     def _shard_rank(self) -> int:

@@ -52,6 +52,14 @@ class Hooks:
         """Return the gossip and the ping extensions to send to ``receiver``."""
         return body
 
+    def revise_offset(self, offset: int) -> int:
+        """Return the replication offset that this node announces, and is ranked by."""
+        return offset
+
+    def waives_data_age(self) -> bool:
+        """Return whether this replica may be elected although its data is too old."""
+        return False
+
     def why_postponed(self) -> str:
         """Return why this replica should not request votes yet; empty if it may."""
         return ""

@@ -304,9 +304,14 @@ class Cluster:
     def message(self, kind: int, body: Body = None, message_flags: int = 0) -> Message:
         """Build a bus message of type ``kind`` with our header and the flags ``message_flags``."""
         message_flags |= EXT_DATA | PYREDIS | (PAUSED if self.manual_failover.is_pausing else 0)
-        return Message(
-            kind, self.header(), self.current_epoch, self.server.offset(), message_flags, body
-        )
+        return Message(kind, self.header(), self.current_epoch, self.offset(), message_flags, body)
+
+    def offset(self) -> int:
+        """Return the replication offset that this node announces, and is ranked by."""
+        offset = self.server.offset()
+        for hook in self.hooks:
+            offset = hook.revise_offset(offset)
+        return offset
 
     def send(
         self, nodes: Iterable[KnownNode], kind: int, body: Body = None, message_flags: int = 0

@@ -84,12 +84,17 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         if cluster.settings.cluster_replica_no_failover:
             return Ineligibility.NO_FAILOVER
         # Every write since the last contact would be lost. The operator prefers an outage to that.
-        max_age_ms, age_ms = max_data_age_ms(cluster), cluster.server.silence_ms()
-        if max_age_ms is not None and (age_ms is None or age_ms > max_age_ms):
+        if is_data_too_old(cluster) and not any(hook.waives_data_age() for hook in cluster.hooks):
             return Ineligibility.DATA_TOO_OLD
     if any(hook.why_postponed() for hook in cluster.hooks):
         return Ineligibility.POSTPONED
     return None
+
+
+def is_data_too_old(cluster: Cluster) -> bool:
+    """Return whether this replica has been out of contact for too long, or since its start."""
+    max_age_ms, age_ms = max_data_age_ms(cluster), cluster.server.silence_ms()
+    return max_age_ms is not None and (age_ms is None or age_ms > max_age_ms)
 
 
 def max_data_age_ms(cluster: Cluster) -> int | None:
@@ -111,13 +116,13 @@ def siblings(cluster: Cluster) -> list[KnownNode]:
 
 def rank(cluster: Cluster, rivals: list[KnownNode] | None = None) -> int:
     """Return how many siblings have a larger replication offset (``clusterGetSlaveRank``)."""
-    offset = cluster.server.offset()
+    offset = cluster.offset()
     return sum(node.offset > offset for node in (siblings(cluster) if rivals is None else rivals))
 
 
 def schedule(cluster: Cluster, delay_ms: int) -> Election:
     """Plan to request votes after ``delay_ms``, and tell the siblings our offset."""
-    primary, offset = cluster.myself.shard, cluster.server.offset()
+    primary, offset = cluster.myself.shard, cluster.offset()
     election = cluster.election = Election(primary, cluster.now_ms, delay_ms, rank(cluster))
     cluster.emit(events.ElectionScheduled(primary.id, offset, election.rank, delay_ms))
     heartbeats.announce(cluster, cluster.replicas(primary))

@@ -168,7 +168,7 @@ def _replicas(cluster: Cluster) -> list[str]:
     nodes = [node for node in election.siblings(cluster) if node.health is Health.OK]
     if cluster.myself.is_replica:
         nodes.append(cluster.myself)
-    offsets = {node: node.offset for node in nodes} | {cluster.myself: cluster.server.offset()}
+    offsets = {node: node.offset for node in nodes} | {cluster.myself: cluster.offset()}
     nodes.sort(key=lambda node: (-offsets[node], node.id))
     return [
         f"{rank}. {name(node)}: offset {offsets[node]}, id {node.id}"

@@ -38,7 +38,7 @@ def test_the_missing_majority_is_named() -> None:
 
 
 def test_why_names_a_replica_that_has_never_synchronized() -> None:
-    world = formed()
+    world = formed(ha_extensions=frozenset(("fast-detection",)))
     replica = world.members[3]
     replica.server.silence_ms = lambda: None
     world.kill(world.members[0])

@@ -33,6 +33,7 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import availability, cron, election, manual_failover
 from pyredis.cluster.server import explain
 from pyredis.config import ha_extensions
+from pyredis.replication.copies import Holding
 from tests.cluster.rig import A, Rig, candidate, fail
 from tests.cluster.test_lab import run
 from tests.cluster.world import formed
@@ -169,13 +170,13 @@ def test_a_candidate_that_asks_again_gets_another_vote(
 
 
 @pytest.mark.parametrize(("setting", "wait_ms"), [(-1, 20_000), (500, 500), (0, 0)])
-@pytest.mark.parametrize("keys", [0, 1])
+@pytest.mark.parametrize(("keys", "factor"), [(0, 0), (0, 10), (1, 0), (1, 10)])
 def test_a_restarted_replica_waits_for_a_limited_time(
-    setting: int, wait_ms: int, keys: int
+    setting: int, wait_ms: int, keys: int, factor: int
 ) -> None:
-    rig = candidate("best-copy", cluster_replica_validity_factor=0, ha_data_wait=setting)
+    rig = candidate("best-copy", cluster_replica_validity_factor=factor, ha_data_wait=setting)
     assert election.why_ineligible(rig.cluster) is None, "an ordinary failover does not wait"
-    rig.server.has_synced, rig.server.keys, rig.s.no_failover = False, keys, True
+    rig.server.has_synced, rig.server.keys = False, keys
     if wait_ms:
         rig.wait(wait_ms - 100)
         reason, text = explain.first_unmet(rig.cluster)
@@ -187,24 +188,64 @@ def test_a_restarted_replica_waits_for_a_limited_time(
     assert election.why_ineligible(rig.cluster) is None
 
 
+def test_an_outdated_replica_waits_for_a_limited_time() -> None:
+    rig = candidate("best-copy", ha_data_wait=500)
+    rig.server.holding = lambda: Holding.HISTORY  # type: ignore[method-assign]
+    rig.server.last_contact_ms = rig.now - 32_000
+    assert election.why_ineligible(rig.cluster) is None
+    rig.server.last_contact_ms -= 1
+    rig.wait(499)
+    assert "lost its primary long before" in explain.first_unmet(rig.cluster)[1]
+    rig.wait(1)
+    assert election.why_ineligible(rig.cluster) is None
+
+
+@pytest.mark.parametrize("change", ["equal", "PFAIL", "reported", "no-failover", "in sync"])
+def test_a_poor_copy_yields_to_a_better_one_that_can_be_elected(change: str) -> None:
+    rig = candidate("best-copy", ha_data_wait=0)
+    rig.server.has_synced, rig.server.keys, rig.s.offset = False, 1, 11
+    rig.s.failure_reports[rig.b.id] = rig.now
+    assert "10.0.0.9:115 has more" in explain.first_unmet(rig.cluster)[1]
+    rig.s.offset -= change == "equal"
+    fail(rig, *[rig.s] * (change == "PFAIL"), how=Health.PFAIL)
+    rig.s.failure_reports |= {rig.c.id: rig.now} if change == "reported" else {}
+    rig.s.no_failover, rig.server.has_synced = change == "no-failover", change == "in sync"
+    assert election.why_ineligible(rig.cluster) is None
+
+
+@pytest.mark.parametrize(("keys", "written", "offset"), [(0, 14, 0), (1, 0, 1), (1, 14, 14)])
+def test_without_its_primary_a_restarted_replica_has_an_offset_if_it_has_keys(
+    keys: int, written: int, offset: int
+) -> None:
+    rig = Rig("r", "best-copy")
+    rig.server.has_synced, rig.server.keys, rig.server.written = False, keys, written
+    assert rig.cluster.message(PING).offset == written
+    rig.a.pong_ms = None
+    assert rig.cluster.message(PING).offset == offset
+    rig.a.pong_ms = rig.now
+    fail(rig, rig.a, how=Health.PFAIL)
+    assert rig.cluster.message(PING).offset == offset
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("best", ["a2", "a3"])
-def test_when_the_wait_ends_the_replica_with_files_beats_the_empty_one(best: str) -> None:
+@pytest.mark.parametrize(("best", "empty", "factor"), [("a2", "a3", 0), ("a3", "a2", 10)])
+def test_a_replica_with_files_beats_an_empty_one_that_returned_earlier(
+    best: str, empty: str, factor: int
+) -> None:
     text = f"""
         config *: cluster-node-timeout 1000
-        config *: cluster-replica-validity-factor 0
+        config *: cluster-replica-validity-factor {factor}
+        config *: ha-data-wait 3000
         config *: save ""
         config {best}: appendonly yes
         load w to slot 0 rate 20 from 2s until 3s mix none
-        at 5s kill a1
-        at 5s kill a2
-        at 5s kill a3
-        at 5100ms start a2
-        at 5100ms start a3
-        expect at 14s {best}: CLUSTER WHY contains "has data from before a restart"
+        at 5s kill {{a1,a2,a3}}
+        at 5100ms start {empty}
+        at 8500ms start {best}
+        expect at 11s {best}: CLUSTER WHY contains "has data from before a restart"
         expect {best} INFO replication role == master
         expect lost-writes == 0
-        end 18s
+        end 15s
     """
     run(text, cluster="cluster {a1,a2,a3} {b1} {c1}\n")
 

@@ -251,13 +251,17 @@ def test_a_loading_replica_is_not_elected() -> None:
     assert world.run(20_000, world.is_served)
 
 
-def test_a_replica_with_stale_data_is_not_elected() -> None:
-    world = formed(cluster_replica_validity_factor=1)
+@pytest.mark.parametrize("extensions", [frozenset(), frozenset({"best-copy"})])
+def test_a_replica_with_stale_data_is_elected_only_after_the_wait_of_best_copy(
+    extensions: frozenset[str],
+) -> None:
+    world = formed(cluster_replica_validity_factor=1, ha_extensions=extensions)
     primary = world.members[0]
     (replica,) = shard(world, primary)
     replica.server.last_contact_ms = world.now_ms - 60_000
     world.kill(primary)
-    assert not world.run(20_000, world.is_served)
+    assert not world.run(22_000, world.is_served)
+    assert world.run(4000, world.is_served) == bool(extensions)
 
 
 def test_a_vote_that_cannot_be_saved_is_not_sent() -> None:

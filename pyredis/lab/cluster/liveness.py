@@ -23,7 +23,8 @@ all routes work, and the operator sends nothing. ``repair`` waits until the firs
 At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Three cases add to a bound:
 
 - A primary is lost permanently, so an election is needed: 1.5 T to detect it, 2 T for which voters
-  refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T).
+  refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T). If the data of
+  a replica of it is too old for Redis, ``best-copy`` adds ``ha-data-wait``.
 - Without ``fast-detection``, FAIL stays until the next regular PONG: T/2.
 - Writes are paused for a planned failover: the limit of that pause.
 
@@ -47,6 +48,7 @@ from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.replication.copies import wait_limit_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
@@ -258,7 +260,14 @@ class _Survey:
         needs_election = any(
             voter.id not in members for node in members.values() for voter in node.cluster.voters()
         )
-        return max(
+        waits_ms = (
+            data_wait_ms(node)
+            for node in members.values()
+            if node.cluster.myself.shard.id not in members
+            and _is_electable(node)
+            and not is_fresh(node)
+        )
+        return max(waits_ms, default=0) + max(
             bounds_ms(node.engine.config, needs_election)[kind]
             + (0 if kind == "one-owner" else _pause_ms(node))
             for node in members.values()
@@ -326,14 +335,25 @@ def _role(node: KnownNode) -> str:
     return node.primary.id if node.primary is not None else "?" * node.is_replica
 
 
-def _is_electable(node: SimClusterNode) -> bool:
-    """Return whether a replica's settings and data age allow it to replace its primary now."""
+def is_fresh(node: SimClusterNode) -> bool:
+    """Return whether ``cluster-replica-validity-factor`` allows the age of a replica's data."""
     config = node.engine.config
     factor, period_ms = config.cluster_replica_validity_factor, config.repl_ping_replica_period
     oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * period_ms
     age_ms = node.cluster.server.silence_ms()
-    is_fresh = not factor or (age_ms is not None and age_ms <= oldest_ms)
-    return is_fresh and not config.cluster_replica_no_failover
+    return not factor or (age_ms is not None and age_ms <= oldest_ms)
+
+
+def data_wait_ms(node: SimClusterNode) -> int:
+    """Return how long ``best-copy`` makes a replica with old data wait."""
+    return wait_limit_ms(node.engine.config.ha_data_wait, node.engine.config.cluster_node_timeout)
+
+
+def _is_electable(node: SimClusterNode) -> bool:
+    """Return whether a replica's settings and data age allow it to replace its primary."""
+    config = node.engine.config
+    is_valid = is_fresh(node) or "best-copy" in config.ha_extensions
+    return is_valid and not config.cluster_replica_no_failover
 
 
 def _pause_ms(node: SimClusterNode) -> int:

@@ -52,7 +52,7 @@ _CLUSTER: Final[tuple[_Row, ...]] = (
     (Ineligibility.PRIMARY_WITHOUT_SLOTS, "its primary has slots", _eligible, "primary.slots"),
     (Ineligibility.PRIMARY_NOT_FAILED, "its primary is FAIL", _eligible, "Health.FAIL"),
     (Ineligibility.NO_FAILOVER, "it is allowed to fail over", _eligible, "no_failover"),
-    (Ineligibility.DATA_TOO_OLD, "its data is recent", _eligible, "> max_age_ms"),
+    (Ineligibility.DATA_TOO_OLD, "its data is recent", _eligible, "is_data_too_old"),
     (Ineligibility.POSTPONED, "it waits for no better copy", _eligible, "why_postponed"),
     (Wait.DELAY, "its election delay is over", replica.run, "start_ms <="),
     (Wait.VOTES, "most voters have voted for it", replica.count_votes, ">= needed"),

@@ -27,7 +27,7 @@ class View(Stub):
         self.current_epoch, self.last_vote_epoch, self.is_ok = 5, 0, True
         self.migrating: dict[int, Any] = {}
         self.importing: dict[int, Any] = {}
-        self.election, self.data_age_ms = None, 0
+        self.election, self.data_age_ms, self.now_ms = None, 0, 0
         self.server = Stub(silence_ms=lambda: self.data_age_ms)
         self.settings = Stub(cluster_manual_failover_timeout=2500)
 
@@ -56,6 +56,7 @@ class Cluster(Run):
                 cluster_replica_no_failover=False,
                 cluster_replica_validity_factor=10,
                 cluster_require_full_coverage=True,
+                ha_data_wait=-1,
                 ha_extensions=EXTENSIONS,
                 repl_diskless_sync_delay=1,
                 repl_ping_replica_period=10,
