@@ -24,6 +24,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Accepted, Connected, Event, Lost, Persist, Received
+from pyredis.base.quorum import epoch_limit
 from pyredis.base.timers import NEVER, SHORTEST_MS
 from pyredis.cluster import configuration
 from pyredis.cluster.extensions.addresses import Addresses
@@ -40,7 +41,7 @@ from pyredis.cluster.model.events import FailoverMode
 from pyredis.cluster.model.failover import ManualState
 from pyredis.cluster.model.packets import StreamError
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, ServerQueries
-from pyredis.cluster.rules import availability, cron, dispatch, heartbeats, manual_failover
+from pyredis.cluster.rules import availability, cron, dispatch, epochs, heartbeats, manual_failover
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.bus import Link
@@ -190,7 +191,12 @@ class Machine:
     def receive(self, link: Link, message: messages.Message) -> None:
         """Pass one message to the extensions, and then to the rules."""
         cluster, myself = self.cluster, self.cluster.myself
-        node_id = message.header.node_id
+        node_id, body = message.header.node_id, message.body
+        relayed = body.config_epoch if type(body) is messages.Update else 0
+        limit = epoch_limit(cluster.current_epoch)
+        if max(message.current_epoch, message.header.config_epoch, relayed) > limit:
+            epochs.adopt(cluster, limit)  # so that we catch up with peers that are really ahead
+            return
         sender = None if node_id == myself.id else cluster.nodes.get(node_id)
         for hook in cluster.hooks:
             if hook.intercept(link, sender, message):

@@ -9,6 +9,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from typing import Final
+
+EPOCH_CEILING: Final = 1 << 62  # half of the range of the protocol's integers
+EPOCH_JUMP_MAX: Final = 1 << 32
 
 
 def majority(voters: int) -> int:
@@ -27,3 +31,13 @@ def winner(votes: Iterable[str], needed: int) -> str | None:
 def is_split(votes: Iterable[str], outstanding: int, needed: int) -> bool:
     """Return whether no candidate can reach ``needed``, even with all ``outstanding`` votes."""
     return max(Counter(votes).values(), default=0) + outstanding < needed
+
+
+def epoch_limit(known_epoch: int) -> int:
+    """Return the largest epoch that one message from the network may advance us to.
+
+    Redis adopts any epoch, so one message with 2**63 - 1 leaves no epoch for
+    later elections. Here any epoch up to the ceiling is accepted, so that a new node can always
+    catch up. Beyond the ceiling, using up the range takes a billion messages.
+    """
+    return max(known_epoch, EPOCH_CEILING) + EPOCH_JUMP_MAX

@@ -9,10 +9,11 @@ did go back, a Sentinel could vote twice in an epoch, or restore a primary that 
 ``tests/sentinel/test_structure.py`` checks that no other module assigns them.
 """
 
+from pyredis.base.quorum import epoch_limit
 from pyredis.sentinel.model.events import EpochAdvanced, VoteGranted
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.shared import Shared
-from pyredis.sentinel.model.votes import Vote, VoteRecord, epoch_limit
+from pyredis.sentinel.model.votes import Vote, VoteRecord
 
 # The current epoch
 
@@ -36,7 +37,7 @@ def advance(group: Group, epoch: int) -> None:
 
 
 def admit(shared: Shared, epoch: int) -> bool:
-    """Return whether a message with this epoch may be used (``votes.epoch_limit``).
+    """Return whether a message with this epoch may be used (``epoch_limit``).
 
     If not, the current epoch is raised to that limit.
     """

@@ -8,8 +8,6 @@ from typing import Final, NamedTuple
 from pyredis.base import quorum
 
 NO_CANDIDATE: Final = "*"  # in IS-MASTER-DOWN-BY-ADDR and its reply, in place of an ID
-EPOCH_CEILING: Final = 1 << 62  # half of the range of the protocol's integers
-EPOCH_JUMP_MAX: Final = 1 << 32
 
 
 class Vote(NamedTuple):
@@ -24,7 +22,7 @@ class Refusal(Enum):
 
     ALREADY_VOTED = auto()  # for this group, in the requested epoch or a later one
     STALE_EPOCH = auto()  # the voter knows of a later epoch
-    EPOCH_TOO_LARGE = auto()  # beyond ``epoch_limit``
+    EPOCH_TOO_LARGE = auto()  # beyond ``quorum.epoch_limit``
 
 
 class Tally(NamedTuple):
@@ -47,16 +45,6 @@ class VoteRecord(NamedTuple):
     epoch: int  # the requested epoch
     vote: Vote  # the answer
     refusal: Refusal | None = None  # known for our own refusals only
-
-
-def epoch_limit(known_epoch: int) -> int:
-    """Return the largest epoch that one message from the network may advance us to.
-
-    Redis adopts any epoch, so one message with 2**63 - 1 leaves no epoch for
-    later elections. Here any epoch up to the ceiling is accepted, so that a new Sentinel can always
-    catch up. Beyond the ceiling, using up the range takes a billion messages.
-    """
-    return max(known_epoch, EPOCH_CEILING) + EPOCH_JUMP_MAX
 
 
 def is_down_reply(reply: object) -> bool:

@@ -8,9 +8,18 @@ import pytest
 
 from pyredis.base.interfaces.machine import Received
 from pyredis.cluster.configuration import read, write
-from pyredis.cluster.model.messages import HOSTNAME, HUMAN_NAME, Gossip, text_extension
-from pyredis.cluster.model.packets import HEADER_BYTES, encode
-from pyredis.cluster.rules import gossip, members
+from pyredis.cluster.model.messages import (
+    HOSTNAME,
+    HUMAN_NAME,
+    PING,
+    UPDATE,
+    Gossip,
+    Update,
+    text_extension,
+)
+from pyredis.cluster.model.packets import HEADER_BYTES, decode, encode
+from pyredis.cluster.rules import epochs, gossip, members
+from tests.cluster.rig import B, Rig
 from tests.cluster.world import World
 
 PLACES = (range(10, 40), range(40, 80), range(2128, HEADER_BYTES), range(HEADER_BYTES, 1 << 16))
@@ -67,3 +76,15 @@ def test_names_from_the_bus_cannot_corrupt_nodes_conf() -> None:
     read(again, write(member))
     assert again.nodes.keys() == member.nodes.keys()
     assert again.nodes[node.id].hostname == "tls-port=x"
+
+
+@pytest.mark.parametrize("field", ["epoch", "config_epoch", "update"])
+def test_a_huge_epoch_leaves_room_for_later_ones(field: str) -> None:
+    rig, huge = Rig("a"), 2**63 - 1
+    if field == "update":
+        rig.receive(rig.c, UPDATE, Update(rig.b.id, huge, B))
+    else:
+        rig.receive(rig.b, PING, None, 0, **{field: huge})
+    assert epochs.bump(rig.cluster)
+    assert decode(encode(rig.cluster.message(UPDATE, Update(rig.a.id, 1, B)))).current_epoch < huge
+    read(World(1).members[0].cluster, write(rig.cluster))

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.quorum import EPOCH_CEILING
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.failover import State
 from pyredis.sentinel.model.instances import Reconf
-from pyredis.sentinel.model.votes import EPOCH_CEILING
 from tests.sentinel.scenes import play
 from tests.sentinel.test_failover import leader, names, ready
 from tests.sentinel.test_rules import why_reply

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.base.quorum import EPOCH_CEILING, EPOCH_JUMP_MAX
 from pyredis.sentinel.model.info import read
-from pyredis.sentinel.model.votes import EPOCH_CEILING, EPOCH_JUMP_MAX
 from pyredis.sentinel.server import admin, explain
 from tests.sentinel.test_failover import ready
 from tests.sentinel.test_identity import IP, assert_fails_over, events
