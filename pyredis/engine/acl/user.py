@@ -28,7 +28,7 @@ from pyredis.engine.acl.rules import (
     key_needs,
     quoted_word,
 )
-from pyredis.protocol.quoting import split_args
+from pyredis.protocol.quoting import quote, split_args
 from pyredis.protocol.specs.keys import FIRST
 
 if TYPE_CHECKING:
@@ -170,7 +170,7 @@ class User:
             *(b"#" + hashed for hashed in self.passwords),
             *root.describe().split(b" "),
             *(
-                b"(" + b" ".join(map(quoted_word, selector.describe().split(b" "))) + b")"
+                b"(" + b" ".join(map(_inner_word, selector.describe().split(b" "))) + b")"
                 for selector in others
             ),
         ]
@@ -275,6 +275,11 @@ class User:
     def may_subscribe(self, channel: bytes, is_pattern: bool = False) -> bool:
         """Return whether any selector allows a channel or a channel pattern."""
         return any(selector.allows_channel(channel, is_pattern) for selector in self.selectors)
+
+
+def _inner_word(rule: bytes) -> bytes:
+    """Quote a rule of a selector if necessary. A final ``)`` would close the selector."""
+    return quote(rule) if rule.endswith(b")") else quoted_word(rule)
 
 
 def merge_selectors(rules: Sequence[bytes]) -> list[bytes]:

@@ -203,6 +203,18 @@ def test_arguments_between_parentheses_merge_into_a_selector() -> None:
         merge_selectors([b"(~a", b"+get"])
 
 
+@pytest.mark.parametrize(
+    "rule", [b"(~a) +get)", b"(&(a) ~b)", b"(+select|1) +get)", b"(~'a)' +get)"]
+)
+def test_a_parenthesis_in_a_selector_survives_the_acl_file(rule: bytes) -> None:
+    saved, loaded = user(), user()
+    saved.apply(rule)
+    for each in merge_selectors(saved.describe().split(b" ")[2:]):
+        loaded.apply(each)
+    assert b")" in saved.selectors[1].describe()
+    assert [s.describe() for s in loaded.selectors] == [s.describe() for s in saved.selectors]
+
+
 @pytest.mark.parametrize("rule", ["(on)", "(>pw)", "((~a))", "(~a reset)", "(clearselectors)"])
 def test_selector_rejects_user_level_rules(rule: str) -> None:
     with pytest.raises(RuleError, match="Syntax error"):
