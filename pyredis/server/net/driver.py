@@ -69,7 +69,7 @@ ACCEPTS_MAX: Final = 100
 LATE_ANSWER_S: Final = 2.0
 """How long the answer of a lookup that has outlived its link waits for the next attempt."""
 
-_LOG_AGAIN_S: Final = 60
+LOG_AGAIN_S: Final = 60
 """The minimum interval between logs of an accept error, which recurs in every loop iteration."""
 
 _CLOSED: Final = "Connection closed by peer"
@@ -136,7 +136,7 @@ class Driver:
     def _not_accepted(self, reason: str) -> None:
         now_s = self.loop.time()
         if now_s >= self._log_again_s:
-            self._log_again_s = now_s + _LOG_AGAIN_S
+            self._log_again_s = now_s + LOG_AGAIN_S
             self.log("warning", f"Error accepting a connection from another node: {reason}")
 
     def perform(self, actions: Iterable[Action]) -> None:

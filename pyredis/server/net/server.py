@@ -25,7 +25,7 @@ from pyredis.engine.hotpath import serve
 from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
 from pyredis.engine.sessions.session import Session
 from pyredis.server.net.connection import Connection, TLSConnection, format_address
-from pyredis.server.net.driver import Driver
+from pyredis.server.net.driver import LOG_AGAIN_S, Driver
 from pyredis.server.net.listeners import Listener, ListenError, listen_tcp, listen_unix
 from pyredis.server.net.poller import READABLE, WRITABLE, Ready, best_poller
 from pyredis.server.net.tls import TLSError, server_context, user_names
@@ -71,6 +71,7 @@ class Server:
         self._sweep: list[Connection] = []
         self._closed = False
         self._batch_scheduled = False  # a batch is due in the loop's next turn
+        self._log_again_s = 0.0  # when an accept error may be logged again
 
     # Startup and shutdown
 
@@ -254,7 +255,10 @@ class Server:
             except (BlockingIOError, InterruptedError):
                 return
             except OSError as error:
-                self.log("warning", f"Accepting client connection: {error.strerror}")
+                # Without a free descriptor, the listener is ready again in every turn.
+                if self.loop.time() >= self._log_again_s:
+                    self._log_again_s = self.loop.time() + LOG_AGAIN_S
+                    self.log("warning", f"Accepting client connection: {error.strerror}")
                 return
             sock.setblocking(False)
             self._add_client(sock, peer, listener)

@@ -501,3 +501,13 @@ def test_a_killed_client_is_closed_before_the_reply_to_client_kill(node: Node) -
         victim.socket.setblocking(False)
         assert victim.socket.recv(1) == b""
         victim.close()
+
+
+@pytest.mark.pure
+def test_accept_failures_are_logged_once_a_minute() -> None:
+    server, listener = MagicMock(_log_again_s=0.0), MagicMock(tls=False)
+    server.config.max_new_connections_per_cycle = 10
+    listener.sock.accept.side_effect = OSError(errno.EMFILE, "Too many open files")
+    for server.loop.time.return_value, lines in ((1, 1), (60, 1), (61, 2)):
+        Server._accept(server, listener)
+        assert server.log.call_count == lines
