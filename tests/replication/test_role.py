@@ -391,3 +391,10 @@ def test_a_killed_link_is_down_at_once() -> None:
     group.refusing.add("primary")
     replica("CLIENT", "KILL", "TYPE", "master")
     assert replica("GET", "a").startswith(b"MASTERDOWN")
+
+
+@pytest.mark.parametrize("host", ["a\r\nrole:master", "a\nb"])
+def test_a_host_with_a_line_break_is_refused(host: str) -> None:
+    primary, _ = Group().pair()
+    assert primary("REPLICAOF", host, "1") == b"ERR Invalid master host"
+    assert primary.info()["role"] == "master"

@@ -61,6 +61,8 @@ def replicaof(ctx: DataContext, host: bytes, port: bytes) -> Reply:
     if ctx.session.receives_stream:
         raise Error("ERR Command is not valid when client is a replica.")
     number = integer_in(port, 0, _PORT_MAX, "ERR Invalid master port")
+    if any(byte < 32 for byte in host):  # it would forge lines of INFO and the log
+        raise Error("ERR Invalid master host")
     address = (_text(host), number)
     if (
         node.address is not None
