@@ -21,9 +21,14 @@ _REFRESH_S: Final = 0.1
 _CONTROL: Final = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")  # also non-UTF-8 bytes
 
 
+def escaped(text: str) -> str:
+    """Return a text without the control characters by which a file could drive a terminal."""
+    return _CONTROL.sub(lambda c: ascii(c[0])[1:-1], text)
+
+
 def echo(*parts: object, sep: str = " ", end: str = "\n", file: TextIO | None = None) -> None:
     """Print text from a scenario, a story or a trace, with its control characters escaped."""
-    print(_CONTROL.sub(lambda c: ascii(c[0])[1:-1], sep.join(map(str, parts))), end=end, file=file)
+    print(escaped(sep.join(map(str, parts))), end=end, file=file)
 
 
 def print_table(
@@ -38,7 +43,7 @@ def print_table(
     columns[0].no_wrap = True
     table = Table(*columns, box=None, pad_edge=False)
     for row in rows:
-        table.add_row(*(Text(str(cell)) for cell in row))
+        table.add_row(*(Text(escaped(str(cell))) for cell in row))
     console = Console(width=None if sys.stdout.isatty() else _UNLIMITED_WIDTH)
     with console.capture() as capture:
         console.print(table)

@@ -44,6 +44,19 @@ def test_a_file_cannot_control_the_terminal(
     assert "line 1: expected no control characters" in capsys.readouterr().err
 
 
+def test_a_lesson_cannot_control_the_terminal(
+    folder: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (folder / "lessons").mkdir()
+    text = "# A \x1b[2J title\n\nA \x1b[2J summary.\n\n## A \x1b[2J part\n\nSome `\x9b` text.\n"
+    (folder / "lessons/99-own.md").write_text(text, "utf-8")
+    monkeypatch.setenv("PYREDIS_COURSE", str(folder))
+    assert main(["lessons"]) == main(["lesson", "own"]) == 0
+    output = "".join(capsys.readouterr())
+    assert "A \\x1b[2J part" in output
+    assert output.replace("\n", "").isprintable()
+
+
 def test_run_prints_the_result(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", f"{folder}/good.txt", "--seed", "3", "--details"]) == 0
     lines = capsys.readouterr().out.splitlines()

@@ -10,7 +10,7 @@ from pyredis.lab.cli.arguments import Commands, LabError, seed_number
 from pyredis.lab.cli.files import write_file
 from pyredis.lab.course.experiments import check_document
 from pyredis.lab.course.library import Kind, find, installed
-from pyredis.lab.display import print_table
+from pyredis.lab.display import echo, print_table
 from pyredis.lab.web.page import render_page
 
 _KINDS: dict[Kind, tuple[str, str]] = {
@@ -53,7 +53,7 @@ def _show(options: argparse.Namespace) -> int:
     document = find(options.kind, options.name)
     if options.check:
         problems = list(check_document(document, options.seed))
-        print("\n".join(problems) or f"{document['name']}: all claims hold")
+        echo("\n".join(problems) or f"{document['name']}: all claims hold")
         return 1 if problems else 0
     comparisons = [block for block in document["blocks"] if block["type"] == "compare"]
     if options.html is not None and not comparisons:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console, RenderableType
 from rich.markdown import Markdown
 from rich.padding import Padding
+from rich.segment import Segments
 from rich.table import Table
 from rich.text import Text
 from rich.theme import Theme
@@ -18,6 +19,7 @@ from pyredis.base.system.console import line_editor
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.course.experiments import Result, attempt, judge, parse_answer, run_experiment
 from pyredis.lab.course.library import find_code
+from pyredis.lab.display import echo, escaped
 
 if TYPE_CHECKING:
     from pyredis.lab.course.document import (
@@ -105,7 +107,9 @@ class Presenter:
         """Print the parts, one below the other, and by default an empty line."""
         with self._console.capture() as capture:
             for part in parts:
-                self._console.print(Padding(part, (0, 0, 0, indent), expand=False))
+                pieces = self._console.render(Padding(part, (0, 0, 0, indent), expand=False))
+                safe = (each._replace(text=escaped(each.text)) for each in pieces)
+                self._console.print(Segments(safe), crop=False)
         lines = (line.rstrip() for line in capture.get().splitlines())
         print("\n".join(lines).strip("\n") + end)
 
@@ -261,7 +265,7 @@ class Presenter:
         if results[0]["story"]["kind"] == "sentinels":
             options += " --server sentinels=redis-sentinel"
         self._print(Text("On Redis itself:", "dim"), end="")
-        print(f"  {self._command(block['experiments'][0], options)}\n")
+        echo(f"  {self._command(block['experiments'][0], options)}\n")
 
     def _reading(self, block: Reading) -> None:
         for reference in block["code"]:
