@@ -68,7 +68,6 @@ def test_debug_errors_match_redis(twin: Twin) -> None:
         "HTSTATS x",
         "HTSTATS 99",
         "HTSTATS 9 full",
-        "STRINGMATCH-TEST",
         "SCRIPT list",
         "SCRIPT abc",
         "SCRIPT " + "0" * 40,
@@ -87,6 +86,13 @@ def test_debug_errors_match_redis(twin: Twin) -> None:
         "JMAP",
     ):
         twin("DEBUG", *words.split())
+
+
+def test_the_matcher_survives_its_fuzzer() -> None:
+    # Not sent to redis-server, whose own fuzzer blocks it for seconds.
+    client = new_client()
+    client.engine.config.enable_debug_command = "yes"
+    assert client("DEBUG", "STRINGMATCH-TEST") == b"Apparently Redis did not crash: test passed"
 
 
 def test_debug_subcommands_reply_ok_like_redis(twin: Twin) -> None:
