@@ -13,7 +13,8 @@ from typing import Final, Self, TypeVar
 
 from pyredis.commands.args import INT64_MAX, integer_in
 from pyredis.commands.modules.family import OpaqueType, arity_error
-from pyredis.commands.modules.sketches import OBJECT_BYTES, SIZE_MAX, require
+from pyredis.commands.modules.sketches import OBJECT_BYTES, SIZE_MAX
+from pyredis.data.codec.module_data import require
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
 

@@ -97,12 +97,6 @@ def check_size(size_bytes: float) -> None:
         raise Error(f"ERR a filter or sketch cannot take more than {SIZE_MAX >> 20} MB of memory")
 
 
-def require(is_valid: bool, what: str) -> None:
-    """Raise ValueError unless loaded data is valid."""
-    if not is_valid:
-        raise ValueError(f"invalid {what}")
-
-
 def to_bytes(numbers: array[Any]) -> bytes:
     """Return the content of an array in little-endian order."""
     if sys.byteorder == "big":

@@ -81,6 +81,12 @@ def encode_fields(fields: Iterable[Field], encoder: Encoder) -> Iterator[bytes]:
     yield encode_length(_END)
 
 
+def require(is_valid: bool, what: str) -> None:
+    """Raise ValueError unless loaded data is valid."""
+    if not is_valid:
+        raise ValueError(f"invalid {what}")
+
+
 class FieldReader:
     """A reader for the fields of one module value, like Redis' ``RedisModule_Load*`` functions.
 

@@ -22,10 +22,9 @@ from pyredis.commands.modules.sketches import (
     hashing_steps,
     murmur32,
     murmur64,
-    require,
 )
 from pyredis.data.codec.encoding import Unsupported
-from pyredis.data.codec.module_data import Field, FieldReader
+from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
 from pyredis.protocol.resp import Error

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, Self
 
 from pyredis.commands.modules.filters import EXPANSION_MAX, Filter, FilterType
-from pyredis.commands.modules.sketches import MIX_32, SIZE_MAX, murmur64, require
-from pyredis.data.codec.module_data import Field, FieldReader
+from pyredis.commands.modules.sketches import MIX_32, SIZE_MAX, murmur64
+from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
 

@@ -15,7 +15,7 @@ from io import SEEK_CUR, BytesIO
 from typing import Final
 
 from pyredis.commands.modules.json.text import DEPTH_MAX, Json, shortest
-from pyredis.commands.modules.sketches import require
+from pyredis.data.codec.module_data import require
 
 _UNSIGNED, _NEGATIVE, _BYTES, _TEXT, _ARRAY, _MAP, _TAG, _SIMPLE = range(8)  # the major types
 _INDEFINITE: Final = 31

@@ -20,8 +20,8 @@ from operator import itemgetter
 from typing import Any, Final
 
 from pyredis.commands.modules.family import OpaqueType
-from pyredis.commands.modules.sketches import OBJECT_BYTES, require
-from pyredis.data.codec.module_data import Field, FieldReader
+from pyredis.commands.modules.sketches import OBJECT_BYTES
+from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
 

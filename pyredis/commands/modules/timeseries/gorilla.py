@@ -15,8 +15,8 @@ from __future__ import annotations
 from array import array
 from typing import Final
 
-from pyredis.commands.modules.sketches import require
 from pyredis.commands.modules.timeseries.samples import TIME_MAX, Run
+from pyredis.data.codec.module_data import require
 
 _WIDTHS: Final = (0, 5, 8, 11, 15, 32, 64)
 _SAMPLE_BYTES_MAX: Final = 20  # 70 bits of timestamp and 77 of value, from any bit of a byte

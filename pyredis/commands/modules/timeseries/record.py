@@ -29,7 +29,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from pyredis.commands.modules.family import OpaqueType
-from pyredis.commands.modules.sketches import UINT64_MAX, from_bytes, require, to_bytes
+from pyredis.commands.modules.sketches import UINT64_MAX, from_bytes, to_bytes
 from pyredis.commands.modules.timeseries import gorilla
 from pyredis.commands.modules.timeseries.aggregation import Buckets
 from pyredis.commands.modules.timeseries.compaction import Changes, update
@@ -44,7 +44,7 @@ from pyredis.commands.modules.timeseries.samples import (
 from pyredis.commands.modules.timeseries.series import CHUNK_SIZES, Lookup, Series, is_label
 from pyredis.commands.modules.timeseries.summary import Summary
 from pyredis.data.codec.encoding import Encoder, encode_length
-from pyredis.data.codec.module_data import Field, FieldReader, encode_fields, module_id_of
+from pyredis.data.codec.module_data import Field, FieldReader, encode_fields, module_id_of, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
 

@@ -24,10 +24,9 @@ from pyredis.commands.modules.sketches import (
     from_bytes,
     hashing_steps,
     murmur32,
-    require,
     to_bytes,
 )
-from pyredis.data.codec.module_data import Field, FieldReader
+from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
 from pyredis.data.structures.weight import weight

@@ -22,7 +22,6 @@ from typing import Any, Final
 from sortedcontainers import SortedDict
 
 from pyredis.commands.modules.family import OpaqueType
-from pyredis.commands.modules.sketches import require
 from pyredis.commands.modules.vectorset.graph import LEVEL_MAX, SKETCH_DIMENSIONS, Graph, Node
 from pyredis.commands.modules.vectorset.vectors import (
     BYTES,
@@ -31,7 +30,7 @@ from pyredis.commands.modules.vectorset.vectors import (
     Projection,
     Vector,
 )
-from pyredis.data.codec.module_data import Field, FieldReader
+from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.digest import Digest
 from pyredis.data.datatypes.registry import register
