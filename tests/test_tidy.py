@@ -41,11 +41,11 @@ BUDGETS = {
     "local": 1_010,
     "lab": 30_660,
     "testing": 7_780,
-    "caching": 2_670,
+    "caching": 2_690,
     "tools": 9_700,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_270  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_290  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

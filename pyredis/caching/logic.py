@@ -20,7 +20,14 @@ from pyredis.caching import scripts, values
 from pyredis.caching.backend import Backend, NotSentError
 from pyredis.caching.changes import Changes
 from pyredis.caching.errors import OverloadError, SerializationError, UnavailableError
-from pyredis.caching.policy import Policy, TokenBucket, check_number, milliseconds, seconds
+from pyredis.caching.policy import (
+    Policy,
+    TokenBucket,
+    check_number,
+    check_writer,
+    milliseconds,
+    seconds,
+)
 from pyredis.caching.stats import Stats
 from pyredis.caching.steps import FAILURES, INTERRUPTIONS, POLL, Driver, Scheduler, Steps, log
 from pyredis.caching.tags import Tags
@@ -524,8 +531,7 @@ class Logic(Generic[D]):
         def write(_: bytes) -> Steps[None]:
             yield partial(writer, key, value)
 
-        if not callable(writer):
-            raise TypeError(f"A writer must be callable, not {type(writer).__name__}.")
+        check_writer(writer)
         return self._write(key, value, write, options)
 
     def _write_behind(self, key: str, value: Any, options: Options) -> Steps[bool]:
@@ -551,6 +557,7 @@ class Logic(Generic[D]):
             yield from self._backend.run(scripts.DELETE_LOADED, [self._key(key)], is_vital=True)
             self._tier.discard([self._key(key)])
 
+        check_writer(writer)
         check_number("limit", limit, 1)
         dropped: list[str] = []
         try:

@@ -1,5 +1,6 @@
 """Cache policies: the TTLs of values, and the rate limit on loader calls."""
 
+import inspect
 import math
 import random
 import threading
@@ -14,6 +15,14 @@ def check_number(name: str, value: object, minimum: float, maximum: float = 1e9)
     """Raise ValueError unless an option is a number within the given bounds."""
     if not isinstance(value, int | float) or not minimum <= value <= maximum:
         raise ValueError(f"{name} must be a number from {minimum:g} to {maximum:g}, not {value!r}.")
+
+
+def check_writer(writer: object) -> None:
+    """Raise TypeError unless a call of ``writer`` runs its body, or returns an awaitable."""
+    if not callable(writer):
+        raise TypeError(f"A writer must be callable, not {type(writer).__name__}.")
+    if inspect.isgeneratorfunction(writer) or inspect.isasyncgenfunction(writer):
+        raise TypeError("A writer must not be a generator function: its body would never run.")
 
 
 def seconds(name: str, value: object, minimum: float = 0) -> float:

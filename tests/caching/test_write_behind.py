@@ -196,3 +196,22 @@ def test_write_that_no_replica_has_is_not_confirmed(new_cache, deployment, reque
             impatient.write_behind("k", 2)
         cache.write_behind("k", 3, replicas=0)
     assert cache.backlog() == 3
+
+
+def generating(*arguments):
+    yield
+
+
+async def generating_later(*arguments):
+    yield
+
+
+@pytest.mark.parametrize("writer", [generating, generating_later, None])
+def test_a_writer_that_would_never_run_is_refused(manual, writer):
+    cache, _ = manual()
+    cache.write_behind("k", 1)
+    with pytest.raises(TypeError, match="A writer must"):
+        cache.drain(writer, on_error=lambda *_: None)
+    with pytest.raises(TypeError, match="A writer must"):
+        cache.write_through("k", 2, writer)
+    assert (cache.backlog(), cache.get("k")) == (1, 1)
