@@ -281,7 +281,13 @@ class SentinelGroup(Deployment):
             each.ok("SENTINEL", "SET", NAME, "down-after-milliseconds", timeout_ms)
 
     def request_switch(self, replica: Server) -> None:
-        self.sentinels[0].ok("SENTINEL", "FAILOVER", NAME, "COORDINATED")
+        # With our short INFO period, a replica that was busy for 0.3 s is briefly not eligible.
+        def the_sentinel_accepts() -> bool:
+            reply = self.sentinels[0]("SENTINEL", "FAILOVER", NAME, "COORDINATED")
+            assert reply == b"OK" or reply.startswith(b"NOGOODSLAVE"), reply
+            return reply == b"OK"
+
+        until(the_sentinel_accepts, LIMIT_S)
 
     def wait_until_stable(self) -> None:
         super().wait_until_stable()
