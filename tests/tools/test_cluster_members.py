@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
@@ -12,6 +13,7 @@ from pyredis import local
 from pyredis.cluster.model.slots import tag_of
 from pyredis.tools.cli import main
 from pyredis.tools.cluster import rejoin
+from pyredis.tools.cluster.members import _is_predecessor
 from pyredis.tools.cluster.views import read_view
 from tests.tools.test_cluster_create import nodes
 
@@ -146,3 +148,10 @@ def test_a_backup_has_all_shards_and_is_restored_into_other_shards(
     third.kill()
     assert "No reachable node" in run("backup", "create", names[0], folder, status=1)
     assert len(list(folder.iterdir())) == 1
+
+
+def test_a_member_that_does_not_answer_is_not_its_own_predecessor() -> None:
+    own = SimpleNamespace(id="a" * 40, host="127.0.0.1", hostname="", port=7000)
+    former = SimpleNamespace(**vars(own) | {"id": "b" * 40})
+    assert _is_predecessor(former, own, own.host)
+    assert not _is_predecessor(own, own, own.host)

@@ -72,6 +72,8 @@ def _copy_functions(inspector: Inspector, client: Client) -> None:
 
 def _is_predecessor(absent: Line, own: Line, ip: str) -> bool:
     """Return whether an absent member was the node ``own`` before it lost its files."""
+    if absent.id == own.id:  # it has just joined, and the others do not know its host name yet
+        return False
     if absent.hostname and absent.hostname == own.hostname:
         return absent.port in (0, own.port)  # the others drop an address that has another ID
     return (absent.host, absent.port) == (ip, own.port)
