@@ -4,7 +4,7 @@ The manual has the same page.
 
 The command names come from ``redis-commands.txt``. Each status is computed:
 
-1. *not yet*: neither the standalone nor the cluster command table has the command.
+1. *missing*: neither the standalone nor the cluster command table has the command.
 2. *differs*: a row of ``differences.py`` names it (all HELP subcommands share one row), or
    ``MISSING_REASONS`` lists functionality that it lacks.
 3. *done*: everything else.
@@ -15,7 +15,6 @@ the harness sends it itself, as for transactions), or otherwise only by this pro
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final
@@ -51,7 +50,7 @@ class Command:
 
     @property
     def kind(self) -> str:
-        """The status without its reason: ``done``, ``differs`` or ``not yet``."""
+        """The status without its reason: ``done``, ``differs`` or ``missing``."""
         return self.state.partition(":")[0]
 
 
@@ -67,7 +66,7 @@ def matrix() -> list[Command]:
         Command(
             name,
             since,
-            _state(name) if name in here else "not yet",
+            _state(name) if name in here else "missing",
             ("harness" if name in compared else "own tests") if name in here else "",
         )
         for name, since in names()
@@ -80,9 +79,8 @@ def _state(name: str) -> str:
         MISSING_REASONS[lacking] for lacking in (name, container) if lacking in MISSING_REASONS
     ][:1]
     for row in ROWS:
-        words = re.findall(r"[A-Z]{2,}(?: [A-Z]{2,})?", row.title)
-        if name in words or ("HELP" in words and name.endswith(" HELP")):
-            reasons.append(row.reason)
+        if name in row.commands or ("HELP" in row.commands and name.endswith(" HELP")):
+            reasons.append(f"{row.title} ({row.reason})")
     return f"differs: {'; '.join(reasons)}" if reasons else "done"
 
 
@@ -90,7 +88,7 @@ def page() -> str:
     """Return the page of the manual: the counts by version, then every command."""
     commands = matrix()
     versions = list(dict.fromkeys(command.since for command in commands))
-    kinds = ("done", "differs", "not yet")
+    kinds = ("done", "differs", "missing")
     lines = [
         "# Command matrix",
         "",
@@ -98,7 +96,7 @@ def page() -> str:
         "the differential test. `make command-matrix` prints this page.",
         "*Differs* is from Redis 8.8. Commands of Sentinel and of bundled modules are not listed.",
         "",
-        "| new in | done | differs | not yet |",
+        "| new in | done | differs | missing |",
         "|---|---:|---:|---:|",
     ]
     for version in versions:

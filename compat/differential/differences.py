@@ -28,6 +28,7 @@ class Row:
     ``ends`` means that the datasets diverge, so the rest of the sequence is not compared.
     """
 
+    commands: tuple[str, ...]  # those that the command matrix marks
     title: str
     reason: str
     covers: Callable[[list[bytes], Any, Any], bool]
@@ -205,15 +206,22 @@ def _spec(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 ROWS: Final = (
-    Row("COMMAND DOCS and COMMAND INFO", "pyredis has its own prose, and Valkey's options", _spec),
-    Row("HELP", "pyredis has its own help texts", _help),
     Row(
+        ("COMMAND DOCS", "COMMAND INFO"),
+        "descriptions of commands",
+        "pyredis has its own prose, and Valkey's options",
+        _spec,
+    ),
+    Row(("HELP",), "help texts", "pyredis has its own", _help),
+    Row(
+        ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS", "XREAD", "XREADGROUP"),
         "keys of requests with the word STREAMS or STORE where it is no option",
         "Redis searches for the first one, so it finds keys that the command does not use; and it "
         "forgets the destination of a PFMERGE without sources, and all flags if numkeys is like 01",
         _has_misidentified_keys,
     ),
     Row(
+        ("PFMERGE", "GEORADIUS", "GEORADIUSBYMEMBER", "ACL DRYRUN"),
         "permissions for the destination of a PFMERGE without sources, and to one of several",
         "Redis finds no key in such a request, so it does not check permissions; of several STORE "
         "options it checks the first and uses the last",
@@ -221,12 +229,14 @@ ROWS: Final = (
         ends=True,
     ),
     Row(
+        ("OBJECT ENCODING",),
         "encoding of short strings, and of lists that have shrunk",
         "Redis keeps the key and its expiry in one allocation with the value, which leaves less "
         "room; and it converts a quicklist back only when a single node is left",
         _embedded,
     ),
     Row(
+        ("COPY",),
         "COPY of a vector set",
         "the module of Redis does not implement it",
         _vector_set_copy,

@@ -74,8 +74,10 @@ def test_the_matrix_gives_the_state_of_each_command() -> None:
     assert "| GET | done | harness |" in lines
     assert "| ARSET | done | harness |" in lines
     assert "| BGSAVE | done | own tests |" in lines
-    assert "| CLUSTER MIGRATESLOTS | not yet |  |" in lines
-    assert "| ACL HELP | differs: pyredis has its own help texts | own tests |" in lines
+    assert "| CLUSTER MIGRATESLOTS | missing |  |" in lines
+    assert "| ACL HELP | differs: help texts (pyredis has its own) | own tests |" in lines
+    for start in ("COPY | differs: COPY of a vector set (", "OBJECT ENCODING | differs: "):
+        assert any(line.startswith(f"| {start}") for line in lines), start
 
 
 def test_every_program_has_its_job() -> None:
