@@ -22,7 +22,7 @@ OF_CLIENTS: Final = ("decode-responses", "db", "protocol", "username", "socket-t
 _NEED_A_PROCESS: Final = frozenset(
     "daemonize supervised pidfile logfile syslog-enabled include loadmodule "
     "log-format log-timestamp-format unixsocketgroup tls-auth-clients-user "
-    "tls-auto-reload-interval".split()
+    "tls-auto-reload-interval metrics-port metrics-bind".split()
 )
 
 

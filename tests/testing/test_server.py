@@ -135,6 +135,10 @@ def test_tls() -> None:
             {"tls_auto_reload_interval": 1},
             "The directive 'tls-auto-reload-interval' needs a server process; see pyredis.local.",
         ),
+        (
+            {"metrics_port": 9121},
+            "The directive 'metrics-port' needs a server process; see pyredis.local.",
+        ),
         ({"bind": "::1 ::2"}, "A server listens on one address, not on '::1 ::2'."),
         ({"db": 1}, "'db' is an option of a client: pass it to client() instead."),
         ({"users": ["a"]}, "The option users must look like {'reader': 'on >secret ~* +@read'}."),
