@@ -4,12 +4,16 @@ import contextlib
 import html
 import importlib
 import io
+import os
 import re
-import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2]))  # compat/ is not an installed package
+
+from compat import command_matrix
+from compat.omissions import NOT_IN_REDIS
 from pyredis.config.kinds import INT_MAX, Choice, Integer, Memory, Octal, YesNo
 from pyredis.config.table import TABLE, Mutability
 from pyredis.protocol.specs.synopsis import plain
@@ -65,20 +69,24 @@ def directives():
         "# Configuration directives",
         "",
         "A directive is a line of the configuration file, or an option `--name value`. Unless a "
-        "remark says otherwise, it means the same as in Redis, and `CONFIG SET` can change it.",
+        "remark says otherwise, it means the same as in Redis 8.8, and `CONFIG SET` can change it.",
         "",
-        "| directive | default | values | remarks |",
-        "|---|---|---|---|",
+        "## Data servers",
     ]
+    origins = {name: origin for origin, names in NOT_IN_REDIS.items() for name in names.split()}
     for row in sorted(TABLE, key=lambda row: row.name):
-        remarks = [row.note]
+        default = "the working directory" if row.name == "dir" else row.kind.show(row.default)
+        remarks = [row.note, f"Default: {default or 'none'}."]
+        if values := _values(row.kind):
+            remarks.append(f"Values: {values}.")
         if row.change is not Mutability.ANY_TIME:
             remarks.append(f"Can be set {row.change.value}.")
         if row.aliases:
             remarks.append(f"Also: {', '.join(row.aliases)}.")
-        default = "the working directory" if row.name == "dir" else row.kind.show(row.default)
-        cells = map(_text, (default, _values(row.kind), " ".join(remarks).strip()))
-        lines.append(f"| `{row.name}` | {' | '.join(cells)} |")
+        if row.name in origins:
+            remarks.append(f"Not in Redis 8.8. Origin: {origins[row.name]}.")
+        # The search ranks headings first, so it would not find a row of a table.
+        lines += ["", f"#### {row.name}", "", _text(" ".join(remarks).strip())]
     lines += ["", "## Sentinel", "", "These lines belong in a Sentinel's configuration file.", ""]
     lines += ["| directive | meaning |", "|---|---|"]
     for name, directive in sorted(DIRECTIVES.items()):
@@ -89,7 +97,8 @@ def directives():
 def _help(*words):
     with contextlib.redirect_stdout(io.StringIO()) as output, contextlib.suppress(SystemExit):
         cli.main([*words, "--help"], "pyredis")
-    return output.getvalue()
+    installation = f"{Path(cli.__file__).resolve().parents[2]}{os.sep}"  # differs for each reader
+    return output.getvalue().replace(installation, "")
 
 
 def command_line():
@@ -118,15 +127,9 @@ def api(package):
     return "\n".join(dict.fromkeys(markers))
 
 
-def command_matrix():
-    """Run in the checkout, since compat/ is not an installed package."""
-    command = [sys.executable, "-m", "compat.command_matrix"]
-    return subprocess.check_output(command, cwd=Path(__file__).resolve().parents[2], text=True)
-
-
 PAGES = {
     "commands": commands,
-    "command-matrix": command_matrix,
+    "command-matrix": command_matrix.page,
     "directives": directives,
     "command-line": command_line,
 }

@@ -23,7 +23,7 @@ from pyredis.config.kinds import (
     decode,
     encode,
 )
-from pyredis.config.table import BY_NAME, TABLE, Directive, Mutability, Settings, config_docs
+from pyredis.config.table import BY_NAME, TABLE, Directive, Mutability, Settings
 from pyredis.protocol.glob import compile_search
 from pyredis.protocol.quoting import split_args
 
@@ -42,7 +42,6 @@ __all__ = [
     "SavePoint",
     "SentinelLine",
     "Settings",
-    "config_docs",
     "decode",
     "encode",
 ]

@@ -87,7 +87,7 @@ class Directive(NamedTuple):
     sensitive: bool = False  # its value must not appear in the log, SLOWLOG or MONITOR
     not_loading: bool = False  # CONFIG SET is refused while the data set is being loaded
     always_applied: bool = False  # reapplied even if unchanged, e.g. to reload a certificate
-    note: str = ""  # how the behavior differs from Redis
+    note: str = ""  # for the manual: how it differs from Redis, or what it is if Redis lacks it
 
 
 AT_START, PROTECTED = Mutability.AT_START, Mutability.PROTECTED
@@ -149,7 +149,7 @@ def tls_file(**options: Unpack[DirectiveOptions]) -> Any:
 _KB, _MB, _GB = 1 << 10, 1 << 20, 1 << 30
 _PINNED = "No effect: processes are not pinned to CPU cores."
 _OPENSSL_CACHE = "No effect: Python's ssl module leaves this to OpenSSL."
-_MEASURES = "From Valkey, but off by default: measuring sizes slows down every command."
+_MEASURES = "Off by default, unlike in Valkey: measuring sizes slows down every command."
 _NO_DEFRAG = "No effect: Python's allocator cannot move objects."
 
 
@@ -173,24 +173,16 @@ class Settings:
         Choice(list(RELEASES)),
         NEWEST.name,
         change=AT_START,
-        note="Not in Redis: the release to report. Clients see only the commands that it has.",
+        note="The release to report. Clients see only the commands that it has.",
     )
     availability_zone: str = optional(
-        note="From Valkey: shown by INFO and HELLO, but not by CLUSTER SLOTS or SHARDS."
+        note="Shown by INFO and HELLO, not by CLUSTER SLOTS or SHARDS."
     )
     hz: int = number(10, clamp=(1, 500))
-    dynamic_hz: bool = yes_no(
-        True,
-        note=("No effect: each cron run checks only some of the clients, so hz need not change."),
-    )
+    dynamic_hz: bool = yes_no(True, note="No effect: each cron run checks only some clients.")
     activerehashing: bool = yes_no(True, note="No effect: Python rehashes its dictionaries itself.")
     io_threads: int = number(
-        1,
-        1,
-        128,
-        change=AT_START,
-        debug=True,
-        note="One thread serves all clients, regardless of this setting.",
+        1, 1, 128, change=AT_START, debug=True, note="No effect: one thread serves all clients."
     )
     io_threads_do_reads: bool = yes_no(
         False, change=AT_START, debug=True, note="No effect: there are no I/O threads."
@@ -245,9 +237,12 @@ class Settings:
     tcp_keepalive: int = number(300)
     socket_mark_id: int = number(0, 0, UINT_MAX, change=AT_START)
     timeout: int = number(0)
-    metrics_port: int = tcp_port(change=AT_START, note="Not in Redis: serves Prometheus metrics.")
+    metrics_port: int = tcp_port(change=AT_START, note="The HTTP port of the Prometheus metrics.")
     metrics_bind: tuple[str, ...] = special(
-        Addresses(), (), change=AT_START, note="Not in Redis: if empty, metrics-port uses bind."
+        Addresses(),
+        (),
+        change=AT_START,
+        note="The addresses of metrics-port; if none, those of bind.",
     )
     maxclients: int = number(10000, 1, UINT_MAX)
     max_new_connections_per_cycle: int = number(10, 1, 1000)
@@ -355,7 +350,7 @@ class Settings:
     dbfilename: str = special(Text(check=check.dbfilename), "dump.rdb", change=PROTECTED)
     rdbcompression: bool = yes_no(True)
     rdbchecksum: bool = yes_no(True, change=AT_START)
-    rdb_version: int = number(10, 9, 12)  # pyredis only: the RDB format version to write
+    rdb_version: int = number(10, 9, 12, note="The format version in which snapshots are written.")
     rdb_save_incremental_fsync: bool = yes_no(True)
     rdb_del_sync_files: bool = yes_no(False)
     rdb_key_save_delay: int = number(0, INT_MIN, hidden=True)
@@ -379,7 +374,9 @@ class Settings:
     aof_load_corrupt_tail_max_size: int = number(0, 0, LONG_MAX)
     aof_use_rdb_preamble: bool = yes_no(True)
     aof_timestamp_enabled: bool = yes_no(False)
-    aof_position_enabled: bool = yes_no(False)  # pyredis only: see persistence/aof/position.py
+    aof_position_enabled: bool = yes_no(  # see persistence/aof/position.py
+        False, note="The AOF records the replication offset, to compare nodes after a full stop."
+    )
     aof_disable_auto_gc: bool = yes_no(False, hidden=True)
 
     # -- replication
@@ -405,10 +402,7 @@ class Settings:
     repl_diskless_sync_period: int = number(
         0,
         hidden=True,
-        note=(
-            "The minimum interval in seconds between the starts of two diskless snapshots. Redis "
-            "7 does not have this directive, but some tools set it."
-        ),
+        note="The minimum interval in seconds between the starts of two diskless snapshots.",
     )
     repl_diskless_load: str = choice(
         "disabled", "disabled on-empty-db swapdb flushdb", debug=True, not_loading=True
@@ -418,18 +412,38 @@ class Settings:
     repl_disable_tcp_nodelay: bool = yes_no(False)
     repl_backlog_size: int = size(_MB, 1, clamp=(16 * _KB, LONG_MAX))
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
-    ha_extensions: frozenset[str] = _row(Extensions(), ALL, {})  # pyredis only
-    ha_data_wait: int = number(-1, -1)  # pyredis only, in ms: see replication/copies.py
-    startup_guard: bool = yes_no(False)  # pyredis only: see replication/guard.py
-    auto_failover_on_shutdown: bool = yes_no(False)  # from Valkey: see node/shutdown_failover.py
+    ha_extensions: frozenset[str] = special(
+        Extensions(),
+        ALL,
+        note="The improvements on Redis' algorithms: all, none, or names with commas.",
+    )
+    ha_data_wait: int = number(  # see replication/copies.py
+        -1,
+        -1,
+        note="How many milliseconds a failover waits for a server with better data; "
+        "-1 is ten times the failure timeout.",
+    )
+    startup_guard: bool = yes_no(  # see replication/guard.py
+        False, note="A primary that has started empty does not empty its replicas."
+    )
+    auto_failover_on_shutdown: bool = yes_no(  # see node/shutdown_failover.py
+        False,
+        note="A primary hands over to a replica before it exits; if it has save or appendonly, "
+        "only to one whose AOF has all data.",
+    )
     import_mode: bool = yes_no(False)  # from Valkey: see CLIENT IMPORT-SOURCE
     min_replicas_to_write: int = number(0, aliases=("min-slaves-to-write",))
     min_replicas_max_lag: int = number(10, aliases=("min-slaves-max-lag",))
-    propagation_error_behavior: str = choice("ignore", "ignore panic panic-on-replicas")
+    propagation_error_behavior: str = choice(
+        "ignore",
+        "ignore panic panic-on-replicas",
+        note="With ignore, the extension `repair` still makes a replica stop and synchronize anew.",
+    )
     close_on_replica_write: bool = yes_no(
         False,
         aliases=("close-on-slave-write",),
-        hidden=True,  # not in Redis 7; comes from a hosted Redis service
+        hidden=True,
+        note="A read-only replica closes the connection of a client that writes.",
     )
 
     # -- cluster
@@ -442,7 +456,7 @@ class Settings:
     cluster_config_save_behavior: str = choice(
         "best-effort",
         "sync best-effort",
-        note="From Valkey, whose default is sync: to exit if nodes.conf cannot be written. "
+        note="Valkey's default is sync: to exit if nodes.conf cannot be written. "
         "Without the extension `full-disk` the node always exits.",
     )
     cluster_port: int = tcp_port(change=AT_START)
@@ -453,7 +467,9 @@ class Settings:
         sensitive=True,
         note="Keeps strangers off the cluster bus. The same on all nodes, so none can be Redis.",
     )
-    cluster_bus_port_protected_mode: bool = yes_no(False, change=AT_START)
+    cluster_bus_port_protected_mode: bool = yes_no(
+        False, change=AT_START, note="Refuse to start with neither tls-cluster nor cluster-secret."
+    )
     cluster_replica_validity_factor: int = number(10, aliases=("cluster-slave-validity-factor",))
     cluster_replica_no_failover: bool = yes_no(False, aliases=("cluster-slave-no-failover",))
     cluster_migration_barrier: int = number(1)
@@ -519,8 +535,3 @@ TABLE: tuple[Directive, ...] = _rows()
 BY_NAME: Mapping[str, Directive] = MappingProxyType(
     {name: row for row in TABLE for name in (row.name, *row.aliases)}
 )
-
-
-def config_docs() -> dict[str, str]:
-    """Return {name: note} for the directives that differ from Redis or have no effect."""
-    return {row.name: row.note for row in TABLE if row.note}

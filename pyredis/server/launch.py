@@ -34,7 +34,8 @@ Usage: {PROGRAM} [/path/to/redis.conf] [--directive value ...] [-]
        {PROGRAM} -                 read the configuration from standard input
        {PROGRAM} -v or --version
        {PROGRAM} -h or --help
-       {PROGRAM} /path/to/sentinel.conf --sentinel
+       pyredis-sentinel /path/to/sentinel.conf [--directive value ...]
+       {PROGRAM} /path/to/sentinel.conf --sentinel   the same
 
 Examples:
        {PROGRAM}                   start with the default configuration

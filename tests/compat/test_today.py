@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 
 import pytest
 
 from compat import today
-from compat.omissions import NOT_IN_REDIS
-from pyredis.config.config import Config
 
 SECTIONS = today.sections()
 
@@ -30,11 +27,3 @@ def test_every_file_is_used() -> None:
             continue  # it has a README of its own, and tests/test_shop.py runs it
         includes = "".join(each.read_text() for each in path.parent.glob("*.conf"))
         assert path.name in shown or path.name in includes or path.name == "README.md", path
-
-
-def test_table_of_pyredis_directives_is_complete() -> None:
-    text = (today.EXAMPLES / "README.md").read_text()
-    rows = dict(re.findall(r"^\| `([a-z -]+)` \| (\S+) \|", text, re.M))
-    config = Config()
-    expected = {name: config.show(name) or "none" for name in NOT_IN_REDIS["pyredis"].split()}
-    assert rows == expected, "Add the directive and its default to the table in examples/README.md."

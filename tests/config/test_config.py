@@ -13,7 +13,6 @@ from pyredis.config.config import (
     Mutability,
     SavePoint,
     Settings,
-    config_docs,
 )
 from pyredis.config.kinds import decode, encode
 from tests.support import RealRedis, WireClient
@@ -40,7 +39,6 @@ def test_the_table_is_consistent() -> None:
             words = row.kind.show(row.default).split() if row.kind.several_words else None
             again = row.kind.parse(words or [row.kind.show(row.default)], row.default)
             assert again == row.default, row.name
-    assert config_docs()["io-threads"]
 
 
 def test_defaults_have_the_expected_values() -> None:
