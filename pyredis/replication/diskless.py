@@ -150,9 +150,11 @@ class Diskless:
         if self._recipients():
             self.pump()  # it may have been the one that all others waited for
             return
-        self._engine.log(
-            "notice", "Diskless rdb transfer, last replica dropped, killing fork child."
-        )
-        self._child.kill()
         self._child.watch_stream(None)
         self._pipe_ended = True
+        if self._succeeded is None:  # after its exit, a running child would be another one
+            self._engine.log(
+                "notice", "Diskless rdb transfer, last replica dropped, killing fork child."
+            )
+            self._child.kill()
+        self._finish()

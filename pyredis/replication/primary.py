@@ -295,7 +295,7 @@ class Primary:
             )
             self._send_fullresync(replica, self.history.offset - attached.buffered_bytes)
             log("notice", "Waiting for end of BGSAVE for SYNC")
-        elif purpose == "sync":
+        elif self._diskless.running:
             log("notice", "Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC")
         elif self._is_diskless([replica]) and (
             config.repl_diskless_sync_delay or self._diskless.started_recently()

@@ -226,6 +226,33 @@ def test_replica_dying_during_a_sync_does_not_affect_others(settings: dict[str, 
     assert first.digest() == primary.digest()
 
 
+def test_sync_ends_when_its_last_replica_dies_after_the_child_has_exited() -> None:
+    group = Group()
+    primary, replica = stalled_pair(group)
+    primary.children.finish()  # the rest of its output is still in the pipe
+    group.wait(1000)
+    primary("BGSAVE")
+    group.cut(replica, primary)
+    assert not primary.children.killed, "the running child is another one"
+    finish_sync(group, primary)
+    group.wait_for_links()
+    assert replica.digest() == primary.digest()
+
+
+def test_next_sync_waits_until_the_pipe_of_an_exited_child_is_drained() -> None:
+    group = Group()
+    primary, first = stalled_pair(group)
+    primary.children.finish()
+    group.wait(1000)
+    second = group.add("second")
+    second.follow(primary)
+    group.wait(1000)
+    assert downstream_phases(primary) == [Phase.WAIT_END, Phase.WAIT_START]
+    finish_sync(group, primary)
+    group.wait_for_links()
+    assert first.digest() == second.digest() == primary.digest()
+
+
 def test_shared_sync_continues_when_the_slower_replica_dies() -> None:
     group = Group()
     primary = group.add("primary", repl_diskless_sync_delay=2)
