@@ -238,7 +238,8 @@ def test_node_names_are_stable_and_distinct() -> None:
     here = {node_name(Target(host, 7000)) for host in ("localhost", "127.0.0.1", "::1")}
     assert len(here) == 1
     others = [Target("10.0.0.1", 7000), Target(port=7001), Target(unix_path="/run/r.sock")]
-    assert len(here | set(map(node_name, others))) == 4
+    others += [Target("127.0.0.2", 7000), Target("127.0.0.3", 7000)]  # as in ``pyredis up``
+    assert len(here | set(map(node_name, others))) == 6
 
 
 def test_node_in_another_directory_does_not_block_a_restore(

@@ -467,8 +467,11 @@ def node_name(target: Target) -> str:
     """Return a name that identifies a node across hosts: a local address gets the host name."""
     if target.unix_path:
         return f"{socket.gethostname()}:{target.unix_path}"
-    is_local = target.host == "localhost" or target.host.startswith("127.") or target.host == "::1"
-    return f"{socket.gethostname() if is_local else target.host}:{target.port}"
+    if target.host in ("localhost", "127.0.0.1", "::1"):
+        return f"{socket.gethostname()}:{target.port}"
+    # Each of the other loopback addresses can have a node of its own on the same port.
+    here = f"{socket.gethostname()}/" if target.host.startswith("127.") else ""
+    return f"{here}{target.host}:{target.port}"
 
 
 def rotate(folder: str, name: str, keep: int) -> list[str]:
