@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pyredis.protocol.client.blocking import Client
 from pyredis.tools.backup import aof_shipping, clusters
 from pyredis.tools.backup.backups import (
+    AOF_NAME,
     LISTING,
     RDB,
     Backup,
@@ -23,6 +24,7 @@ from pyredis.tools.backup.backups import (
 )
 from pyredis.tools.backup.folder_users import find_folder_user
 from pyredis.tools.console import ToolError, exit_on_signals, format_size, format_table
+from pyredis.tools.files.check_aof import AOF_FOLDER
 from pyredis.tools.login import SERVER, add_login, add_server, target_at
 
 _DESCRIPTION = """\
@@ -230,15 +232,20 @@ def _restore(options: argparse.Namespace) -> None:
         )
     restore(backup, options.to, options.force, options.make_aof, _emit)
     print(f"Restored {backup.name} to {os.path.abspath(options.to)}")
+    rdb = backup.name_at_node(RDB)
     if all(file.name != RDB for file in backup.files):
-        print("Start the node with appendonly yes. This backup has no dump.rdb.")
+        print(f"Start the node with appendonly yes. This backup has no {rdb}.")
     elif backup.has_aof or options.make_aof:
-        print("Start the node with appendonly yes. With appendonly no it reads dump.rdb instead.")
+        print(f"Start the node with appendonly yes. With appendonly no it reads {rdb} instead.")
     else:
         print(
-            "Start the node with appendonly no. With appendonly yes it does not read dump.rdb and "
+            f"Start the node with appendonly no. With appendonly yes it does not read {rdb} and "
             "starts empty (or restore with --make-aof)."
         )
+    defaults = {"dbfilename": RDB, "appenddirname": AOF_FOLDER, "appendfilename": AOF_NAME}
+    for directive, default in defaults.items():
+        if (name := backup.name_at_node(default)) != default:
+            print(f"It also needs: {directive} {name}")
 
 
 def _restore_cluster(backup: Backup, options: argparse.Namespace) -> None:
