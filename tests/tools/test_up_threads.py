@@ -255,6 +255,17 @@ def test_cluster_is_ready_when_no_node_misses_another(group: WatchedGroup) -> No
     assert list(map(is_served, ["", *seen])) == [False, False, False, True]
 
 
+def test_kept_cluster_starts_although_a_node_stays_down(tmp_path: Path) -> None:
+    """After ``cluster forget``, for example, it must run so that it can be repaired."""
+    home, kept = tmp_path / "home", tmp_path / "kept"
+    home.mkdir()
+    with closing(WatchedGroup(layout.clustered(1, 1, 1, 1000), home, kept)) as group:
+        polls = iter(range(1000))
+        group.sleep = lambda seconds: next(polls)
+        group._after_stage(max(node.stage for node in group.layout.nodes))
+        assert group.is_ready
+
+
 def test_outages_and_losses_of_a_client_are_reported_once(group: WatchedGroup) -> None:
     history = SimpleNamespace(
         due_us=1,

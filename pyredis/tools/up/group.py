@@ -5,6 +5,7 @@ The main thread owns the group. The threads of requests only read its state and 
 
 from __future__ import annotations
 
+import itertools
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -32,6 +33,7 @@ LOG_LINES: Final = 8
 CLOCK_STEP_S: Final = 0.5
 POLL_S: Final = 0.1
 MERGE_S: Final = 0.3
+_KEPT_POLLS: Final = 200
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
 _SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels", "cluster": "cluster"}
 
@@ -49,6 +51,8 @@ class WatchedGroup(Group):
         self.network: tuple[str, ...] = ()  # the actions on the network that are in effect
         self.alerts: tuple[str, ...] = ()  # those that Prometheus reports as firing
         self._ready_us: int | None = None
+        # A kept cluster may have been left incomplete, and must run so that it can be repaired.
+        self._ready_polls = range(_KEPT_POLLS) if keep else itertools.count()
         self._origin_s = 0.0  # the wall clock at time 0 of the story
         self._last_step: Event | None = None
         self._watch = Watch(layout, self._on_message)
@@ -121,7 +125,7 @@ class WatchedGroup(Group):
 
     @property
     def is_ready(self) -> bool:
-        """Whether all nodes have started, and serve clients."""
+        """Whether all nodes have started, and serve clients or were given the time to."""
         return self._ready_us is not None
 
     @property
@@ -209,7 +213,9 @@ class WatchedGroup(Group):
 
     def _after_stage(self, stage: int) -> None:
         if stage == max(node.stage for node in self.layout.nodes):
-            while not all(map(self._is_served, self.layout.nodes)):
+            for _ in self._ready_polls:
+                if all(map(self._is_served, self.layout.nodes)):
+                    break
                 self.sleep(POLL_S)
             self._ready_us = self.hub.now_us
 
