@@ -207,7 +207,7 @@ def test_two_groups_run_side_by_side(start: Start, capsys: pytest.CaptureFixture
 
     with pytest.raises(AssertionError, match="is in use") as raised:
         start(port=groups[1].port)
-    assert "pyredis up --port" in str(raised.value)
+    assert "This port is free: --port" in str(raised.value)
 
 
 @pytest.mark.slow

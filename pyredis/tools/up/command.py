@@ -170,7 +170,7 @@ def _start(program: str, kind: str, words: Sequence[str]) -> None:
     if options.production:
         production.check_libraries()
     if busy := address_in_use(layout):
-        raise ToolError(f"{busy} is in use. {_suggest_port(program, description)}")
+        raise ToolError(f"{busy} is in use. {_suggest_port(description)}")
     keep = None
     if options.keep is not None:
         keep = Path(options.keep).absolute()
@@ -217,13 +217,13 @@ def _start_in_background(words: Sequence[str]) -> None:
     print("The group runs in the background. To end it: pyredis up stop")
 
 
-def _suggest_port(program: str, group: Description) -> str:
-    """Return a hint for a port conflict, with a command line for a free port if there is one."""
+def _suggest_port(group: Description) -> str:
+    """Return a hint for a port conflict, with a free port if there is one."""
     first = group.numbers["port"]
     for port in range(first + 1, min(first + PORTS_TRIED, KINDS[group.kind]["port"].high)):
         other = group._replace(numbers={**group.numbers, "port": port})
         if not address_in_use(other.layout()):
-            return f"This port is free: {other.command_line(program)}"
+            return f"This port is free: --port {port}"
     return "Choose another --port"
 
 
