@@ -5,7 +5,7 @@ The main thread owns the group. The threads of requests only read its state and 
 
 from __future__ import annotations
 
-import itertools
+import math
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -33,7 +33,7 @@ LOG_LINES: Final = 8
 CLOCK_STEP_S: Final = 0.5
 POLL_S: Final = 0.1
 MERGE_S: Final = 0.3
-_KEPT_POLLS: Final = 200
+_KEPT_READY_S: Final = 20.0
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
 _SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels", "cluster": "cluster"}
 
@@ -52,7 +52,7 @@ class WatchedGroup(Group):
         self.alerts: tuple[str, ...] = ()  # those that Prometheus reports as firing
         self._ready_us: int | None = None
         # A kept cluster may have been left incomplete, and must run so that it can be repaired.
-        self._ready_polls = range(_KEPT_POLLS) if keep else itertools.count()
+        self._ready_limit_s = _KEPT_READY_S if keep else math.inf
         self._origin_s = 0.0  # the wall clock at time 0 of the story
         self._last_step: Event | None = None
         self._watch = Watch(layout, self._on_message)
@@ -213,9 +213,8 @@ class WatchedGroup(Group):
 
     def _after_stage(self, stage: int) -> None:
         if stage == max(node.stage for node in self.layout.nodes):
-            for _ in self._ready_polls:
-                if all(map(self._is_served, self.layout.nodes)):
-                    break
+            end_s = self.loop.time() + self._ready_limit_s
+            while not all(map(self._is_served, self.layout.nodes)) and self.loop.time() < end_s:
                 self.sleep(POLL_S)
             self._ready_us = self.hub.now_us
 
