@@ -216,6 +216,7 @@ def test_backup_includes_configuration_and_users(
         assert (path / "redis.conf").read_bytes() == configuration.read_bytes()
         assert (path / "users.acl").read_bytes() == (data / "my.acl").read_bytes()
         assert (path / "redis.conf").stat().st_mode & 0o077 == 0, "the file contains passwords"
+        assert path.stat().st_mode & 0o077 == 0, "other users could read the data"
         assert run("restore", path, "--to", tmp_path / "new") == 0
         assert sorted(os.listdir(tmp_path / "new")) == ["dump.rdb", "my.acl", "my.conf"]
         assert (tmp_path / "new" / "my.conf").stat().st_mode & 0o077 == 0

@@ -363,7 +363,7 @@ def _create(
     parent, name = os.path.split(os.path.abspath(path))
     temporary = os.path.join(parent, _TEMPORARY + name)
     try:
-        os.makedirs(temporary)
+        os.makedirs(temporary, 0o700)  # as private as the folder of any server
         files = copy(temporary)
         listing = {
             "format": FORMAT,
