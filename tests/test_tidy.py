@@ -42,10 +42,10 @@ BUDGETS = {
     "lab": 30_660,
     "testing": 7_780,
     "caching": 2_690,
-    "tools": 9_713,
+    "tools": 9_723,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_303  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_313  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

@@ -62,10 +62,25 @@ def test_directives_go_to_the_data_servers_and_the_password_to_all() -> None:
     assert all(wanted <= {*node.directives} for node in group.servers)
     wanted = {'sentinel auth-pass mymaster "x"', "sentinel down-after-milliseconds mymaster 1500"}
     assert all(wanted <= {*node.directives} for node in group.sentinels)
-    assert [node.target.password for node in group.nodes] == ["x"] * 3 + [""] * 3
+    assert all('requirepass "x"' in node.directives for node in group.nodes)
+    assert [node.target.password for node in group.nodes] == ["x"] * 6
+    _, python, javascript = map("\n".join, clients.lines(group, group.servers[0]))
+    assert "sentinel_kwargs=login" in python
+    assert 'sentinelPassword: "x"' in javascript
     assert description.command_line("up") == (
         "up --down-after 1500ms --maxmemory 10mb --save 60 1 --requirepass x"
     )
+
+
+def test_a_password_also_protects_the_bus() -> None:
+    def secrets(*words: str) -> list[str]:
+        nodes = options.parse("up", "cluster", words, "")[0].layout().nodes
+        return [line for node in nodes for line in node.directives if "cluster-secret" in line]
+
+    first = secrets("--requirepass", "x")
+    assert first == [first[0]] * 6 == secrets("--requirepass", "x") != secrets("--requirepass", "y")
+    assert not secrets()
+    assert not secrets("--requirepass", "x", "--server", sys.executable), "Redis would refuse it"
 
 
 @pytest.mark.parametrize("is_pyredis", [True, False])

@@ -320,6 +320,10 @@ def test_actions_affect_replication(capsys: pytest.CaptureFixture[str]) -> None:
         ("why node-1", "Group mymaster\n  sentinel-1 did not answer: Connection refused"),
     ]:
         prints(capsys, command, expected)
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):  # the process has exited meanwhile
+            line = path.read_bytes().replace(b"\0", b" ")
+            assert f"{start} --requirepass".encode() not in line, "other users could read it"
 
 
 @pytest.mark.slow

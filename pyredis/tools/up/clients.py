@@ -43,27 +43,28 @@ def port_warning(layout: Layout) -> list[str]:
 
 
 def _python(layout: Layout, primary: Node) -> Iterator[str]:
-    login, options = layout.application_login, "decode_responses=True"
+    login = layout.application_login
+    options = "decode_responses=True, **login" if login.password else "decode_responses=True"
     yield {
         "node": "import redis",
         "sentinel": "from redis.sentinel import Sentinel",
         "cluster": "from redis.cluster import RedisCluster",
     }[layout.kind]
     if login.tls:
-        options, ca_file = f"{options}, **login", json.dumps(login.ca_file, ensure_ascii=False)
+        ca_file = json.dumps(login.ca_file, ensure_ascii=False)
         yield f'login = dict(username="{login.user}", password="{login.password}",'
         yield f"    ssl=True, ssl_ca_certs={ca_file})"
     elif login.password:
-        options += f", password={login.password!r}"
+        yield f"login = dict(password={login.password!r})"
     if not layout.sentinels:
         name = "RedisCluster" if layout.kind == "cluster" else "redis.Redis"
         yield f'r = {name}("{primary.host}", {primary.port}, {options})'
         return
     hosts = ", ".join(f'("{node.host}", {node.port})' for node in layout.sentinels)
     yield f"hosts = [{hosts}]"
-    if login.tls:
+    if login.password:
         yield "sentinel = Sentinel(hosts, sentinel_kwargs=login)"
-    finder = "sentinel" if login.tls else "Sentinel(hosts)"
+    finder = "sentinel" if login.password else "Sentinel(hosts)"
     yield f'r = {finder}.master_for("{GROUP_NAME}", {options})'
 
 
@@ -89,6 +90,8 @@ def _javascript(layout: Layout, primary: Node) -> Iterator[str]:
                 f",\n {options[1:]},\n  sentinelUsername: username, sentinelPassword: password,"
             )
             options += "\n  sentinelTLS: { ca }, enableTLSForSentinelMode: true"
+        elif login.password:
+            options += f",\n  sentinelPassword: {json.dumps(login.password)}"
         yield f'const r = new Redis({{ sentinels, name: "{GROUP_NAME}"{options} }})'
 
 

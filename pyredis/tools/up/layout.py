@@ -7,13 +7,14 @@ server gets its own port. Sentinels listen 20000 ports higher, as they do by def
 
 from __future__ import annotations
 
+import hashlib
 import socket
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from pyredis.base.system.sockets import allow_rebind
-from pyredis.config.kinds import quoted
+from pyredis.config.kinds import encode, quoted
 from pyredis.local import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, Node, Program, layout
 from pyredis.local.ports import can_bind
 from pyredis.protocol.client.blocking import Target, is_listening
@@ -62,7 +63,7 @@ class Layout(NamedTuple):
     def configured(self, lines: Iterable[str], password: str) -> Layout:
         """Return a copy whose nodes have those of these lines of redis.conf that concern them.
 
-        ``password`` is the data servers' ``requirepass``, which replicas and Sentinels must know.
+        ``password`` protects every port: whoever can use a Sentinel or the bus controls the data.
         """
         own = tuple(lines)
         monitoring = tuple(line for line in own if line.startswith(_SHARED_PREFIXES))
@@ -70,11 +71,16 @@ class Layout(NamedTuple):
             own = tuple(line for line in own if not line.startswith(_HA_PREFIX))
         if password:
             own = (f"masterauth {quoted(password)}", *own)
-            monitoring += (f"sentinel auth-pass {GROUP_NAME} {quoted(password)}",)
-        login = Target(password=password)
-        servers = (n._replace(directives=n.directives + own, login=login) for n in self.servers)
+            for name in "requirepass", f"sentinel auth-pass {GROUP_NAME}":
+                monitoring += (f"{name} {quoted(password)}",)
+            if self.kind == "cluster" and self.is_pyredis:
+                # Derived, so that kept files stay valid; slowly, so that it speeds up no guessing.
+                secret = hashlib.pbkdf2_hmac("sha256", encode(password), b"bus", 10_000)
+                own = (f"cluster-secret {secret.hex()}", *own)
+        servers = (n._replace(directives=n.directives + own) for n in self.servers)
         sentinels = (n._replace(directives=n.directives + monitoring) for n in self.sentinels)
-        return self._replace(nodes=(*servers, *sentinels))
+        login = Target(password=password)
+        return self._replace(nodes=tuple(n._replace(login=login) for n in (*servers, *sentinels)))
 
     def served_by(self, program: Program) -> Layout:
         """Return a copy whose data servers run ``program``, a redis-server compatible binary."""

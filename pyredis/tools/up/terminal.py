@@ -17,7 +17,7 @@ from rich.console import Console, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from pyredis.base.system import signals
+from pyredis.base.system import linux, signals
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.local import StartError, WaitTimeoutError
 from pyredis.protocol.client.blocking import ClientError
@@ -46,6 +46,7 @@ def run(
     end. Raises ToolError if the group cannot start. No node is left running in either case.
     ``applications`` are the addresses that Prometheus scrapes in addition to the nodes.
     """
+    linux.set_title(f"pyredis up {layout.nodes[0].endpoint}")  # the arguments may have passwords
     signal.signal(signal.SIGINT, _interrupt)
     signals.on_terminate(_interrupt)
     signals.on_hangup(_interrupt)
