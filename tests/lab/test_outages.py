@@ -92,6 +92,9 @@ FAILOVER = "4.9 kill a; 6 MarkedSdown a; 6.5 MarkedOdown a; 7 Elected; 8 Replica
             "tilt 1, agree 2, reconnect",
         ),
         ("6 TiltExited", "wait"),
+        ("6 TiltExited; 6 MarkedSdown a; 7 MarkedOdown a", "tilt 0, agree 2, reconnect"),
+        ("6 TiltExited; 6 MarkedSdown a", "tilt 0, reconnect"),
+        ("6 TiltExited; 7 MarkedSdown a", "detect 1, reconnect"),
         ("5 a: DEBUG SLEEP; 6 kill c", "wait"),
     ],
 )

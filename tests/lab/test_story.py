@@ -161,6 +161,23 @@ def test_states_show_beliefs_and_deadlines() -> None:
     assert [after["s"][key] for key in ("primary", "epoch", "suspects")] == ["b", 1, ["a"]]
 
 
+def test_a_sentinel_that_has_removed_its_group_says_so() -> None:
+    story = story_of(f"{SENTINELS}at 1s s: SENTINEL REMOVE m\nend 1500ms")
+    told = "\n".join(explain(story, 1_500_000))
+    assert re.search(r"names no server as the primary\n.* does not monitor this group", told)
+
+
+def test_an_outage_names_a_missing_permission() -> None:
+    story = story_of("nodes a\nload w to a\nat 1200ms a: ACL SETUSER default -@write\nend 2s")
+    assert "w got NOPERM from a" in story["outages"][0]["phases"][0]["text"]
+
+
+def test_an_outage_names_what_keeps_a_cluster_replica_from_failing_over() -> None:
+    setting = "cluster-replica-no-failover"
+    story = story_of(f"{CLUSTER}config a2: {setting} yes\nat 2500ms kill a1\nend 4s")
+    assert setting in story["outages"][0]["phases"][-1]["text"]
+
+
 def test_the_summary_blames_tilt_for_a_slow_failover() -> None:
     story = story_of(TILT)
     assert phases(story)["tilt"] > 28_000_000

@@ -127,7 +127,10 @@ class LossAnalysis:
         holders = [name for name, each in term.peers.items() if self._is_in(each.held)]
         if not holders:
             return Verdict(Cause.NOT_PERSISTED, term.restart)
-        why = f"{term.restart}, and came back as the primary of {' and '.join(holders)}"
+        peers = term.peers  # those that have gone on to a later term do not follow it
+        own = [n for n in holders if peers[n].term is term.parent and not peers[n].is_primary]
+        role = f"the primary of {' and '.join(own)}" if own else "a primary"
+        why = f"{term.restart}, and came back as {role}"
         promoted = _before_restarts(term)
         election, old = promoted.election, promoted.parent
         is_unrequested = election is not None and election.is_handover and election.order is None

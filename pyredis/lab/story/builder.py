@@ -121,6 +121,11 @@ class StoryBuilder:
         """Record the keys of a node's state that have changed, and return them."""
         known = self._states.setdefault(name, {})
         changed = {key: new for key, new in state.items() if key not in known or known[key] != new}
+        for group in known.get("groups", ()) if "groups" in changed else ():
+            if group not in changed["groups"]:  # its last answer would stand forever
+                lines = ["failover: it does not monitor this group any more"]
+                answer: Answer = {"group": group, "lines": lines, "unmet": "SDOWN", "manual": False}
+                self._add_answer(name, answer)
         if changed:
             known |= changed
             change = cast("State", changed)

@@ -31,7 +31,7 @@ HELLO_CHANNEL: Final = b"__sentinel__:hello"
 _HELLO_FIELDS: Final = 8
 REFUSALS: Final = (
     *("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "READONLY", "MASTERDOWN", "LOADING"),
-    *("NOREPLICAS", "MISCONF", "BUSY", "NOAUTH", "DENIED", "OOM", "NOMASTERLINK"),
+    *("NOREPLICAS", "MISCONF", "BUSY", "NOAUTH", "NOPERM", "DENIED", "OOM", "NOMASTERLINK"),
 )
 """Error codes that are caused by the server's state, unlike WRONGTYPE, for example."""
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.checks.losses import seconds
@@ -33,6 +34,7 @@ SHORTEST_US: Final = 200 * US_PER_MS
 _IN_PART: Final = " of this time)"
 _SETBACKS: Final = ("FailoverAborted", "ElectionLost", "ElectionTimedOut")
 _UNNEEDED: Final = ("SDOWN", "NOT_A_REPLICA", "PRIMARY_NOT_FAILED")  # a node sees no need to act
+_BARRED: Final = ("NO_FAILOVER", "DATA_TOO_OLD", "POSTPONED")  # the replica of a failed primary
 
 
 def find_outages(
@@ -145,12 +147,13 @@ def failover_phases(gap: Gap, events: list[Event]) -> Iterator[tuple[str, Event]
         elected = [each for each in elected if each["id"] < promoted[0]["id"]]
     elif elected and elected[-1]["rule"] == "Elected":
         elected = elected[:1]  # nothing was promoted, so later elections were only retries
-    tilted = [each for each in decided("TiltExited") if agreed and each["id"] < agreed[0]["id"]][
-        -1:
-    ]
+    tilted = [each for each in decided("TiltExited") if agreed and each["id"] < agreed[0]["id"]]
+    for left, first in product(decided("TiltExited"), suspected):
+        if left["node"] == first["node"] and 0 <= first["time"] - left["time"] < SHORTEST_US:
+            suspected, tilted = [], tilted or [left]  # TILT has delayed even the first suspicion
     for name, found in (
         ("detect", suspected),
-        ("tilt", tilted),
+        ("tilt", tilted[-1:]),
         ("agree", agreed),
         ("elect", elected[-1:]),
         ("promote", promoted),
@@ -278,15 +281,16 @@ class _Obstacles:
         status = {each["node"]: each["status"] for each in self._events if "status" in each}
         answers = {each["node"]: each for each in self._events if each["type"] == "why"}
         running = [each for node, each in answers.items() if status[node] == "up"]
-        # In a cluster, the state of a node says more than why it is not a candidate.
+        barred = [each for each in running if each["unmet"] in _BARRED]
+        # In a cluster, the state of any other node says more than why it is not a candidate.
         reasons = [
             (each["id"], f"{each['node']} reported the cluster {line.replace(': ', ' ', 1)}")
             for each in running
             for line in each["lines"]
-            if line.startswith("state: fail")
+            if line.startswith("state: fail") and not barred
         ] or [
             (each["id"], f"no failover, according to {each['node']}: {each['text']}")
-            for each in running
+            for each in barred or running
             if is_last_resort or each["unmet"] not in _UNNEEDED
         ]
         if reasons:

@@ -325,7 +325,7 @@ def _state_phrases(state: dict[str, Any]) -> Iterator[str]:
     if state.get("status") != "up":
         yield state.get("status", "down")
         return
-    role, primary = state.get("role"), state.get("primary")
+    role, primary = state.get("role"), state.get("primary") or "no server"
     if role == "replica":
         yield f"replica of {primary}, link {'up' if state.get('link') else 'down'}"
     else:

@@ -180,15 +180,16 @@ HANDOVER = ElectionRecord({}, is_handover=True)
     ({"election": None}, f"restarted-primary: {CAME_BACK}"),
     ({"is_child": False}, f"restarted-primary: {CAME_BACK}"),
     ({"holder": "c"}, "restarted-primary: restart, and came back as the primary of c"),
+    ({"holder": "c", "follows": False}, "restarted-primary: restart, and came back as a primary"),
 )
 def test_restart_of_b_after_its_promotion(changes: Changes, expected: str) -> None:
     history = History()
-    case = history.apply(changes, holder="a", election=HANDOVER, is_child=True)
+    case = history.apply(changes, holder="a", election=HANDOVER, is_child=True, follows=True)
     promoted = history.term("b", PROMOTION, 10 * S, history.first if case.is_child else None, HAS)
     promoted.election = case.election
     restarted = history.term("b", RESTART, 20 * S, promoted)
     if case.holder:
-        restarted.peers[case.holder] = peer()
+        restarted.peers[case.holder] = peer(term=promoted if case.follows else None)
     assert history.missing_on(restarted) == expected
 
 
