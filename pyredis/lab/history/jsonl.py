@@ -34,6 +34,7 @@ def parse_history(lines: Iterable[str | bytes]) -> list[Operation]:
     operations = []
     waiting: dict[str, Operation] = {}  # by process
     functions: dict[str, set[str]] = defaultdict(set)  # by key
+    key_types: dict[str, type] = {}  # 1 and "1" may be meant as one object, or as two
     for number, line in enumerate(lines, 1):
         try:
             if not line.strip() or (event := _event(line)) is None:
@@ -48,6 +49,8 @@ def parse_history(lines: Iterable[str | bytes]) -> list[Operation]:
             else:
                 op = waiting[process] = _invoke(event, number)
                 operations.append(op)
+                if key_types.setdefault(op.key, kind := type(event.get("key", ""))) is not kind:
+                    raise ValueError(f"the key {op.key} is written both as a string and not")
                 functions[op.key].add(op.f)
                 model_of(functions[op.key])
         except ValueError as error:

@@ -72,6 +72,7 @@ def test_the_status_is_the_verdict(tmp_path: Path, text: str, status: int) -> No
         (event(0, "invoke", "read") * 2, "line 2: process 0 still waits for line 1"),
         (event(0, "invoke", "read") + event(0, "ok", "write", 1), "does not match"),
         (event(0, "invoke", "write", 2) + event(0, "ok", "write", 1), "does not match"),
+        (done("write", 1, key=1) + done("read", None, key="1"), "line 3: the key 1 is written"),
         (done("write", 1) + done("acquire", 1), "line 3: no register, counter or lock has"),
     ],
 )
