@@ -57,6 +57,22 @@ def test_a_lesson_cannot_control_the_terminal(
     assert output.replace("\n", "").isprintable()
 
 
+def test_an_exercise_cannot_control_the_terminal(
+    folder: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(folder)
+    text = 'kind="configure"\ntitle="@"\ntask="@"\nsettings=["appendonly no"]\nsetup="nodes a"\n'
+    text += '[[case]]\nname="@"\nhint="@"\nseeds=[1]\nscenario="expect down a\\nend 1ms"\n'
+    Path("own.toml").write_text(text.replace("@", "\\u001b[2J"))
+    Path("own.txt").write_text("appendonly no")
+    assert (main(["start", "own.toml"]), main(["grade", "own.toml", "own.txt"])) == (0, 1)
+    output = "".join(capsys.readouterr())
+    assert "Hint: \\x1b[2J" in output
+    assert output.replace("\n", "").isprintable()
+    Path("own.toml").write_text(f"{text}points=-1")
+    assert main(["start", "own.toml"]) == 2
+
+
 def test_run_prints_the_result(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", f"{folder}/good.txt", "--seed", "3", "--details"]) == 0
     lines = capsys.readouterr().out.splitlines()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.lab.cli.arguments import Commands, LabError, positive_int
 from pyredis.lab.cli.files import write_file
-from pyredis.lab.display import print_table, track
+from pyredis.lab.display import echo, escaped, print_table, track
 from pyredis.lab.web.page import render_page
 
 if TYPE_CHECKING:
@@ -117,7 +117,7 @@ def _start(options: argparse.Namespace) -> int:
 
     exercise = find_exercise(options.name).for_student(options.student)
     task = exercise.description(shlex.quote(options.name))
-    print(task)
+    echo(task)
     for suffix, text in ((".md", task), (exercise.suffix, exercise.template())):
         path = Path(exercise.name + suffix)
         if path.exists():
@@ -227,9 +227,10 @@ def _grade_file(grader: FileGrader, path: Path, pages: Path) -> Grade:
         calls = f", {check['calls']:,} call{'s' * (check['calls'] > 1)}" if check["calls"] else ""
         place = f" (seed {check['seed']}{calls})" if check["seed"] else ""
         place += f": {check['note']}" if check["note"] else ""
-        print(f"  {'ok' if check['passed'] else 'FAILED':6}  {check['name']}{place}", flush=True)
+        line = f"  {'ok' if check['passed'] else 'FAILED':6}  {check['name']}{place}"
+        print(escaped(line), flush=True)
 
-    print(grader.exercise.title, flush=True)
+    print(escaped(grader.exercise.title), flush=True)
     grade, warnings = grader.grade(read(path, path.stem), print_check)
     for warning in warnings:
         print(warning, file=sys.stderr)
@@ -241,7 +242,7 @@ def _grade_file(grader: FileGrader, path: Path, pages: Path) -> Grade:
     if grade["hint"]:
         print("\n" + _wrapped(f"Hint: {grade['hint']}"))
     if grade["last_calls"]:
-        print("\nThe last calls before the failure:", *grade["last_calls"], sep="\n  ")
+        echo("\nThe last calls before the failure:", *grade["last_calls"], sep="\n  ")
     if grade["stories"]:
         page = pages / f"{path.stem}.html"
         if _write_page(page, grade):
@@ -264,7 +265,7 @@ def _points(grade: Grade) -> str:
 
 
 def _wrapped(text: str) -> str:
-    return textwrap.fill(text, _WIDTH, break_on_hyphens=False)
+    return textwrap.fill(escaped(text), _WIDTH, break_on_hyphens=False)
 
 
 def _write_page(path: Path, grade: Grade) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import csv
 import io
 import json
@@ -9,6 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
+from importlib.util import decode_source
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -42,10 +44,14 @@ def read_submission(path: Path) -> str:
             data = file.read(SIZE_MAX + 1)
         if len(data) > SIZE_MAX:
             raise SubmissionError(f"{path.name} is larger than {SIZE_MAX // 1024} kB")
-        return data.decode("utf-8-sig")
+        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell writes
+            return data.decode("utf-16")
+        if path.suffix == ".txt":  # the accents of a comment must not cost the marks
+            return data.decode("utf-8-sig", "replace")
+        return decode_source(data)
     except OSError as error:
         raise SubmissionError(f"cannot read {path.name}: {error.strerror}") from None
-    except UnicodeDecodeError:
+    except (UnicodeError, SyntaxError, LookupError):  # the last two: a wrong coding line
         raise SubmissionError(f"{path.name} is not saved as UTF-8 text") from None
 
 

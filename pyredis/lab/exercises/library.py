@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import math
 import os
 import tomllib
 from pathlib import Path
@@ -63,6 +64,7 @@ def _convert(key: str, value: Any, kind: Any) -> Any:
         return _build(kind, value)  # type: ignore[arg-type]
     is_right = type(value) is kind or (kind is float and type(value) is int)
     require(is_right, f"{key} must be of the type {kind.__name__}")
+    require(key != "points" or 0 <= value < math.inf, "points must be 0 or more")
     return value
 
 

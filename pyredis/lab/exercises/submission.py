@@ -22,6 +22,7 @@ from enum import Enum
 from typing import Any, Final, NamedTuple, Protocol
 
 STEPS_MAX: Final = 1_000_000  # iterations and function calls in one call, or during loading
+CAUGHT_MAX: Final = 50_000  # exceptions caught in that time, which are much slower than steps
 OUTPUT_MAX: Final = 100_000  # characters printed in that time
 TEXT_MAX: Final = 1000  # characters of a message or of printed output that are kept
 VALUE_MAX: Final = 100_000  # items and characters of a result
@@ -137,17 +138,18 @@ def from_json(value: Any, depth: int = 0) -> Any:
 
 
 def _with_counting(tree: ast.Module) -> ast.Module:
-    """Insert a call of the step counter into every loop, comprehension and function.
+    """Insert a call of the step counter into every loop, comprehension, function and handler.
 
     ``sys.settrace`` would not do: it misses ``while True: pass`` in Python 3.11, and a bare
     ``except`` switches it off.
     """
 
     def counter(place: ast.AST) -> ast.Call:
-        return ast.copy_location(ast.Call(ast.Name(_COUNTER_NAME, ast.Load()), [], []), place)
+        caught: ast.expr = ast.Constant(isinstance(place, ast.ExceptHandler))
+        return ast.copy_location(ast.Call(ast.Name(_COUNTER_NAME, ast.Load()), [caught], []), place)
 
     for node in list(ast.walk(tree)):
-        if isinstance(node, ast.While | ast.For | ast.AsyncFor):
+        if isinstance(node, ast.While | ast.For | ast.AsyncFor | ast.ExceptHandler):
             node.body.insert(0, ast.copy_location(ast.Expr(counter(node)), node))
         elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             at = int(ast.get_docstring(node) is not None)
@@ -170,7 +172,7 @@ class LocalModule:
         function ``fresh_submission()``, which executes the file again and returns its new globals.
         """
         self._filename = filename
-        self._steps = 0
+        self._steps = self._caught = 0
         try:
             tree = _with_counting(ast.parse(source, filename))
             self._code = compile(tree, filename, "exec", dont_inherit=True)
@@ -215,14 +217,19 @@ class LocalModule:
         vars(module).update(names)
         return vars(module)
 
-    def _count_step(self) -> bool:
+    def _count_step(self, is_handler: bool) -> bool:
         self._steps += 1
+        self._caught += is_handler
+        if is_handler and self._caught > CAUGHT_MAX:
+            if isinstance(error := sys.exception(), _LimitReached):
+                raise error
+            raise _LimitReached(f"caught over {CAUGHT_MAX:,} exceptions; the last was {error!r}")
         if self._steps > STEPS_MAX:
             raise _LimitReached(f"was still running after {STEPS_MAX:,} steps: an endless loop?")
         return True
 
     def _run(self, action: Callable[[], object]) -> Answer:
-        self._steps, output = 0, _Output()
+        self._steps, self._caught, output = 0, 0, _Output()
         sys.modules.update(self._modules)  # several files can be loaded at once
         streams = sys.stdin, sys.stdout, sys.stderr
         sys.stdin, sys.stdout, sys.stderr = io.StringIO(), output, output

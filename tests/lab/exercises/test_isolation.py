@@ -35,6 +35,7 @@ BROKEN = {
     "syntax": ("return (", "line 3: syntax error: "),
     "loop": ("while True: pass", "line 3: the code was still running after 1,000,000 steps"),
     "stubborn": ("while True:\n        try: int()\n        except: pass", "an endless loop?"),
+    "swallowed": ("while True:\n        try: {}[7]\n        except: pass", "last was KeyError(7)"),
     "comprehension": ("any(0 for _ in iter(int, 1))", "line 3: the code was still running"),
     "recursion": ("return key_slot(key)", ": RecursionError"),
     "exception": ("return 1 // 0", "line 3: ZeroDivisionError"),
@@ -133,6 +134,22 @@ def fill(folder: Path) -> dict[str, str]:
         os.mkfifo(folder / "pipe.py")
         expected |= {"link": "symbolic link", "pipe": "there is no file"}
     return expected
+
+
+@pytest.mark.parametrize(
+    ("name", "encoding", "read"),
+    [("a.py", "latin-1", "é"), ("a.txt", "utf-16", "é"), ("a.txt", "latin-1", "\ufffd")],
+)
+def test_an_encoding_costs_no_marks(tmp_path: Path, name: str, encoding: str, read: str) -> None:
+    (tmp_path / name).write_bytes("# coding: latin-1\n# é\n".encode(encoding))
+    assert batch.read_submission(tmp_path / name) == f"# coding: latin-1\n# {read}\n"
+
+
+@pytest.mark.parametrize("coding", ["nonsense", "rot13", "ascii", "utf-16"])
+def test_a_wrong_coding_line_is_refused(tmp_path: Path, coding: str) -> None:
+    (tmp_path / "a.py").write_bytes(f"# coding: {coding}\n\xff".encode("latin-1").ljust(31))
+    with pytest.raises(SubmissionError, match="UTF-8"):
+        batch.read_submission(tmp_path / "a.py")
 
 
 @pytest.mark.slow
