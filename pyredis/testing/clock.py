@@ -17,6 +17,7 @@ from functools import partial
 from types import BuiltinFunctionType
 from typing import Any, Final
 
+from pyredis.testing import current
 from pyredis.testing.errors import require
 
 
@@ -58,14 +59,17 @@ class _ProcessClock:
 
     def __init__(self) -> None:
         self._movers: set[MovableClock] = set()
-        self._moved: dict[Callable[[timedelta], object], timedelta] = {}  # by function that moves
+        self._moves: dict[object, Callable[[], object]] = {}  # what takes each move back
         self._travel: Any = None
 
     def move(self, mover: MovableClock, duration: timedelta) -> None:
         shift = self._shift_function()
         shift(duration)
-        self._moved[shift] = self._moved.get(shift, timedelta()) + duration
-        self._movers.add(mover)
+        self._moves[move := object()] = partial(shift, -duration)
+        if mover not in self._movers:
+            self._movers.add(mover)
+            current.at_end(mover.rewind)
+        current.at_end(lambda: self._moves.pop(move, lambda: None)())
 
     def _shift_function(self) -> Any:
         """Return the function that moves whatever ``time.time`` reads now."""
@@ -86,9 +90,8 @@ class _ProcessClock:
     def leave(self, mover: MovableClock) -> None:
         self._movers.discard(mover)
         if not self._movers:
-            while self._moved:
-                shift, duration = self._moved.popitem()
-                shift(-duration)
+            while self._moves:
+                self._moves.popitem()[1]()
             travel, self._travel = self._travel, None
             if travel is not None:
                 # ``stop`` ends the innermost journey, and the test may have begun one since.

@@ -15,7 +15,13 @@ shuffled: list[object] = []
 """The orders that have used that seed. Each adds its index, so that two servers differ."""
 
 cleanups: list[Callable[[], object]] = []
-"""What to call when the test has ended, for objects that have no end of their own."""
+"""What undoes the faults and the moved time of the running test, whose servers may outlive it."""
+
+
+def at_end(cleanup: Callable[[], object]) -> None:
+    """Call ``cleanup`` when the running test or fixture has ended, if there is one."""
+    if seed is not None:
+        cleanups.append(cleanup)
 
 
 def random_seed() -> int:

@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, Self, TypedDict, Unpack
 
+from pyredis.testing import current
 from pyredis.testing.directives import as_text
 from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.runtime import milliseconds
@@ -124,6 +125,7 @@ class CheckedFault(Fault):
         self.runtime = runtime
         self.complaint = complaint
         self.failure: BaseException | None = None  # of ``where`` or of the action
+        current.at_end(self.end)
         if not optional:
             _UNCHECKED[self] = None
 
@@ -165,7 +167,7 @@ class NodeFault(CheckedFault):
         self.is_acting = False  # its action is running, whose own commands it must not hit
         self.seen: deque[Call] = deque(maxlen=_LISTED_COMMANDS + 1)
         self.last_setup: Call | None = None  # such commands are not in ``seen``
-        self._matches = 0
+        self.to_skip = aim.get("nth", 1) - 1
 
     def takes(self, call: Call) -> bool:
         """Return whether the fault hits ``call``, and count that."""
@@ -175,8 +177,8 @@ class NodeFault(CheckedFault):
         except Exception as error:
             self.fail(error)
             return False
-        self._matches += 1
-        if self._matches < self.aim.get("nth", 1):
+        if self.to_skip:
+            self.to_skip -= 1
             return False
         self.hit(call)
         if len(self.hits) == self.aim.get("times", 1):

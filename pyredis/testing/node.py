@@ -239,13 +239,14 @@ class InProcessNode:
         session = engine.connect(Address(f"{HOST}:0", f"{HOST}:0"))
         session.user, session.authenticated = None, True
         engine.refresh(session)
-        requests = b"FLUSHALL SYNC\nSCRIPT FLUSH\nFUNCTION FLUSH\nCONFIG RESETSTAT\n"
-        engine.feed(session, requests)
+        requests = b"FLUSHALL SYNC\nSCRIPT FLUSH\nFUNCTION FLUSH\nACL LOG RESET\nCONFIG RESETSTAT\n"
+        for request in requests.splitlines(keepends=True):  # a pipeline has only a time slice
+            engine.feed(session, request)
         replies = b"".join(session.out)
         engine.disconnect(session)
         engine.table.entries["CONFIG"].children[b"RESETSTAT"].reset()
         self.runtime.ready.append(self)
-        return replies == b"+OK\r\n" * 4
+        return replies == b"+OK\r\n" * 5
 
     def pause(self) -> None:
         """Suspend the node, like SIGSTOP. Connections and input are accepted and queued."""

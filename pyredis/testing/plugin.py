@@ -183,6 +183,15 @@ def pytest_runtest_setup(item: Any) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
+def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Iterator[None]:
+    """Let the faults and the moved time of a fixture with a wider scope last as long as that."""
+    start = len(current.cleanups)
+    yield
+    while fixturedef.scope != "function" and len(current.cleanups) > start:
+        request.addfinalizer(current.cleanups.pop(start))
+
+
+@pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, Any, None]:

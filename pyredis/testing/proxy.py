@@ -224,7 +224,9 @@ class Proxy:
         return self._start_actions(Kind.AFTER, call)
 
     def _first_to_take(self, call: Call, *kinds: Kind) -> NodeFault | None:
-        return next((each for each in self._node.armed_of(*kinds) if each.takes(call)), None)
+        # Those that wait for their nth command count this one, even if another fault takes it.
+        faults = sorted(self._node.armed_of(*kinds), key=lambda each: not each.to_skip)
+        return next((each for each in faults if each.takes(call)), None)
 
     def _start_actions(self, kind: Kind, call: Call) -> bool:
         """Hold the connection, and run the actions that hit a command. Return if there are any."""

@@ -242,8 +242,9 @@ class Time:
         When this returns, expired keys have been deleted and their ``expired`` events published,
         and blocking commands whose timeout has passed have their reply. TTLs, idle times, TIME and
         new stream IDs reflect the new time. So do ``time.time`` and ``datetime.now`` in this
-        process, until the server is closed or reset; ``time.monotonic`` and other processes do not.
-        This needs the package time-machine. A clock that the test has frozen or mocked is moved.
+        process, until the server is closed or reset, or the pytest test ends; ``time.monotonic``
+        and other processes do not. This needs the package time-machine. A clock that the test has
+        frozen or mocked is moved.
 
         The resolution is one millisecond. Raises UsageError for a negative duration.
         """

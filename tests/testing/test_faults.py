@@ -291,6 +291,23 @@ def test_an_exception_of_an_action_is_not_hidden_by_its_consequence() -> None:
     assert repr(server).endswith("closed>")
 
 
+def test_nth_counts_a_command_that_another_fault_hits(server: Server) -> None:
+    faults = [server.faults.fail_next(nth=nth) for nth in (1, 3)]
+    server.client().pipeline(False).get("a").get("b").get("c").get("d").execute(False)
+    assert [str(each.command) for each in faults] == ["GET a", "GET c"]
+
+
+def test_a_slow_reset_keeps_connections_and_forgets_denied_logins(server: Server) -> None:
+    client = server.client(retry=None)
+    with pytest.raises(redis.AuthenticationError):
+        client.auth("wrong", "nobody")
+    client.client_setname("kept")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("pyredis.engine.hotpath.TIME_SLICE_NS", -1)
+        server.reset(keep_connections=True)
+    assert (client.client_getname() in ("kept", b"kept"), client.acl_log()) == (True, [])
+
+
 def test_a_command_that_is_blocked_already_can_lose_its_reply(server: Server) -> None:
     client = server.client(retry=None)
     with ThreadPoolExecutor() as threads:

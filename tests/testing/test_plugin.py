@@ -337,6 +337,43 @@ def test_the_seed_repeats_the_order_of_an_older_server(run_pytest_here: RunPytes
     assert re.findall(r"order \w{16}", output)[0] in repeated
 
 
+def test_time_and_faults_end_with_their_test_or_fixture(run_pytest_here: RunPytest) -> None:
+    source = """
+        import time
+        import pytest
+        from pyredis.testing import FakeServer, Server
+
+        START = time.time()
+
+        @pytest.fixture(scope="module")
+        def server():
+            with Server() as server:
+                yield server
+
+        @pytest.fixture(scope="class")
+        def later(server):
+            server.time.advance(days=1)
+            server.faults.fail_next("ERR of the class", key="a", times=None, optional=True)
+
+        @pytest.mark.parametrize("number", range(2))
+        class TestLater:
+            def test_it(self, server, later, number):
+                assert (time.time() - START) // 86400 == 1
+                server.client().get("b")
+                with pytest.raises(Exception, match="of the class"):
+                    server.client().get("a")
+                server.time.advance(days=1)
+                server.faults.fail_next(times=None, optional=True)
+
+        def test_nothing_is_left(server):
+            assert time.time() - START < 86400
+            server.client().get("a")
+            fake = FakeServer()  # is freed before its fault ends
+            fake.faults.fail_next(optional=True)
+        """
+    assert " 3 passed in " in run_pytest_here(source).stdout
+
+
 def test_closing_the_sessions_server_spares_the_next_test(run_pytest_here: RunPytest) -> None:
     source = """
         import pytest

@@ -39,6 +39,7 @@ def _dismantle(node: InProcessNode) -> None:
         if isinstance(parts, DataNode):
             parts.scripting.close()
             holders.append(parts.replication.primary)
+    node.runtime.closed = True  # its faults may be ended later
     node.runtime.clock.rewind()
     node.runtime.nodes.clear()
     node.runtime.ready.clear()

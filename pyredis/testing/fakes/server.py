@@ -12,7 +12,6 @@ from typing import Any, ClassVar, Final
 
 from pyredis.base.system.sockets import NEEDS_REUSE_ADDRESS
 from pyredis.protocol.specs.releases import NEWEST, numbers
-from pyredis.testing import current
 from pyredis.testing.directives import (
     Version,
     config_text,
@@ -100,10 +99,7 @@ class FakeServer:
         Under pytest, real time returns at the end of the test. Otherwise it returns when this
         object is freed, or with ``time.rewind()``.
         """
-        time = self.started_node().runtime.time
-        if current.seed is not None:
-            current.cleanups.append(time.rewind)
-        return time
+        return self.started_node().runtime.time
 
     def started_node(self) -> InProcessNode:
         """Return the node, which is booted by the first call."""
