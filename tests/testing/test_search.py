@@ -158,6 +158,27 @@ FAILING = {
             if pyredis_client.incr("n") != 1:
                 raise ExceptionGroup("tasks", [KeyError(), AssertionError("in a task")])
         """,
+    "is lost (AssertionError: before the cleanup": """
+        @search(accept=KeyError)
+        def test_it(pyredis_client):
+            try:
+                assert (count := pyredis_client.incr("n")) == 1, "before the cleanup"
+            finally:
+                {1: None}[count]
+        """,
+    "is lost (Failed: in a thread": """
+        @search
+        def test_it(pyredis_client):
+            count = lambda: pyredis_client.incr("n") == 1 or pytest.fail("in a thread")
+            (thread := threading.Thread(target=count)).start()
+            thread.join()
+        """,
+    "0` (command 3) is lost": """
+        @search(faults="lost-reply", max_runs=2)
+        def test_it(pyredis_client):
+            for script in ("return 1", "return 1", "return redis.call('incr','n')"):
+                assert pyredis_client.eval(script, 0) == 1
+        """,
     "Accepting ExceptionGroup would": "@search(accept=ExceptionGroup)\ndef test_it(): pass",
     "The test fails without a fault": """
         runs = itertools.count()

@@ -28,6 +28,7 @@ from pyredis.testing.search.run import FAULTS, Plan, Run, no_faults
 
 _TIMEOUT_S: Final = 15.0  # for a run, plus a multiple of the duration without a fault
 _TIMEOUT_FACTOR: Final = 5
+_ASSERTIONS: Final = (AssertionError, pytest.fail.Exception)
 
 
 @dataclass
@@ -63,10 +64,20 @@ class _Options:
             raise UsageError("The option timeout must be a positive number of seconds.")
 
     def accepts(self, error: BaseException) -> bool:
+        return next(self.failures_in(error), None) is None
+
+    def failures_in(self, error: BaseException) -> Iterator[BaseException]:
+        link = error
+        while (earlier := link.__context__) is not None:  # a cleanup may have replaced an assertion
+            if isinstance(earlier, _ASSERTIONS) and earlier is not link.__cause__:
+                yield from self.failures_in(earlier)
+            link = earlier
         if isinstance(error, BaseExceptionGroup):
-            return all(map(self.accepts, error.exceptions))
+            for each in error.exceptions:
+                yield from self.failures_in(each)
         # With a fault of the search, the test may never get to the one that it has aimed itself.
-        return isinstance(error, (*self.accept, MissedFault, pytest.skip.Exception))
+        elif not isinstance(error, (*self.accept, MissedFault, pytest.skip.Exception)):
+            yield error
 
 
 def _as_tuple(value: Any) -> tuple[Any, ...]:
@@ -82,7 +93,7 @@ class _Attempt:
     is_reported: bool = False
     has_accepted: bool = False  # an exception that is not among the failures
     failures: list[tuple[BaseException, pytest.TestReport]] = field(default_factory=list)
-    thread_error: AssertionError | None = None  # of another thread, until it has been reported
+    thread_error: BaseException | None = None  # of another thread, until it has been reported
 
     def raise_thread_error(self) -> None:
         error, self.thread_error = self.thread_error, None
@@ -132,8 +143,8 @@ class Search:
             raise UsageError("The test sent no command to a server of pyredis.testing to search.")
         if not possible:
             raise UsageError(f"No command of the test can meet {' or '.join(options.faults)}.")
-        # If there are too many, the first commands of each name come before the repetitions.
-        chosen = set(sorted(possible, key=lambda plan: plan.nth)[: options.max_runs])
+        # If there are too many, the first of each command and script come before the repetitions.
+        chosen = set(sorted(possible, key=normal.run.plans.__getitem__)[: options.max_runs])
         runs = accepted = missed = 0
         for plan in filter(chosen.__contains__, possible):
             attempt = self._try(item, _Attempt(Run(plan), timeout_s))
@@ -195,8 +206,7 @@ class Search:
         if run.hit is None:
             self._fail("The test fails when it is repeated, even without a fault", error, report)
             return
-        while isinstance(error, BaseExceptionGroup):
-            error = next(each for each in error.exceptions if not self._options.accepts(each))
+        error = next(self._options.failures_in(error))
         path = getattr(item, "path", None) or item.location[0]  # pytest 6 has no path
         with contextlib.suppress(ValueError):  # on Windows, it may be on another drive
             path = os.path.relpath(path, item.config.invocation_params.dir)
@@ -226,7 +236,7 @@ class Search:
         report_thread = threading.excepthook
 
         def on_thread_error(info: threading.ExceptHookArgs) -> None:
-            if isinstance(info.exc_value, AssertionError):
+            if isinstance(info.exc_value, _ASSERTIONS):
                 attempt.thread_error = attempt.thread_error or info.exc_value
             else:
                 report_thread(info)

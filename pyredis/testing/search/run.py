@@ -80,7 +80,8 @@ class Run:
     """The commands that all servers of this process receive during ``watching``.
 
     Attributes:
-        plans: If the run has no plan, every fault that applies to each of its commands.
+        plans: If the run has no plan, every fault that applies to each of its commands, and how
+            often that command, or that script, has been sent until then.
         commands: The number of commands.
         hit: The command at which the fault was injected, or None.
         waits: The program's time, which must be installed if the run has a plan.
@@ -88,11 +89,12 @@ class Run:
 
     def __init__(self, plan: Plan | None = None) -> None:
         self.plan = plan
-        self.plans: list[Plan] = []
+        self.plans: dict[Plan, int] = {}
         self.commands = 0
         self.hit: Call | None = None
         self._position = 0  # of ``hit`` among all commands
         self._counts: Counter[str] = Counter()
+        self._repetitions: Counter[tuple[str, bytes]] = Counter()
         self._faults: dict[InProcessNode, list[Fault]] = {}
         self._owners: list[object] = []  # a ``FakeServer`` dismantles its node when it is freed
         self._cleanup = contextlib.ExitStack()
@@ -186,7 +188,10 @@ class Run:
 
     def _record(self, node: InProcessNode, call: Call) -> bool:
         if identity := self._count(call):
-            self.plans += [Plan(each, *identity) for each in FAULTS if _applies(each, node, call)]
+            kind = identity[0], call.args[1] if call.name.startswith(("EVAL", "FCALL")) else b""
+            self._repetitions[kind] += 1
+            plans = (Plan(each, *identity) for each in FAULTS if _applies(each, node, call))
+            self.plans |= dict.fromkeys(plans, self._repetitions[kind])
         return False
 
     def _is_target(self, node: InProcessNode, call: Call) -> bool:
