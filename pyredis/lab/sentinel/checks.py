@@ -2,7 +2,7 @@
 
     vote           A Sentinel votes at most once per group and epoch, even across restarts
                    unless its disk has failed.
-    candidacy      A vote goes to a Sentinel that is a candidate for that group by that epoch.
+    candidacy      A vote goes to a Sentinel that is a candidate for that group in that epoch.
     leader         An epoch has at most one leader, unless an operator has forced a failover
                    without the extension ``lossless-switch``.
     majority       A leader has the votes of a majority of the Sentinels that it has discovered,
@@ -69,7 +69,7 @@ class GroupChecks:
         self._read: dict[str, int] = {}  # by Sentinel: the number of events processed
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
         self._names: dict[str, str] = {}  # by Sentinel ID
-        self._candidacies: dict[str, dict[str, int]] = {}  # by Sentinel ID and group: first epoch
+        self._candidacies: dict[str, set[tuple[str, int]]] = {}  # by ID: groups and epochs
         self._owners: dict[str, str] = {}  # by host: its server, also after a new address
         self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
         self._voters: dict[tuple[str, int, str], set[str]] = {}  # by group, epoch and candidate ID
@@ -91,19 +91,21 @@ class GroupChecks:
         sentinel = node.sentinel
         known = self._read.get(node.name, 0)
         self._read[node.name] = len(node.decisions)
-        candidacies = self._candidacies.setdefault(sentinel.settings.my_id, {})
+        candidacies = self._candidacies.setdefault(sentinel.settings.my_id, set())
         for _, event in node.decisions[known:]:
             if isinstance(event, VoteGranted):
                 vote = event.group, event.epoch, event.candidate
                 self._voters.setdefault(vote, set()).add(node.name)
             elif isinstance(event, ElectionStarted):
-                candidacies.setdefault(event.group, event.epoch)
+                candidacies.add((event.group, event.epoch))
             if isinstance(event, GroupEvent) and event.group in sentinel.groups:
                 self._liveness.on_event(node, event)
                 self._on_event(node, sentinel.groups[event.group], event)
         for group in sentinel.groups.values():
             known_key = node.name, node.incarnation, group.name
             self._known[known_key] = max(self._known.get(known_key, 0), len(group.peers))
+            if group.failover.is_active:  # an attempt moves on with the current epoch
+                candidacies.add((group.name, sentinel.shared.current_epoch))
             self._check_vote(node, group)
             self._check_config(node, group)
         for own_id, name in [key for key in self._epochs if key[0] == sentinel.settings.my_id]:
@@ -149,11 +151,11 @@ class GroupChecks:
         return self._names.get(sentinel_id, sentinel_id[:8])
 
     def _check_candidacy(self, node: SimSentinelNode, group: Group) -> None:
-        """Check that a vote goes to a candidate, whose attempt follows the current epoch."""
+        """Check that a vote is in its candidate's epoch; in any other it would not be counted."""
         leader, epoch = group.vote
         if leader in self._candidacies:  # else a client has asked for the vote
             self._checks_made["candidacy"] += 1
-            if self._candidacies[leader].get(group.name, epoch + 1) > epoch:
+            if (group.name, epoch) not in self._candidacies[leader]:
                 detail = f"which is not a candidate for {group.name} in epoch {epoch}"
                 self._fail("candidacy", f"{node.name} votes for {self._named(leader)}, {detail}")
 

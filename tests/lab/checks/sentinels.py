@@ -53,7 +53,7 @@ class Deployment(Run):
             node.sentinel = Stub(
                 settings=Stub(ha_extensions=ALL, my_id=node.name * 9),
                 groups={"g": node.group},
-                shared=Stub(in_tilt=False, save_error=""),
+                shared=Stub(in_tilt=False, save_error="", current_epoch=0),
             )
         self.checks = GroupChecks(self)
         self.world.now_us = 0

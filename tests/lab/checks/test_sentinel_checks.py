@@ -76,11 +76,16 @@ NO_CANDIDATE = "candidacy: s votes for t, which is not a candidate for g in epoc
     ({"votes": [("t", "t", 1), ("s", "t", 1)]}, "checks made: 2"),
     ({"votes": [("s", "x", 1)]}, SKIPPED),
     ({"votes": [("t", "t", 2), ("s", "t", 1)]}, NO_CANDIDATE),
+    ({"votes": [("t", "t", 0), ("s", "t", 1)]}, NO_CANDIDATE),
+    ({"votes": [("t", "t", 0), ("s", "t", 1)], "goes_on_in": 1}, "checks made: 2"),
     ({"votes": [("t", "x", 1), ("s", "t", 1)]}, NO_CANDIDATE),
     ({"votes": [("t", "t", 1, "other"), ("s", "t", 1)]}, NO_CANDIDATE),
 )
 def test_a_vote_goes_to_a_candidate(changes: Changes, expected: str) -> None:
     run = Deployment()
+    if "goes_on_in" in changes:
+        run.t.group.failover.is_active = True
+        run.t.sentinel.shared.current_epoch = changes["goes_on_in"]
     for voter, candidate, epoch, *other in changes["votes"]:
         if voter == candidate:
             started = {"group": (*other, "g")[0], "epoch": epoch, "mode": Mode.FORCED}
