@@ -27,11 +27,11 @@ IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 .PHONY: help run up shop docs site test test-all test-versions rewrite style style-js check dist \
     wheels bench bench-results bench-failover bench-cluster profile compat suites programs today \
     deploy-check wine soak campaign command-matrix coverage mutation compiled test-compiled \
-    bench-compiled clean
+    test-compiled-all bench-compiled clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
-	@awk -F ':.*  ## ' '/^[a-z-]+:.*  ## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*  ## ' '/^[a-z-]+:.*  ## / { printf "  %-17s %s\n", $$1, $$2 }' Makefile
 
 # The first Python that is new enough. Most systems have older ones, too.
 PYTHONS := $(PYTHON) python3.14 python3.13 python3.12 python3.11 python
@@ -75,6 +75,10 @@ $(VENV)/.frameworks: $(VENV)/.dev
 	@$(INSTALL) -e '.[dev,frameworks,browser,shop]'
 	@touch $@
 
+$(VENV)/.docs: $(VENV)/.run
+	@$(INSTALL) -e '.[docs,testing]'
+	@touch $@
+
 $(VENV)/.release: $(VENV)/.run
 	@$(INSTALL) -e '.[release]'
 	@touch $@
@@ -95,8 +99,7 @@ shop: $(VENV)/.run  ## start a shop with a cache, and kill its primary under loa
 	@$(INSTALL) -e '.[shop]'
 	@$(BIN)/python examples/shop/run.py $(ARGS)
 
-docs: $(VENV)/.run  ## build the manual, in build/manual
-	@$(INSTALL) -e '.[docs,testing]'
+docs: $(VENV)/.docs  ## build the manual, in build/manual
 	$(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
 	@echo "Open in a browser: build/manual/index.html"
 
@@ -204,10 +207,13 @@ compiled: $(VENV)/.dev  ## copy the checkout with compiled modules, in build/com
 	cp -R $(SOURCES) *.md LICENSE Makefile pyproject.toml setup.py $(COMPILED)
 	$(IN_COMPILED) -m pyredis --version | grep build=compiled
 
-test-compiled: compiled  ## compare the simulator's traces of both builds, and run the tests there
+test-compiled: compiled  ## compare the simulator's traces of both builds, and test those modules
 	$(BIN)/python -m tests.traces > build/traces.txt
 	$(IN_COMPILED) -m tests.traces | diff ../traces.txt -
-	$(IN_COMPILED) $(PYTEST) -m "not slow"
+	$(IN_COMPILED) $(PYTEST) -m "not slow" $(TESTS_OF_COMPILED) tests/compat/test_recording.py
+
+test-compiled-all: test-compiled  ## also run all other quick tests there, and the slow ones of those modules
+	$(IN_COMPILED) $(PYTEST) -m "not slow" $(addprefix --ignore ,$(TESTS_OF_COMPILED))
 	$(IN_COMPILED) $(PYTEST) -m slow $(TESTS_OF_COMPILED)
 
 bench-compiled: compiled  ## measure the speed of the compiled build beside redis-server

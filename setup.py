@@ -64,8 +64,9 @@ class CompilingBuild(build):
             for folder, names in COMPILED.items()
             for name in names.split()
         ]
+        level = os.environ.get("MYPYC_OPT_LEVEL", "2")  # 0 compiles several times as fast
         self.distribution.ext_modules = mypycify(
-            paths, opt_level="2", debug_level="0", group_name="pyredis.compiled"
+            paths, opt_level=level, debug_level="0", group_name="pyredis.compiled"
         )
         super().run()
 

@@ -96,7 +96,7 @@ jobs:
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 150
+    timeout-minutes: 180
     container:
       image: python:3.11-bookworm
       options: --privileged --init # the checks of deploy/ create namespaces
@@ -107,4 +107,6 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/run
+      - run: make test-compiled-all
+      - run: make campaign
       - run: make mutation ARGS="--seed ${{ github.run_number }}"
