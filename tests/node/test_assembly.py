@@ -108,6 +108,8 @@ def test_nothing_of_the_process_is_imported(module: str, unwanted: set[str]) -> 
     program = f"import sys, {module}; pyredis.server.assembly.DataKind.table(); print(*sys.modules)"
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     process = {"asyncio", "fcntl", "resource", "pyredis.server.process", "pyredis.server.net"}
+    if sys.version_info >= (3, 14):
+        process.remove("fcntl")  # pathlib imports it
     assert not (process | unwanted).intersection(imported)
 
 

@@ -185,8 +185,8 @@ class Presenter:
         nodes: list[str] = []
         for scene in result["scenes"]:
             row = Table.grid(padding=(0, 2))
-            row.add_column(justify="right", width=_TIME_WIDTH)
-            row.add_row(seconds(scene["time"]), Text(scene["sentence"], "bold"))
+            row.add_column(no_wrap=True)  # versions of rich disagree on what a width includes
+            row.add_row(seconds(scene["time"]).rjust(_TIME_WIDTH), Text(scene["sentence"], "bold"))
             if changed := [each for each in scene["nodes"] if each not in nodes]:
                 row.add_row("", Text(f"[{'now ' if nodes else ''}{', '.join(changed)}]", "dim"))
             nodes = scene["nodes"]
