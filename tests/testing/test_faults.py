@@ -33,7 +33,7 @@ def server() -> Iterator[Server]:
 @pytest.fixture
 def client(server: Server) -> Iterator[redis.Redis]:
     """A client that a program would build, which retries once."""
-    options = {"retry": Retry(NoBackoff(), 1), "health_check_interval": 1e-9}
+    options = {"retry": Retry(NoBackoff(), 1), "health_check_interval": 60}  # PING on connecting
     with redis.Redis.from_url(server.url, client_name="app", **options) as client:
         yield client
 

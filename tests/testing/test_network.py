@@ -190,7 +190,7 @@ def test_names_roles_and_addresses(group: SentinelGroup) -> None:
     assert group.replica_client().info()["role"] == "slave"
     finder = group.sentinel_client(sentinel_kwargs={"client_name": "finder"})
     options = finder.sentinels[0].get_connection_kwargs()
-    plain = redis.Redis().get_connection_kwargs()
+    plain = redis.Sentinel(group.sentinel_addresses).sentinels[0].get_connection_kwargs()
     assert options["socket_timeout"] == plain["socket_timeout"]
     assert options["retry"].get_retries() == plain["retry"].get_retries()
     assert (options["client_name"], finder.min_other_sentinels) == ("finder", 0)

@@ -116,7 +116,8 @@ class Hub:
 
     def close(self) -> None:
         """Accept no more probes."""
-        self._listener.close()
+        with self._listener, contextlib.suppress(OSError):
+            self._listener.shutdown(socket.SHUT_RDWR)  # closing alone does not end accept()
 
     def _send(self, names: Iterable[str], cut: Iterable[str] = ()) -> None:
         message = {
