@@ -160,7 +160,7 @@ def test_clients_of_the_url_are_like_those_of_a_server(server: Server) -> None:
     with ExternalServer(f"{server.url.removesuffix('/0')}/2?client_name=app") as external:
         for make in "client", "async_client":
             own, usual = (getattr(each, make)(max_connections=3) for each in (external, server))
-            assert own.get_retry() == usual.get_retry()
+            assert own.get_retry().get_retries() == usual.get_retry().get_retries() > 0
         info = external.client(db=1).client_info()
         assert (info["db"], info["name"]) == (1, "app")
 
