@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 NO_CACHE: Final = "no client has the option 'cache'"
 NO_CLIENT: Final = "no client runs, so there can be no outage"
 NO_HISTORY: Final = "no client has the option 'register', 'counter' or 'lock'"
+NO_WAIT: Final = "no client has the option 'wait'"
 NO_WRITER: Final = "only a client that writes can have an outage"
 NO_LOCK: Final = "no client has the option 'lock'"
 
@@ -29,6 +30,8 @@ def client_count(what: str, clients: Sequence[SimClient], now_us: int) -> int | 
         return sum(client.connected for client in clients)
     if what == "confirmed":
         return sum(client.confirmed(client.acknowledged) for client in clients)
+    if what == "lost-confirmed" and not any(client.load.wait for client in clients):
+        return NO_WAIT
     if what == "outage":
         if clients and all(client.load.only_reads for client in clients):
             return NO_WRITER
