@@ -37,12 +37,12 @@ def parse_actions(scope: Scope, words: Words) -> list[tuple[str, ...]]:
     """
     verb = words.next("an action")
     is_several = words.peek() in scope.colocated or words.peek().startswith("{")
-    if verb not in _ACTIONS_ON_HOST or not is_several:
+    if verb not in (*_ACTIONS_ON_HOST, "cut", "cut-write") or not is_several:
         return [_action(scope, verb, words)]
     name, *rest = words.rest()
     found = []
     for member in scope.name_set(name, scope.host):
-        if member in scope.servers():
+        if member in scope.servers() or verb == "cut":  # clients have connections, too
             each = Words([member, *rest], scope.fail)
             found.append(_action(scope, verb, each))
             each.end()
