@@ -58,7 +58,8 @@ class ClusterMetrics:
         old, onset = cluster.nodes.get(primary_id), self._onset
         if onset is None and old is not None and old.ping_pending_since_ms is not None:
             onset = Onset(old.ping_pending_since_ms, "no_valid_reply")
-        names = primary_id if old is None else explain.name(old), explain.name(cluster.myself)
+        own = f"{cluster.myself.host}:{cluster.ports()[0]}"
+        names = primary_id if old is None else explain.name(old), own
         self._stats.add(*names, onset, engine.monotonic_ms, engine.now_ms)
         self._onset = None
 
