@@ -41,7 +41,7 @@ from typing import Any, BinaryIO, Final, TextIO
 from pyredis.config.config import Config
 from pyredis.data.codec.codes import MODULE
 from pyredis.data.codec.module_data import module_name
-from pyredis.data.datatypes.registry import type_of
+from pyredis.data.datatypes.registry import CORE_TYPES, MODULE_PATHS, type_of
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.weight import weight
 from pyredis.engine.memory.ledger import EXPIRY_BYTES, KEY_BYTES
@@ -63,6 +63,7 @@ from pyredis.tools.files.rdb_survey import elements, type_name
 
 Text = Callable[[bytes], str]
 Record = tuple[int, Key]
+TYPES: Final = (*(t.name.decode() for t in CORE_TYPES), "array", *MODULE_PATHS, "module", "empty")
 _PREFIXES_MAX: Final = 100_000  # more are counted under one name
 
 
@@ -121,7 +122,8 @@ def key_filter(
             and (matches is None or matches(key.name))
             and (
                 not kinds
-                or ("module" if key.kind == MODULE else type_name(key.value, key.kind)) in kinds
+                or type_name(key.value, key.kind) in kinds
+                or (key.kind == MODULE and "module" in kinds)
             )
         )
 
@@ -330,11 +332,7 @@ def main(arguments: list[str], program: str = "pyredis rdb") -> int:
     parser.add_argument("--db", type=_count, action="append", help="only this database; repeatable")
     parser.add_argument("--match", metavar="GLOB", help="only keys that match this glob pattern")
     parser.add_argument(
-        "--type",
-        action="append",
-        metavar="TYPE",
-        choices=("string", "list", "set", "zset", "hash", "stream", "array", "module", "empty"),
-        help="only this type; repeatable",
+        "--type", action="append", metavar="TYPE", choices=TYPES, help="only this type; repeatable"
     )
     options = parser.parse_args(arguments)
     if (options.csv and not options.memory) or (options.base64 and not options.json):

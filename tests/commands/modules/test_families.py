@@ -26,7 +26,7 @@ from pyredis.protocol.specs.families import FAMILIES, Family, wire_name
 from pyredis.protocol.specs.registry import catalog_of
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.testing import Cluster, FakeRedis
-from pyredis.tools.files.rdb_view import key_filter, plain_text
+from pyredis.tools.files.rdb_view import TYPES, key_filter, plain_text
 from tests.commands.modules.examples import EXAMPLES, Example
 from tests.support import ROOT, EngineClient, Push, ReplyError, hostile, new_client
 from tests.support.payloads import seal
@@ -247,7 +247,10 @@ def test_the_tools_read_the_value(family: Family, server: EngineClient) -> None:
     data = b"".join(writer.write(server.engine.ks.dbs))
     events = Reader(server.engine.config, details=True).feed(data)
     is_wanted = key_filter(None, KEY.decode(), ["module" if family.module else family.name])
-    [value] = [event.value for event in events if isinstance(event, Key) and is_wanted(0, event)]
+    [key] = [event for event in events if isinstance(event, Key) and is_wanted(0, event)]
+    listed, value = type_of(key.value).name.decode(), key.value
+    assert listed in TYPES
+    assert key_filter(None, None, [listed])(0, key)
     content = type_of(value).to_json(value, plain_text)
     assert content
     assert json.loads(json.dumps(content, allow_nan=False)) == content
