@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyredis import local
+from pyredis.lab.cli.files import read_scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from tests.support import ROOT, calls
@@ -29,16 +30,8 @@ at 3s n1: SETRANGE old 3000000 x
 at 4s n1: EVAL "redis.call('SET', 'new', string.rep('x', 6000000))" 0
 end 5s
 """
-FAILOVER = """
-nodes n1 n2 n3
-config {n2,n3}: replicaof {n1}
-config *: repl-diskless-sync-delay 0
-set ha-extensions none
-sentinels s1 s2 s3
-monitor mymaster n1 quorum 2 down-after 1s failover-timeout 10s
-at 5s kill n1
-end 35s
-"""
+[(NAME, SETTING)] = re.findall(r"lab run (\S+) --set (\S+)", TOURS["One failover"])
+FAILOVER, _ = read_scenario(NAME, [SETTING])
 
 
 def stops(text: str) -> list[str]:
