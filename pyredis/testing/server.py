@@ -261,7 +261,10 @@ class Server(ServerHandle):
         settings = settings_of(password, users, {**(config or {}), **directives})
         host = settings.pop("bind", host)
         port = settings.pop("port", port)
-        port = settings.pop("tls-port", 0) or port
+        if (tls_port := settings.pop("tls-port", 0)) not in (None, 0, "0"):
+            if not tls and "tls-cert-file" not in settings:
+                raise UsageError("A tls-port needs tls=True or a tls-cert-file.")
+            port = tls_port
         if not isinstance(host, str) or " " in host:
             raise UsageError(f"A server listens on one address, not on {host!r}.")
         if isinstance(port, str) and port.isdecimal():

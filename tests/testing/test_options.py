@@ -75,6 +75,7 @@ def test_version_and_type_are_announced() -> None:
         ({"zzz": 1}, "There is no option or directive 'zzz'."),
         ({"users": {"a": ["on"]}}, "The option users must look like"),
         ({"host": 1}, "A server listens on one address, not on 1."),
+        ({"tls_port": 6380}, "A tls-port needs tls=True or a tls-cert-file."),
         ({"port": "x"}, "Cannot listen on 127.0.0.1:x: it is not a port number."),
     ],
 )
@@ -84,10 +85,17 @@ def test_wrong_option(options: dict[str, Any], sentence: str) -> None:
     assert str(caught.value).startswith(sentence)
 
 
-@pytest.mark.parametrize("name", ["port", "tls-port"])
-def test_address_can_be_given_as_directives(name: str) -> None:
+def test_tls_port_can_be_given() -> None:
+    pytest.importorskip("trustme")
     port = free_port()
-    with Server(config={"bind": "localhost", name: str(port)}, password="a/b") as server:
+    with Server(tls=True, tls_port=port) as server:
+        assert server.url.startswith(f"rediss://127.0.0.1:{port}/")
+
+
+def test_address_can_be_given_as_directives() -> None:
+    port = free_port()
+    config = {"bind": "localhost", "port": str(port), "tls-port": "0"}
+    with Server(config=config, password="a/b") as server:
         assert server.url == f"redis://default:a%2Fb@127.0.0.1:{port}/0"
         assert (repr(server), server.ca_file) == (
             f"<pyredis.testing.Server 127.0.0.1:{port}>",
