@@ -1,7 +1,9 @@
 """The applications: which of a student's functions they call, and the rules for the results.
 
 A rule looks only at the history, that is, at the arguments, results and times of calls. So it
-accepts any design. Each call is judged when it returns, and a run ends at its first wrong result.
+accepts any design. Only two rules look at commands, since a client that avoids the servers with the
+faults has a right history too. Each call is judged when it returns, and a run ends at its first
+wrong result.
 
 An application knows more than a general checker: all values are distinct, and every call returns.
 That reduces each guarantee to comparisons of two or three calls, which a message can name.
@@ -248,6 +250,14 @@ class ShardedRegisters(Registers):
 
     keys = tuple(f"{{{tag}}}{client}" for tag in ("3560", "c", "a") for client in "xyz")
 
+    def judge(self, call: Call) -> Iterator[Finding]:
+        """Also yield a write to another key, whose slot might never move."""
+        yield from super().judge(call)
+        key = call.arguments[0].encode()
+        if call.function == "write" and not any(key in words for words, _ in call.accepted):
+            text = f"{call} did not store the value under its own key."
+            yield Finding("keys are not renamed", text, (call,))
+
 
 class ReplicaRegisters(Registers):
     """Registers with two writers each, and the session guarantees of Terry et al. (1994)."""
@@ -264,8 +274,12 @@ class ReplicaRegisters(Registers):
     def judge_totals(self) -> Iterator[Finding]:
         """Yield a run in which the replicas have done too little."""
         primary = self.conditions.servers[0]
-        reads = [each.servers for each in self.calls if each.function == "read"]
-        count = sum(bool(servers) and primary not in servers for servers in reads)
+        reads = [each for each in self.calls if each.function == "read"]
+        count = sum(
+            any(str(each.result or "") in repr(reply) for _, reply in each.accepted)
+            for each in reads
+            if primary not in each.servers
+        )
         if 3 * count < len(reads):
             text = f"Replicas alone served {count} of {len(reads)} reads, less than a third."
             yield Finding("replicas serve reads", text)

@@ -25,6 +25,7 @@ class Call:
     paused_us: int = 0  # how long the client's process was paused during the call
     round_trips: int = 0
     servers: list[str] = field(default_factory=list)  # the names of those that replied
+    accepted: list[tuple[list[bytes], object]] = field(default_factory=list)  # commands, replies
     log: deque[str] = field(default_factory=lambda: deque(maxlen=_LOG_LINES))  # its last requests
 
     def __str__(self) -> str:

@@ -230,7 +230,9 @@ class _Client:
             for line in output.splitlines():
                 self._log(call, f"printed: {line}")
             if session.requests > _REQUESTS_MAX:
-                raise ValueError(f"more than {_REQUESTS_MAX:,} requests: a loop without a wait?")
+                raise ValueError(
+                    f"more than {_REQUESTS_MAX:,} requests, as a loop without a wait does"
+                )
             self._carry_out(call, request)
         except SubmissionError as error:
             session.end(Finding("no exception", f"{error} (in {call})", (call,), False))
@@ -362,6 +364,8 @@ class _Client:
         if len(replies := exchange.replies) >= len(exchange.commands):
             assert self.call is not None
             self.call.servers.append(endpoint.peer.host.name)
+            pairs = zip(exchange.commands, replies, strict=False)
+            self.call.accepted += (each for each in pairs if not isinstance(each[1], Failure))
             self._finish(exchange, "ok", _plain(replies), "; ".join(show(e, 40) for e in replies))
 
     def lost(self, endpoint: Endpoint, reason: str) -> None:
