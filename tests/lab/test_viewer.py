@@ -227,3 +227,11 @@ def test_markup_in_titles_and_keys_is_shown_as_text(show: Open) -> None:
 def test_damaged_story_gets_one_message(show: Open) -> None:
     page = show({**story("first-steps"), "states": 7})
     assert page.locator("body").inner_text().startswith("The story in this page is damaged.")
+
+
+def test_an_unfinished_simulation_has_its_seed_and_no_verdict(show: Open) -> None:
+    # The client has the name of a property that every object of JavaScript inherits.
+    text = "nodes a\nload valueOf to a\nexpect up a\nend 2s"
+    whole = record(parse_scenario(text, "own"), 1).story
+    page = show({**whole, "trace": "", "summary": []})
+    assert page.locator(".chip").all_inner_texts() == ["seed 1"]

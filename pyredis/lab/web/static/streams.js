@@ -9,7 +9,9 @@ const AFTERMATH_US = 1e6; // the scale is constant until this long after the las
 
 const inRanges = (ranges, number) =>
   !!ranges?.some(([first, last]) => first <= number && number <= last);
-const inLedgers = (ledgers, { client, number }) => inRanges(ledgers?.[client], number);
+// A client can have the name of an inherited property, such as "valueOf".
+const ledger = (ledgers, client) => (Object.hasOwn(ledgers ?? {}, client) ? ledgers[client] : []);
+const inLedgers = (ledgers, { client, number }) => inRanges(ledger(ledgers, client), number);
 
 export class Streams {
   constructor(run) {
@@ -38,7 +40,7 @@ export class Streams {
         this.forks.set(replid, { parent: fork[0], offset: fork[1], time, node: name });
       }
       const isKept = ([client, ranges]) =>
-        ranges.every(([from, to]) => writes[client]?.some(([a, b]) => a <= from && to <= b));
+        ranges.every(([from, to]) => ledger(writes, client).some(([a, b]) => a <= from && to <= b));
       if (writes !== before && !Object.entries(before).every(isKept)) drops.push({ time, before });
       before = writes;
     }

@@ -480,7 +480,7 @@ export class Viewer {
   #help() {
     const rows = HELP.map(([keys, text]) => [html("dt", {}, keys), html("dd", {}, text)]);
     const note =
-      (this.runs[0].story.trace ? "Times are virtual. " : "") +
+      (isSimulated(this.runs[0].story) ? "Times are virtual. " : "") +
       "pyredis acts on each message at once; Redis acts on a periodic timer, " +
       "so its elections take longer.";
     return html(
@@ -534,16 +534,19 @@ export class Viewer {
   }
 }
 
+// A simulation that is still being computed has neither its hash nor a summary yet.
+const isSimulated = ({ trace, source, summary }) => !!trace || (!!source && !summary.length);
+
 function chips(story) {
-  const { seed, without, passed, trace } = story;
-  const isLive = !trace && !story.source;
+  const { seed, without, passed, summary } = story;
+  const isLive = !story.trace && !story.source;
   if (isLive) return [html("span.chip", {}, "real processes"), totals(story)];
   // Without expectations, a run with a long outage or lost writes has not "passed" anything.
-  const hasExpectations = /^(expect|eventually|always) /m.test(story.scenario);
+  const isJudged = summary.length > 0 && /^(expect|eventually|always) /m.test(story.scenario);
   return [
-    html("span.chip", {}, trace ? `seed ${seed}` : "real processes"),
+    html("span.chip", {}, isSimulated(story) ? `seed ${seed}` : "real processes"),
     without.map((name) => html("span.chip.failed", {}, `without ${name}`)),
-    passed && hasExpectations && html("span.chip.passed", {}, "✓ as expected"),
+    passed && isJudged && html("span.chip.passed", {}, "✓ as expected"),
     !passed && html("span.chip.failed", {}, "✕ failed"),
   ];
 }
