@@ -73,6 +73,14 @@ def test_an_exercise_cannot_control_the_terminal(
     assert main(["start", "own.toml"]) == 2
 
 
+def test_a_run_that_outlasts_its_end_reports_its_length(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "late.txt").write_text("title T\nnodes a\nexpect at 2s up a\nend 1s")
+    assert main(["run", f"{tmp_path}/late.txt"]) == 0
+    assert capsys.readouterr().out.startswith("T: seed 1, 2 s")
+
+
 def test_run_prints_the_result(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", f"{folder}/good.txt", "--seed", "3", "--details"]) == 0
     lines = capsys.readouterr().out.splitlines()
@@ -151,7 +159,7 @@ def test_replay_shows_the_first_difference(
 def test_shrink_writes_a_scenario(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     small = folder / "small.txt"
     assert main(["shrink", f"{folder}/bad.txt", "-o", str(small)]) == 0
-    assert "1 nodes, 0 clients and 1 steps are left" in capsys.readouterr().out
+    assert "1 node, 0 clients and 1 step are left" in capsys.readouterr().out
     assert main(["run", str(small), "--seed", "1", "--quiet"]) == 1
     capsys.readouterr()
     assert main(["shrink", f"{folder}/bad.txt"]) == 0

@@ -132,6 +132,7 @@ def test_independent_primaries_are_checked_separately() -> None:
             "w could never connect",
         ),
         ("nodes a\nload w to a from 9s until 10s\nend 5s", "client", "w did nothing: the run end"),
+        ("nodes a\nload w to a from 1s\nend 1s", "client", "w did nothing: the run end"),
         (PAIR + "load w to primary of {b} until 3s", "client", "w could not write anything"),
         ("nodes a\nexpect lost-writes == 0", "expectation", "no write was acknowledged"),
         ("nodes a\nexpect unexplained-writes == 0", "expectation", "no write was acknowledged"),

@@ -157,6 +157,12 @@ def test_a_failover_can_precede_the_outage(role: str, text: str) -> None:
     assert phase["text"] == text
 
 
+def test_a_client_that_stays_with_the_old_primary_is_shown_with_its_error() -> None:
+    told = events("5.1 error a; 6 ElectionWon a")
+    *_, phase = describe_outage(LOAD._replace(group="g"), UNENDED, told, [])["phases"]
+    assert phase["text"] == "w got READONLY from a; w did not reach the new primary"
+
+
 WHY = "1 up s; 1 up t; 6 why s state: fail, a reason; 7 why t another"
 PLAIN = "plain replication has no automatic failover"
 

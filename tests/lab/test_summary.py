@@ -124,7 +124,13 @@ def outage(client: str, *lengths_ms: int) -> dict[str, Any]:
     for name, length_ms in zip("pqrs", lengths_ms, strict=False):
         start_us, end_us = end_us, end_us + length_ms * MS
         phases.append({"name": name, "text": "text", "from": start_us, "until": end_us})
-    return {"client": client, "text": client, "from": 0, "until": end_us, "phases": phases}
+    times = {"from": 0, "until": end_us}
+    return {"client": client, "text": client, "servers": ["a", "a"], "phases": phases, **times}
+
+
+def test_a_shorter_outage_at_the_start_is_told_apart() -> None:
+    outages = [outage("w", 9), outage("w", 5) | {"servers": ["", "a"]}]
+    assert lines(story(outages=outages))[1].endswith("(one before its first acknowledged write)")
 
 
 def test_the_longest_outages_of_three_clients_are_shown() -> None:

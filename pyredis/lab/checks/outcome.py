@@ -40,6 +40,7 @@ class Outcome:
     scenario: Scenario  # with its random faults expanded into steps
     violations: list[Violation] = field(default_factory=list)
     trace_hash: str = ""
+    until_us: int = 0  # later than the scenario's end if an expectation was still open then
     counters: dict[str, int] = field(default_factory=dict)
     checks_made: dict[str, int] = field(default_factory=dict)  # how often, by the kind of the check
     lost: list[LostWrites] = field(default_factory=list)
@@ -58,7 +59,8 @@ class Outcome:
     def lines(self, name: str) -> Iterator[str]:
         """Yield the verdict as lines of text; ``name`` is shown if the scenario has no title."""
         scenario = self.scenario
-        yield f"{scenario.title or name}: seed {self.seed}, {scenario.end_us / US_PER_S:g} s"
+        length_s = max(scenario.end_us, self.until_us) / US_PER_S
+        yield f"{scenario.title or name}: seed {self.seed}, {length_s:g} s"
         for violation in self.violations:
             yield f"  FAILED at {violation}"
         for remark in self.remarks:

@@ -30,6 +30,7 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import KINDS
+from pyredis.lab.story.wording import counted, listed
 
 
 def add_commands(commands: Commands) -> None:
@@ -139,8 +140,7 @@ def _shrink(options: argparse.Namespace) -> int:
         echo(head + render(found), end="")
     else:
         write_file(options.output, (head + render(found)).encode())
-        echo(
-            f"{shrinker.runs} runs: {len(found.nodes)} nodes, {len(found.loads)} clients and "
-            f"{len(found.steps)} steps are left in {options.output}"
-        )
+        sizes = map(len, (found.nodes, found.loads, found.steps))
+        left = listed(map(counted, sizes, ("node", "client", "step")))
+        echo(f"{shrinker.runs} runs: {left} are left in {options.output}")
     return 0

@@ -386,8 +386,8 @@ class SimClient:
 
     def problem(self) -> str:
         """Return the reason why the client was never served, or "" if it was."""
-        if self._world.now_us < self.load.start_us:
-            return f"{self.name} did nothing: the run ended before its start time"
+        if self._world.now_us <= self.load.start_us:
+            return f"{self.name} did nothing: the run ended by its start time"
         if not self.connected:
             return f"{self.name} could never connect to {' or '.join(self.load.targets)}"
         errors = ", ".join(f"{kind} {count}" for kind, count in self.errors.items())

@@ -264,6 +264,7 @@ class Simulation:
                 self._expect(each)
             else:
                 self._await(each, each.within_us)
+        outcome.until_us = world.now_us
         self._collect_results()
         return outcome
 

@@ -215,9 +215,11 @@ class _Obstacles:
         if name not in ("wait", "reconnect"):
             return [*self._of_failover()]
         server = gap.after or self._successor or gap.before  # the one that the client needs
-        found = [*self._of_server(server), *self._refusals()]
+        found = [*self._of_server(server), *self._refusals(or_earlier=not self._successor)]
         if self._successor:
-            return found or ([] if gap.after else [f"{load.name} did not reach the new primary"])
+            if found or gap.after:
+                return found
+            return [*self._refusals(or_earlier=True), f"{load.name} did not reach the new primary"]
         found += self._of_failover(is_last_resort=not found) if load.uses_discovery else ()
         if name == "wait" and not found and gap.before and gap.after not in ("", gap.before):
             return [f"{load.name} waited for a successor of {gap.before}"]
@@ -250,7 +252,7 @@ class _Obstacles:
         if lag_us >= self._load.interval_us:
             yield f"the way to {server} and back took {duration(lag_us)} longer"
 
-    def _refusals(self) -> Iterator[str]:
+    def _refusals(self, or_earlier: bool) -> Iterator[str]:
         """Yield the errors that the client got. A story has only the first of equal ones."""
         load = self._load
         since_us = self._gap.start_us - load.interval_us  # a command precedes each write of a mix
@@ -262,7 +264,7 @@ class _Obstacles:
             and each["time"] >= since_us
         ]
         own = [each for each in errors if each["time"] >= self._start_us - load.interval_us]
-        if own or (errors and not self._successor and self._length_us >= SHORTEST_US):
+        if own or (errors and or_earlier and self._length_us >= SHORTEST_US):
             named = (f"{each['name']} from {each['node']}" for each in own or errors[-1:])
             first_us = errors[0]["time"]
             is_late = first_us - self._start_us >= SHORTEST_US + load.interval_us

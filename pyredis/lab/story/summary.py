@@ -162,6 +162,8 @@ def _outages(outages: Sequence[Outage]) -> Iterator[str]:
     for longest, *others in list(by_client.values())[:_CLIENTS_MAX]:
         total = duration(sum(map(_length_us, others)))
         more = f"; also {counted(len(others), 'shorter outage')}, {total} in all" if others else ""
+        if not all(each["servers"][0] for each in others):
+            more += " (one before its first acknowledged write)"
         yield f"Outage: {longest['text']}{more}"
         minor = []
         for phase in filter(_length_us, longest["phases"]):
