@@ -18,6 +18,14 @@ from pyredis.caching.steps import Steps
 _UNUSED_MS = 14 * 86_400_000  # a tag that nobody reads for half of this may be forgotten
 
 
+def _names(recorded: bytes) -> list[str]:
+    """Return the tags of an entry; none if the field is damaged, which then is not current."""
+    try:
+        return [tag.encode().decode() for tag in json.loads(recorded)]  # only valid text
+    except (ValueError, TypeError, AttributeError, RecursionError):
+        return []
+
+
 class Tags:
     """The tags of one namespace. Methods that use Redis raise UnavailableError."""
 
@@ -41,7 +49,7 @@ class Tags:
 
     def check(self, key: bytes, recorded: bytes | None) -> Steps[bool]:
         """Return whether an entry's tags are current. If they are not, remove its value."""
-        if not recorded or (yield from self.versions(json.loads(recorded))) == recorded.decode():
+        if not recorded or (yield from self.versions(_names(recorded))).encode() == recorded:
             return True
         yield from self._backend.run(scripts.DELETE_TAGGED, [key], recorded)
         return False

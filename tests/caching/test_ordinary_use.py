@@ -252,6 +252,14 @@ def test_tag_invalidates_its_values_also_while_they_are_loaded(server, new_cache
     assert cache.get_many(["set", "loaded", "blue"]) == {"loaded": "new", "blue": "old"}
 
 
+def test_a_value_with_damaged_tags_is_a_miss(server):
+    cache, client = Cache(server.client(), timeout=60), server.client()
+    for damaged in ("x", "[1]", "1", "{}", '["\\ud800"]', b"\xff"):
+        cache.set("k", "old")
+        client.hset("cache:k", "tags", damaged)
+        assert cache.get("k", lambda: "new") == "new"
+
+
 def test_tags_of_a_function_come_from_its_arguments(server):
     cache, load = Cache(server.client(), timeout=60), counter()
     orders = cached(cache, name="orders", tags=lambda user: [f"user:{user}"])(lambda user: load())
