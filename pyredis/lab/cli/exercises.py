@@ -181,7 +181,9 @@ def _autograder(options: argparse.Namespace) -> int:
 
     grader = _grader(options, explains=False)
     try:
-        write_file(options.archive, gradescope.archive(options.name, grader))
+        archive = gradescope.archive(options.name, grader)
+        options.archive.touch(0o600)  # it holds the secret
+        write_file(options.archive, archive)
     except OSError as error:
         raise LabError(f"{error.filename}: {error.strerror}") from error
     points = grading.rejected(grader.exercise, "")["max_points"]
