@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
 from pyredis.base.version import VERSION
+from pyredis.lab.display import escaped
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError
 
@@ -113,7 +114,7 @@ def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int
         sys.stdout.flush()
         return status
     except (ToolError, ClientError) as error:
-        print(error, file=sys.stderr)
+        print(escaped(str(error)), file=sys.stderr)
         return 1
     except BrokenPipeError:
         # The reader of the output has ended, as "| head" does.

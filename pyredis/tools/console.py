@@ -7,6 +7,7 @@ that is a terminal.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import io
 import os
 import signal
@@ -16,6 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, BinaryIO, Final, NoReturn, TextIO
 
 from pyredis.base.system import files, signals
+from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.quoting import quote
 
 if TYPE_CHECKING:
@@ -28,6 +30,15 @@ _UNITS: Final = ("B", "K", "M", "G", "T")
 
 class ToolError(Exception):
     """An error that stops a tool. The message is shown to the user."""
+
+
+@contextlib.contextmanager
+def reading_replies(server: str) -> Iterator[None]:
+    """Raise ClientError if the block fails on a reply whose shape is not that of Redis."""
+    try:
+        yield
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise ClientError(f"{server}: unexpected reply ({error!r})") from error
 
 
 class Progress:

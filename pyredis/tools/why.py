@@ -17,11 +17,12 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple
 
+from pyredis.lab.display import echo
 from pyredis.lab.real.hub import Directory
 from pyredis.local import GROUP_NAME
 from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
 from pyredis.tools.cluster.views import read_view
-from pyredis.tools.console import Arguments, ToolError
+from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.login import add_sentinel_login, add_server, locate
 from pyredis.tools.up import control
 
@@ -78,7 +79,7 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
         return Question(title, words, sorted(targets.values()), names)
 
     own = first.host, first.port
-    with Client(first, _TIMEOUT_S) as client:
+    with Client(first, _TIMEOUT_S) as client, reading_replies(first.name):
         mode = client.info("server").get("redis_mode")
         if mode == "cluster":
             view = read_view(_text(client.call("CLUSTER", "NODES")))
@@ -114,10 +115,13 @@ def _next_hello(server: Target) -> tuple[str, int, str] | None:
 def show(question: Question) -> bool:
     """Ask all nodes and print their answers by topic. Return whether any node answered."""
 
-    def ask(target: Target) -> dict[str, Any] | ClientError:
+    def ask(target: Target) -> dict[str, list[str]] | ClientError:
         try:
-            with Client(target, _TIMEOUT_S) as client:
-                return _fields(client.call(*question.words))
+            with Client(target, _TIMEOUT_S) as client, reading_replies(target.name):
+                return {
+                    topic: list(map(_text, filter(None, each if type(each) is list else [each])))
+                    for topic, each in _fields(client.call(*question.words)).items()
+                }
         except ClientError as error:
             return error
 
@@ -125,18 +129,17 @@ def show(question: Question) -> bool:
     with ThreadPoolExecutor(min(len(targets), _THREADS_MAX)) as pool:
         replies = list(pool.map(ask, targets))
     topics: dict[str, dict[tuple[str, ...], list[str]]] = {}
-    print(question.title)
+    echo(question.title)
     for target, answers in zip(targets, replies, strict=True):
         name = named(target.name)
         if isinstance(answers, ClientError):
             _print(2, f"{name} did not answer: {str(answers).rpartition(f'{target.name}: ')[2]}")
             continue
-        for topic, answer in answers.items():
-            texts = answer if isinstance(answer, list) else [answer]
-            if lines := tuple(named(_text(each)) for each in texts if each):
+        for topic, texts in answers.items():
+            if lines := tuple(map(named, texts)):
                 topics.setdefault(topic, {}).setdefault(lines, []).append(name)
     for topic, by_answer in topics.items():
-        print(f"\n{topic}")
+        echo(f"\n{topic}")
         for lines, names in by_answer.items():
             _print(2, f"{'all' if len(names) == len(targets) else ', '.join(names)}:")
             _print(4, *lines)
@@ -151,7 +154,7 @@ def _print(indent: int, *lines: str) -> None:
     width = shutil.get_terminal_size().columns if sys.stdout.isatty() else sys.maxsize
     first, rest = " " * indent, " " * (indent + 2)
     wrapper = textwrap.TextWrapper(width, first, rest, break_on_hyphens=False)
-    print(*map(wrapper.fill, lines), sep="\n")
+    echo(*map(wrapper.fill, lines), sep="\n")
 
 
 def _fields(reply: list[Any]) -> dict[str, Any]:

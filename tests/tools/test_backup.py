@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import hashlib
 import itertools
 import json
 import os
@@ -18,7 +19,7 @@ import trustme
 
 from pyredis.persistence.aof.manifest import Manifest, decode
 from pyredis.protocol.client.blocking import Target
-from pyredis.tools.backup.backups import LISTING, backups, node_name, restore
+from pyredis.tools.backup.backups import LISTING, _open_as_owner, backups, node_name, restore
 from pyredis.tools.backup.folder_users import find_folder_user
 from pyredis.tools.cli import main
 from pyredis.tools.console import ToolError
@@ -339,6 +340,48 @@ def test_file_names_cannot_escape_the_backup(
         assert run("restore", path, "--to", tmp_path / "new", "--port", free_port()) == 1
         assert "has an invalid file name" in capsys.readouterr().err, content
         assert sorted(tmp_path.rglob("*")) == before
+
+
+@pytest.mark.skipif(os.name == "nt", reason="needs links and named pipes")
+@pytest.mark.parametrize("trick", ["hidden file", "invalid file name", "link", "regular file"])
+def test_a_crafted_backup_touches_no_other_file(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], trick: str
+) -> None:
+    path, home = tmp_path / "backup", tmp_path / "home"
+    path.mkdir()
+    home.mkdir()
+    data = b"REDIS0009\xff" + bytes(8)
+    (home / "nodes.conf").write_text("mine")
+    (tmp_path / "secret").write_bytes(data)
+    name = "shard-1.rdb" if trick == "invalid file name" else "redis.conf"
+    names = {each: each for each in ("dump.rdb", AOF_FOLDER, "appendonly.aof")}
+    names[name] = {"hidden file": ".profile", "invalid file name": "nodes.conf"}.get(trick, name)
+    if trick == "link":
+        (path / name).symlink_to(tmp_path / "secret")
+    elif trick == "regular file":
+        os.mkfifo(path / name)
+    else:
+        (path / name).write_bytes(data)
+    file = {"name": name, "size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
+    node = {"name": "a", "address": "a", "port": 0}
+    listing = {"format": 1, "created_s": 0, "node": node, "names": names, "files": [file]}
+    (path / LISTING).write_text(json.dumps(listing))
+    assert run("restore", path, "--to", home) == 1
+    assert trick in capsys.readouterr().err
+    assert [each.read_bytes() for each in home.iterdir()] == [b"mine"]
+
+
+@pytest.mark.skipif(os.name == "nt", reason="files have no user IDs")
+def test_a_node_cannot_name_a_file_that_its_user_cannot_read(tmp_path: Path) -> None:
+    stranger = os.stat_result((0, 0, 0, 0, 54321, 54321, 0, 0, 0, 0))
+    secret = tmp_path / "secret"
+    secret.touch(0o644)
+    tmp_path.chmod(0o700)
+    for snapshot, path in (stranger, secret), (secret.stat(), Path(os.devnull)):
+        with pytest.raises(OSError, match="the node's user"):
+            _open_as_owner(snapshot, path)
+    _open_as_owner(secret.stat(), secret).close()
+    _open_as_owner(stranger, Path("/etc/passwd")).close()
 
 
 def test_a_listing_of_another_shape_is_damaged(

@@ -30,6 +30,7 @@ import os
 import re
 import shutil
 import socket
+import stat
 import time
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
@@ -170,7 +171,8 @@ def _check_names(backup: Backup) -> None:
     parts = [names[RDB], names[AOF_FOLDER], names[AOF_NAME]]
     parts += [names[name] for name in names]
     for file in backup.files:
-        if file.name not in (RDB, *SETTINGS) and not _SHARD.fullmatch(file.name):
+        is_shard = backup.shard_count and _SHARD.fullmatch(file.name)
+        if file.name not in (RDB, *SETTINGS) and not is_shard:
             folder, _, base = file.name.partition("/")
             parts.append(base if folder == AOF_FOLDER else file.name + "/")
     for part in parts:
@@ -290,11 +292,12 @@ class BackupCreator:
 
     def _settings(self, folder: str, configuration: str) -> Iterator[File]:
         """Copy the configuration and the ACL file. Only their owner may read the copies."""
+        snapshot = os.lstat(os.path.join(self._node_folder(), self._names[RDB]))
         for name, path in ((CONFIGURATION, configuration), (ACL, self._client.config("aclfile"))):
             if not path:
                 continue
             try:
-                with open(os.path.join(self._node_folder(), path), "rb") as file:
+                with _open_as_owner(snapshot, Path(self._node_folder(), path)) as file:
                     yield _write_file(folder, name, chunks(file), mode=0o600)
             except OSError as error:
                 self._emit(f"The backup omits {cause(error, path)}")
@@ -322,6 +325,27 @@ class BackupCreator:
             if time.monotonic() > deadline_s:
                 raise ToolError(f"Waited {self._timeout_s:g} seconds for {what}")
             time.sleep(_POLL_S)
+
+
+def _open_as_owner(snapshot: os.stat_result, path: Path) -> BinaryIO:
+    """Open a regular file that the owner of ``snapshot`` may read too. Raises OSError.
+
+    A node can name any path, and a backup is often made by root.
+    """
+    real = Path(os.path.realpath(path))
+    state = real.stat()
+    needed = [(state, stat.S_IROTH), *((each.stat(), stat.S_IXOTH) for each in real.parents)]
+    is_allowed = snapshot.st_uid == 0 or all(
+        each.st_uid == snapshot.st_uid
+        or each.st_mode & (right << 3 if each.st_gid == snapshot.st_gid else right)
+        for each, right in needed
+    )
+    if is_allowed and stat.S_ISREG(state.st_mode):
+        file = open_for_reading(str(real))
+        if os.path.samestat(state, os.fstat(file.fileno())):
+            return file
+        file.close()
+    raise OSError("not a file that the node's user can read")
 
 
 def backup_of_aof(source: str, filename: str, path: str, origin: str, emit: Emit) -> Backup:
@@ -496,6 +520,9 @@ def verify(backup: Backup, emit: Emit) -> None:
     """Check a backup's sizes and checksums, and parse its RDB and AOF. Raises ToolError."""
     for file in backup.files:
         path = os.path.join(backup.path, file.name)
+        inside = Path(os.path.realpath(backup.path), file.name)
+        if os.path.exists(path) and (inside.resolve() != inside or not inside.is_file()):
+            raise ToolError(f"{path} is behind a symbolic link, or is not a regular file")
         digest, size = hashlib.sha256(), 0
         is_snapshot = file.name == RDB or _SHARD.fullmatch(file.name)
         check_rdb = RdbCheck(0, lambda text: None) if is_snapshot else None
@@ -536,6 +563,9 @@ def restore(backup: Backup, folder: str, force: bool, from_rdb: bool, emit: Emit
     for a node with ``appendonly yes``. An existing configuration or ACL file is kept.
     """
     verify(backup, emit)
+    for name in backup.listing["names"].values():
+        if name.startswith("."):  # such as .ssh: a node's folder is often its user's home
+            raise ToolError(f"{name} would be a hidden file; change this name in {LISTING}.")
     aof_folder = str(backup.listing["names"][AOF_FOLDER])
     names = [backup.name_at_node(RDB), aof_folder]
     try:

@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
+from pyredis.lab.display import escaped
 from pyredis.protocol.client.blocking import Client
 from pyredis.tools.backup import aof_shipping, clusters
 from pyredis.tools.backup.backups import (
@@ -192,7 +193,7 @@ def _list(options: argparse.Namespace) -> None:
         what = what or f"{backup.shard_count} shards"
         node = listing["node"]
         rows.append((backup.name, made, _size(backup), what, node["address"]))
-    print(format_table(rows, "<<><<"))
+    print(escaped(format_table(rows, "<<><<")))
 
 
 def _chosen(path: str) -> Backup:
@@ -231,21 +232,21 @@ def _restore(options: argparse.Namespace) -> None:
             f"{user} uses {options.to}. Stop it first, or it will overwrite the restored files."
         )
     restore(backup, options.to, options.force, options.make_aof, _emit)
-    print(f"Restored {backup.name} to {os.path.abspath(options.to)}")
+    _emit(f"Restored {backup.name} to {os.path.abspath(options.to)}")
     rdb = backup.name_at_node(RDB)
     if all(file.name != RDB for file in backup.files):
-        print(f"Start the node with appendonly yes. This backup has no {rdb}.")
+        _emit(f"Start the node with appendonly yes. This backup has no {rdb}.")
     elif backup.has_aof or options.make_aof:
-        print(f"Start the node with appendonly yes. With appendonly no it reads {rdb} instead.")
+        _emit(f"Start the node with appendonly yes. With appendonly no it reads {rdb} instead.")
     else:
-        print(
+        _emit(
             f"Start the node with appendonly no. With appendonly yes it does not read {rdb} and "
             "starts empty (or restore with --make-aof)."
         )
     defaults = {"dbfilename": RDB, "appenddirname": AOF_FOLDER, "appendfilename": AOF_NAME}
     for directive, default in defaults.items():
         if (name := backup.name_at_node(default)) != default:
-            print(f"It also needs: {directive} {name}")
+            _emit(f"It also needs: {directive} {name}")
 
 
 def _restore_cluster(backup: Backup, options: argparse.Namespace) -> None:
@@ -275,4 +276,4 @@ def _size(backup: Backup) -> str:
 
 
 def _emit(text: str) -> None:
-    print(text, flush=True)
+    print(escaped(text), flush=True)

@@ -21,7 +21,7 @@ from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.joining import connect, resolve, wait_for
 from pyredis.tools.cluster.members import add_node, forget_everywhere, wait_for_failover
 from pyredis.tools.cluster.views import View, read_view, uncovered
-from pyredis.tools.console import ToolError, confirm, format_table
+from pyredis.tools.console import ToolError, confirm, format_table, reading_replies
 
 MIN_SHARDS: Final = 3  # with fewer primaries, the loss of one leaves no majority for a failover
 
@@ -68,7 +68,8 @@ class _Node:
         self.primary: _Node | None = None
 
     def read_view(self) -> View:
-        return read_view(self.client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
+        with reading_replies(self.name):
+            return read_view(self.client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
 
     def follows_plan(self) -> bool:
         """Return whether the node is empty, or already has its planned slots or primary."""

@@ -15,6 +15,7 @@ from typing import Final
 from pyredis.cluster.model.slots import ALL
 from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.nodes import Line, read_line
+from pyredis.tools.console import reading_replies
 
 _BROKEN: Final = frozenset({"fail", "fail?", "noaddr"})
 
@@ -45,7 +46,8 @@ def query_view(client: Client) -> View:
 
     Raises ClientError.
     """
-    view = read_view(client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
+    with reading_replies(client.target.name):
+        view = read_view(client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
     view.myself.host, view.myself.port = client.target.host, client.target.port
     return view
 

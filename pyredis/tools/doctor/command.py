@@ -9,8 +9,9 @@ import textwrap
 from contextlib import closing
 from typing import Final
 
+from pyredis.lab.display import escaped
 from pyredis.protocol.client.blocking import Target
-from pyredis.tools.console import Arguments, ToolError
+from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.doctor.checks import Finding, examine, present_faults
 from pyredis.tools.doctor.discovery import Discovery
 from pyredis.tools.doctor.facts import Deployment
@@ -70,7 +71,7 @@ def check_cluster(entry: Target) -> int:
 
 
 def _explore(entry: Target, sentinel_password: str = "") -> Deployment:
-    with closing(Discovery(entry, sentinel_password)) as discovery:
+    with closing(Discovery(entry, sentinel_password)) as discovery, reading_replies(entry.name):
         return discovery.explore((entry.host, entry.port))
 
 
@@ -84,7 +85,7 @@ def _print_report(deployment: Deployment, findings: list[Finding], notes: list[s
     def show(label: str, text: str) -> None:
         print(
             textwrap.fill(
-                text,
+                escaped(text),
                 max(width, 40),
                 initial_indent=label,
                 subsequent_indent=" " * len(label),
@@ -98,7 +99,7 @@ def _print_report(deployment: Deployment, findings: list[Finding], notes: list[s
         cure, *steps = finding.cure.splitlines()
         show("   Cure: ", cure)
         for step in steps:
-            print(" " * len("   Cure: "), step)
+            print(" " * len("   Cure: "), escaped(step))
         if finding.pitfall:
             show("   See:  ", f"pyredis lab pitfall {finding.pitfall}")
         print()
