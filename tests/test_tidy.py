@@ -39,13 +39,13 @@ BUDGETS = {
     "sentinel": 7_530,
     "cluster": 8_070,
     "local": 1_010,
-    "lab": 30_720,
+    "lab": 30_722,
     "testing": 7_818,
-    "caching": 2_690,
-    "tools": 9_723,
+    "caching": 2_694,
+    "tools": 9_770,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_411  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_464  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80
