@@ -59,6 +59,7 @@ def test_a_short_backoff_exceeds_the_failover_time() -> None:
     assert failure(outcome) == ("failover-time", 10.0)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("backoff")
 def test_the_default_backoff_exceeds_the_liveness_bound() -> None:
     # The second fault keeps failover-time from applying.
@@ -85,6 +86,7 @@ def test_an_empty_replica_must_be_promoted_if_no_other_server_returns(fault: str
     assert outcome.checks_made["liveness"] == 1
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "obstacle",
     ["at 3s kill t", "at 3s kill b\nat 3s kill c", "config {b,c}: replica-priority 0"],

@@ -321,6 +321,7 @@ end 34s
     play(steps, nodes="a b", replicas="b", sentinels="s")
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("files", ["config c: appendonly yes", "at 2800ms c: SAVE"])
 @pytest.mark.parametrize("role", ["at 10ms c: REPLICAOF a", "config c: replicaof {a}"])
 def test_a_replica_that_lost_its_primary_long_ago_beats_one_that_lost_it_earlier(
@@ -384,7 +385,7 @@ end 7s
     )
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(("old", "new"), ["bc", "cb"])
 @pytest.mark.parametrize("down", ["{a,NEW}", "{a,NEW,s,t,u}"])
 def test_after_a_long_full_stop_the_first_node_waits_and_the_newest_files_win(
