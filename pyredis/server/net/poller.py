@@ -151,7 +151,10 @@ class LoopPoller:
         self._loop.add_reader(fd, self._mark, fd, READABLE)
 
     def rearm(self, fd: int) -> None:
-        """Do nothing: the event loop reports a descriptor as long as it has unread input."""
+        """Watch a descriptor anew: uvloop stops after a reset, although input may be left."""
+        if fd in self._readers:
+            self._loop.remove_reader(fd)
+            self.add(fd)
 
     def want_write(self, fd: int, wanted: bool) -> None:
         """Start or stop watching a descriptor for writability as well."""
