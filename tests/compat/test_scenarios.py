@@ -71,6 +71,7 @@ def test_a_side_whose_runs_differ_gets_more() -> None:
     assert len(sample(lambda seed: Run("b", seed, 0))) == 7
 
 
+@pytest.mark.linux("real processes use several loopback addresses")
 def test_a_case_lasts_as_long_as_its_expectations_could() -> None:
     case = make_case("x", f"{GROUP}eventually within 5s equal a b\nend 3s")
     scenario = parse_scenario(case.text)

@@ -40,6 +40,7 @@ def test_the_runs_of_the_answers_show_what_they_state(lesson: Document) -> None:
         assert outcome.succeeded, f"{name}: {outcome.violations[0]}"
 
 
+@pytest.mark.linux("real processes use several loopback addresses")
 def test_a_prediction_becomes_a_claim_about_redis_with_its_tolerance() -> None:
     bounds = ("expect lost-writes >= 36", "expect lost-writes <= 44")
     assert claims(find("lesson", "lag"), "crash")[-1] == Claim(bounds)

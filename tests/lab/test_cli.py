@@ -275,7 +275,6 @@ def test_the_lab_is_part_of_the_pyredis_command(capsys: pytest.CaptureFixture[st
         ("nodes a b\nconfig b: replicaof {z}\n", [], "line 2: expected one of {a}, {b}, found 'z'"),
         (GOOD, ["--keep", "x"], "require --real"),
         (GOOD, ["--seeds", "1..2", "--trace", "x"], "cannot be combined"),
-        (GOOD, ["--real", "--server", "a=/no/such/program"], "cannot run /no/such/program"),
     ],
 )
 def test_invalid_scenarios_and_options_are_reported(

@@ -24,6 +24,8 @@ from pyredis.lab.world.trace import Record, Trace
 from pyredis.protocol.client.replies import Failure
 from tests.support import REDIS_SERVER
 
+pytestmark = pytest.mark.linux("real processes use several loopback addresses")
+
 PATIENCE_S = 30
 needs_redis = pytest.mark.needs("redis-server")
 
@@ -264,6 +266,7 @@ def test_an_internal_error_fails_the_run(
         ("config a: no-such-directive 1", [], "s.txt, line 2: no-such-directive 1: Bad directive"),
         ("config a: no-such-directive 1", ["--server", "false", "--trust"], "a cannot start"),
         ("", ["--server", "z=redis-server"], "unknown node 'z'"),
+        ("", ["--server", "a=/no/such/program"], "cannot run /no/such/program"),
         ("", ["--server", ""], "--server : no program given"),
         ("", ["--server", 'a="'], '--server a=": No closing quotation'),
         ("", ["--keep", "kept"], "--keep kept: a already exists"),

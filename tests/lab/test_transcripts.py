@@ -293,6 +293,7 @@ def play(lines: list[str]) -> Iterator[str]:
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
 def test_transcript(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("pyredis.lab.exercises.isolation._WARNINGS", {})  # they differ by system
     for name in ("FORCE_COLOR", "TTY_COMPATIBLE"):
         monkeypatch.delenv(name, raising=False)
     printed = play(path.read_text("utf-8").splitlines())

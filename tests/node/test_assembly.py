@@ -105,11 +105,13 @@ def test_the_output_of_an_inline_job_is_read_in_later_batches() -> None:
     ],
 )
 def test_nothing_of_the_process_is_imported(module: str, unwanted: set[str]) -> None:
-    program = f"import sys, {module}; pyredis.server.assembly.DataKind.table(); print(*sys.modules)"
+    program = (
+        "import pathlib, sys; before = {*sys.modules};"  # in Python 3.14, pathlib imports fcntl
+        f"import {module}; pyredis.server.assembly.DataKind.table();"
+        "print(*{*sys.modules} - before)"
+    )
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     process = {"asyncio", "fcntl", "resource", "pyredis.server.process", "pyredis.server.net"}
-    if sys.version_info >= (3, 14):
-        process.remove("fcntl")  # pathlib imports it
     assert not (process | unwanted).intersection(imported)
 
 

@@ -244,6 +244,7 @@ def test_node_names_are_stable_and_distinct() -> None:
     assert len(here | set(map(node_name, others))) == 6
 
 
+@pytest.mark.linux("finds the process that uses a directory")
 def test_node_in_another_directory_does_not_block_a_restore(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -7,6 +7,7 @@ import re
 import sys
 from pathlib import Path
 from typing import Any, cast
+from unittest import mock
 
 import pytest
 from rich.console import Console, RenderableType
@@ -29,7 +30,9 @@ from pyredis.tools.up.watch import (
 )
 from tests.support import free_port
 
-GROUP = layout.monitored(6379, replicas=2, sentinels=3, quorum=2, down_after_ms=2000)
+AS_ON_LINUX = mock.patch.object(layout, "has_addresses", mock.Mock(return_value=True))
+with AS_ON_LINUX:
+    GROUP = layout.monitored(6379, replicas=2, sentinels=3, quorum=2, down_after_ms=2000)
 
 
 def shown(renderable: RenderableType, width: int = 80) -> list[str]:
@@ -183,6 +186,7 @@ def test_view_of_a_cluster_node_is_parsed() -> None:
     assert on_message == [("node-2", "is suspected (PFAIL)"), ("node-3", "is back")]
 
 
+@AS_ON_LINUX
 def test_screen_shows_a_cluster() -> None:
     group = layout.clustered(7000, shards=2, replicas=1, timeout_ms=2000)
     names = [node.name for node in group.nodes]

@@ -40,6 +40,7 @@ _WARNINGS: Final = {
     "confinement": "This system cannot confine a submission: it has all your rights.",
     "imports": "This kernel lacks Landlock, so a submission can import only the common modules.",
     "memory": "This system cannot limit the memory of a submission.",
+    "sleep": "On this system a submission also fails after {wall_s} s of real time.",
 }
 
 
@@ -75,11 +76,10 @@ class IsolatedModule:
         """Set the limits, and execute the file. Raises SubmissionError."""
         applied = self._request("limit", system_limits.__file__, *self._limits)
         self.is_confined, self._polls = "confinement" in applied, 0
-        self.warnings += [text for name, text in _WARNINGS.items() if name not in applied]
-        if system_limits.is_asleep(self._process) is None:
-            self.warnings.append(
-                f"On this system a submission also fails after {self._wall_s} s of real time."
-            )
+        if system_limits.is_asleep(self._process) is not None:
+            applied = [*applied, "sleep"]
+        lacking = (text for name, text in _WARNINGS.items() if name not in applied)
+        self.warnings += [text.format(wall_s=self._wall_s) for text in lacking]
         self.names = self._request("load", source, self._filename, library)
 
     def call(self, name: str, arguments: tuple[object, ...]) -> Answer:
