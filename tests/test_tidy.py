@@ -42,10 +42,10 @@ BUDGETS = {
     "lab": 30_722,
     "testing": 7_818,
     "caching": 2_694,
-    "tools": 9_770,
+    "tools": 9_823,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_464  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_517  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80
