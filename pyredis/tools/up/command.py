@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import io
+import os
+import shlex
 import shutil
 import sys
 import tempfile
@@ -173,8 +175,10 @@ def _start(program: str, kind: str, words: Sequence[str]) -> None:
         raise ToolError(f"{busy} is in use. {_suggest_port(description)}")
     keep = None
     if options.keep is not None:
-        keep = Path(options.keep).absolute()
-        _reserve_folder(keep, description.command_line(program))
+        keep = Path(os.path.realpath(options.keep))
+        _reserve_folder(
+            keep, f"{description.command_line(program)} --keep {shlex.quote(str(keep))}"
+        )
     if options.detach and options.home is None:
         _start_in_background([kind, *words] if kind else words)
         return
@@ -230,20 +234,20 @@ def _suggest_port(group: Description) -> str:
 def _reserve_folder(folder: Path, line: str) -> None:
     """Reserve a ``--keep`` directory for the group that the command ``line`` starts.
 
-    Raises ToolError if it holds another group or other files.
+    The line includes the path, as the nodes' files do: a copy would write to the original.
+    Raises ToolError if the directory holds another group or other files.
     """
     stamp = folder / "group"
     try:
         if stamp.exists():
-            known = stamp.read_text("utf-8").strip()
-            if known != line:
-                raise ToolError(f"{folder} holds another group: {known} --keep {folder}")
+            if (known := os.fsdecode(stamp.read_bytes()).strip()) != line:
+                raise ToolError(f"{folder} works only with these options and this path: {known}")
         else:
             folder.mkdir(parents=True, exist_ok=True)
             if any(folder.iterdir()):
                 raise ToolError(f"{folder} is not empty")
         folder.chmod(0o700)  # the command line and the nodes' files may have passwords
         if not stamp.exists():
-            stamp.write_text(f"{line}\n", "utf-8")
+            stamp.write_bytes(os.fsencode(f"{line}\n"))
     except OSError as error:
         raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error

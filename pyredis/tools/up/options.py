@@ -196,6 +196,11 @@ def parse(
         _check_directive(parser, kind, name, arguments, is_pyredis=not options.server)
         if options.production and name in _PRODUCTION_DIRECTIVES:
             parser.error(f"--{name} cannot be set here, since --production sets it")
+    last = {name: arguments[0].lower() for name, *arguments in directives if arguments}
+    if options.keep and last.get("appendonly") == "no" and "save" not in last:
+        parser.error(
+            "--keep with --appendonly no needs --save, as in --save 60 1, to keep any data"
+        )
     if options.production and options.server:
         parser.error("--production needs the metrics of pyredis, so it excludes --server")
     if options.scrape and not options.production:
