@@ -221,7 +221,6 @@ class BackupCreator:
         With ``over_wire``, only a snapshot is backed up, fetched over the connection.
         """
         server = self._server
-        path = _new_path(self._folder)
         node = {
             "name": node_name(self._client.target),
             "address": self._client.target.name,
@@ -236,7 +235,7 @@ class BackupCreator:
             files = [self._snapshot(folder), *self._append_only(folder)]
             return [*files, *self._settings(folder, server.get("config_file", ""))]
 
-        return _create(path, node, self._names, copy, self._emit)
+        return _create(_new_path(self._folder), node, self._names, copy, self._emit)
 
     def _dump(self, folder: str) -> File:
         self._emit("Fetching a snapshot with SYNC ...")
@@ -387,7 +386,7 @@ def _create(
     parent, name = os.path.split(os.path.abspath(path))
     temporary = os.path.join(parent, _TEMPORARY + name)
     try:
-        os.makedirs(temporary, 0o700)  # as private as the folder of any server
+        os.makedirs(temporary, 0o700, exist_ok=True)  # as private as the folder of any server
         files = copy(temporary)
         listing = {
             "format": FORMAT,
@@ -411,14 +410,23 @@ def _create(
 
 
 def _new_path(folder: str) -> str:
-    """Return a timestamped path for a new backup, waiting for the next second if it is taken.
+    """Reserve a timestamped path for a new backup, waiting for the next second if it is taken.
 
-    Names therefore sort in order of creation, which ``rotate`` relies on.
+    Names therefore sort in order of creation, which ``rotate`` relies on. Of several processes,
+    the one that creates the temporary directory has the name. Raises ToolError.
     """
     while True:
-        path = os.path.join(folder, time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime()))
-        if not os.path.lexists(path):
-            return path
+        name = time.strftime("%Y-%m-%dT%H%M%SZ", time.gmtime())
+        path, temporary = os.path.join(folder, name), os.path.join(folder, _TEMPORARY + name)
+        try:
+            os.makedirs(temporary, 0o700)
+            if not os.path.lexists(path):
+                return path
+            os.rmdir(temporary)
+        except FileExistsError:
+            pass
+        except OSError as error:
+            raise ToolError(cause(error, folder)) from error
         time.sleep(_POLL_S)
 
 
