@@ -187,7 +187,7 @@ def _join(nodes: Sequence[_Node], primaries: Sequence[_Node], timeout_s: float) 
     wait_for(
         lambda: all(node.read_view().lines.keys() == ids for node in nodes),
         timeout_s,
-        "all nodes know each other. Can they reach each other's cluster bus ports?",
+        "all nodes know each other. Are their bus ports open, and is cluster-secret the same?",
     )
     for node in nodes:
         if node.primary is not None and not node.view.myself.primary_id:

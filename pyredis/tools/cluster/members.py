@@ -101,7 +101,7 @@ def _introduce(inspector: Inspector, client: Client, own: Line, ip: str, timeout
         # The slots of a node arrive later than its ID.
         return all(new.lines[view.myself.id].slots == view.myself.slots for view in old)
 
-    what = "all nodes know each other. Can they reach each other's cluster bus ports?"
+    what = "all nodes know each other. Are their bus ports open, and is cluster-secret the same?"
     wait_for(is_known, timeout_s, what)
 
 
