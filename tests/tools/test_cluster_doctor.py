@@ -45,7 +45,10 @@ def test_each_stage_has_the_right_repair_steps() -> None:
     both = [view(A, 1, migrating={0: B}), view(B, 0, importing={0: A})]
     end = ["b NODE b", "a NODE b"]
     assert steps([view(A, 1), both[1]], a=2) == ["opened", "b STABLE"]
-    assert steps([both[0], view(B, 0)], a=2) == ["opened", "a STABLE"]
+    assert steps([both[0], view(B, 0)], a=2) == [
+        *("forgotten", "b IMPORTING a", "a moves to b"),
+        *end,
+    ]
     assert steps(both, a=2) == ["ready", "a moves to b", *end]
     assert steps(both, a=2, b=1) == ["moving", "a moves to b", *end]
     assert steps(both, b=1) == ["moved", *end]
@@ -85,6 +88,17 @@ def test_nothing_is_repaired_while_an_unreachable_node_may_hold_keys() -> None:
     assert steps([target, successor], c=1) == ["opened", "b STABLE"]  # the owner's replica has them
     source.lines[B] = Line(B, "h", 1, frozenset(("slave",)), C, 1, True)
     assert steps([source], a=1) == ["opened", "a STABLE"]
+
+
+def test_a_migration_continues_to_the_successor_of_its_target() -> None:
+    """Redis 8 counts no keys there, although the successor has those that have moved."""
+    source, successor = view(A, 1, migrating={0: C}), view(B, 0)
+    source.lines[B] = successor.myself
+    source.lines[C] = Line(C, "h", 1, frozenset(("slave",)), B, 1, True)
+    assert steps([source, successor], a=1) == [
+        *("forgotten", "a MIGRATING b", "b IMPORTING a", "a moves to b", "b NODE b", "a NODE b")
+    ]
+    assert steps([source], a=1) == ["unreachable"]
 
 
 def test_unrepaired_problems_are_reported(capsys: pytest.CaptureFixture[str]) -> None:

@@ -9,8 +9,9 @@ A manual slot migration has four steps, and can be interrupted after any of them
 
 The remaining steps follow from the nodes' slot states and from where the keys are. No key is ever
 on both nodes, and none is overwritten, so finishing the migration is always safe. As long as no key
-has moved, rolling back is safe too; that is done if only one of the two nodes knows of the
-migration.
+has moved, rolling back is safe too; that is done if only the target knows of the migration. If only
+the source does, the target may have had a failover, and have keys although it counts none: Redis 8
+hides the keys of a slot that it neither owns nor imports.
 
 If keys have reached the target while the source is not MIGRATING, clients cannot find them: the
 source replies that they do not exist. Setting that state is therefore the first step of the repair.
@@ -57,6 +58,7 @@ class Diagnosis(NamedTuple):
 
 STAGES: Final = {
     "opened": "only one of the two nodes knows of the migration, and no key has moved",
+    "forgotten": "the target does not know of the migration, but may have some keys",
     "ready": "both nodes know of the migration, and no key has moved",
     "moving": "some keys have moved",
     "moved": "all keys have moved, but the slot still has its old owner",
@@ -106,11 +108,15 @@ def diagnose(slot: int, views: Sequence[View], counts: Mapping[str, int]) -> Dia
     if not owners:
         return _adopt(slot, ends, nodes, counts)
     (owner,) = owners
-    others = [node for node in nodes if node is not owner and (node in ends or counts.get(node.id))]
+    target_id = _target_id(slot, views[nodes.index(owner)])
+    others = [
+        node
+        for node in nodes
+        if node is not owner and (node in ends or counts.get(node.id) or node.id == target_id)
+    ]
     holders = [node for node in others if counts.get(node.id)]
-    target = next((node for node in others if owner.migrating.get(slot) == node.id), None)
-    if target is not None and others == [target]:
-        return _complete(slot, owner, target, counts)
+    if [node.id for node in others] == [target_id]:
+        return _complete(slot, owner, others[0], counts)
     if len(others) == 1 and others[0].importing.get(slot) == owner.id and holders:
         return _complete(slot, owner, others[0], counts)
     if not holders:
@@ -122,10 +128,19 @@ def diagnose(slot: int, views: Sequence[View], counts: Mapping[str, int]) -> Dia
     return Diagnosis(slot, "stray", (*_return_to_owner(slot, owner, holders), *_close(slot, rest)))
 
 
+def _target_id(slot: int, view: View) -> str:
+    """Return the ID of the primary to which a node is migrating a slot, or "".
+
+    After a failover of the target, Redis goes on naming the node that is now a replica.
+    """
+    named = view.myself.migrating.get(slot, "")
+    return (view.lines[named].primary_id if named in view.lines else "") or named
+
+
 def _is_peer_unreachable(slot: int, owners: Sequence[Line], views: Sequence[View]) -> bool:
     """Return whether the slot's owner, or its migration target, is an unreachable primary."""
     named = [
-        view.lines.get(view.myself.migrating.get(slot, "") if owners else view.owner_of(slot))
+        view.lines.get(_target_id(slot, view) if owners else view.owner_of(slot))
         for view in views
         if not owners or view.myself in owners
     ]
@@ -136,16 +151,11 @@ def _is_peer_unreachable(slot: int, owners: Sequence[Line], views: Sequence[View
 def _complete(slot: int, source: Line, target: Line, counts: Mapping[str, int]) -> Diagnosis:
     """Plan the rest of a migration: set missing states, move the keys, assign the slot.
 
-    The target learns of the new owner first. If no key has moved and only one node knows of the
-    migration, it is rolled back instead.
+    The target learns of the new owner first.
     """
     left, arrived = counts.get(source.id, 0), counts.get(target.id, 0)
-    is_known = slot in source.migrating and slot in target.importing
-    if not arrived and not is_known:
-        ends = [node for node in (source, target) if slot in (*node.migrating, *node.importing)]
-        return Diagnosis(slot, "opened", tuple(Step(node, slot, ("STABLE",)) for node in ends))
     steps: list[Step] = []
-    if slot not in source.migrating:
+    if source.migrating.get(slot) != target.id:
         steps.append(Step(source, slot, ("MIGRATING", target.id)))
     if slot not in target.importing:
         steps.append(Step(target, slot, ("IMPORTING", source.id)))
@@ -153,7 +163,8 @@ def _complete(slot: int, source: Line, target: Line, counts: Mapping[str, int]) 
         steps.append(Step(source, slot, target=target))
     steps += [Step(node, slot, ("NODE", target.id)) for node in (target, source)]
     stage = "moving" if left and arrived else "ready" if left else "moved"
-    return Diagnosis(slot, stage, tuple(steps))
+    is_certain = arrived or slot in target.importing
+    return Diagnosis(slot, stage if is_certain else "forgotten", tuple(steps))
 
 
 def _return_to_owner(slot: int, owner: Line, holders: Sequence[Line]) -> list[Step]:
