@@ -114,19 +114,44 @@ class Inspector:
         return [diagnose(slot, primaries, self.count(slot)) for slot in opened(primaries)]
 
     def perform(self, step: Step) -> None:
-        """Execute one repair step. Raises ClientError."""
-        client = self._clients[step.node.id]
-        if step.target is not None:
-            self._move(step.node, step.slot, step.target)
+        """Execute one repair step. Raises ClientError, or ToolError if a target refuses keys."""
+        node, slot, words, target = step
+        if target is not None:
+            try:
+                self._move(node, slot, target)
+            except ResponseError as error:
+                if "Target instance replied" in str(error) and node.slots >> slot & 1:
+                    raise ToolError(f"{error}\n{self._roll_back(node, slot, target)}") from error
+                raise
             return
         try:
-            client.call("CLUSTER", "SETSLOT", str(step.slot), *step.words)
+            self.call(node, "CLUSTER", "SETSLOT", str(slot), *words)
         except ResponseError as error:
             # A node that has lost its last slot becomes a replica, and needs no more steps. At an
             # earlier step the error means a failover, and the keys are now on another node.
-            is_cleanup = step.words[0] in ("NODE", "STABLE") and step.node.id not in step.words
+            is_cleanup = words[0] in ("NODE", "STABLE") and node.id not in words
             if not (is_cleanup and "only with masters" in str(error)):
                 raise
+
+    def _roll_back(self, source: Line, slot: int, target: Line) -> str:
+        """Close a slot on both nodes unless the target has keys of it, and describe the result.
+
+        Keys cannot return safely: the source accepts them only once it tells clients that they do
+        not exist.
+        """
+        count, setslot = ("CLUSTER", "COUNTKEYSINSLOT", slot), ("CLUSTER", "SETSLOT", slot)
+        if not self.call(target, *count):
+            # Clients can create keys there until it closes, and Redis 8 counts none after that.
+            for words in ("MULTI",), count, (*setslot, "STABLE"):
+                self.call(target, *words)
+            if self.call(target, "EXEC") == [0, "OK"]:
+                self.call(source, *setslot, "STABLE")
+                return f"Slot {slot} is rolled back: {source.address} has all its keys."
+            self.call(target, *setslot, "IMPORTING", source.id)
+        return (
+            f"Slot {slot} stays open, since {target.address} has some of its keys. Remove the "
+            f"cause, or the refused keys: CLUSTER GETKEYSINSLOT {slot} 100 on {source.address}."
+        )
 
     def _move(self, source: Line, slot: int, target: Line) -> None:
         """Migrate all keys of a slot. If both nodes have a key, the slot owner's value is kept.
@@ -168,7 +193,7 @@ class Inspector:
 def repair(inspector: Inspector, diagnoses: list[Diagnosis]) -> int:
     """Execute all repair steps. Return 1 if a migration stays unfinished, else 0.
 
-    Raises ClientError.
+    Raises ClientError or ToolError.
     """
     for diagnosis in diagnoses:
         print(f"Slot {diagnosis.slot}: {STAGES[diagnosis.stage]}")
