@@ -40,12 +40,12 @@ BUDGETS = {
     "cluster": 8_070,
     "local": 1_010,
     "lab": 30_722,
-    "testing": 7_818,
+    "testing": 7_888,
     "caching": 2_694,
     "tools": 9_823,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_517  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_587  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Address
@@ -85,3 +85,9 @@ class Channel:
         if in_flight:
             self.eof |= None in in_flight  # a client must not see the last reply without the end
             self.deliver(b"".join(filter(None, in_flight)))
+
+
+def joined(address: Any) -> str:
+    """Return the address of a TCP socket as CLIENT LIST shows it."""
+    host, port = address[:2]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -63,7 +63,7 @@ class Aim(TypedDict, total=False):
 
     Commands that client libraries send on their own never match, unless ``command`` names them:
     handshakes, health checks (PING, INFO), the loading of scripts, and cluster discovery. Nor does
-    an EVALSHA that gets NOSCRIPT, or a command that a script calls.
+    an EVALSHA that gets NOSCRIPT, or a command that a script calls or an action sends.
 
     Attributes:
         command: A name as it is sent, such as ``"INCRBY"`` or ``"CONFIG GET"``. ``"EVALSHA"``
@@ -164,7 +164,7 @@ class NodeFault(CheckedFault):
         self.effect = effect
         self.aim = aim
         self.has_ended = False
-        self.is_acting = False  # its action is running, whose own commands it must not hit
+        self.is_acting = False  # its action is running, and may wait for another thread's commands
         self.seen: deque[Call] = deque(maxlen=_LISTED_COMMANDS + 1)
         self.last_setup: Call | None = None  # such commands are not in ``seen``
         self.to_skip = aim.get("nth", 1) - 1

@@ -33,11 +33,11 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.system import sockets
 from pyredis.engine.host import Line
 from pyredis.protocol.resp import Error
+from pyredis.testing.channel import Channel, joined
 from pyredis.testing.errors import UsageError
 from pyredis.testing.node import InProcessHost
 
 if TYPE_CHECKING:
-    from pyredis.testing.channel import Channel
     from pyredis.testing.node import InProcessNode
     from pyredis.testing.runtime import Runtime
 
@@ -313,8 +313,8 @@ class Port:
                 address = Address(f"{self.name}:0", f"{self.name}:0", sock.fileno(), unix=True)
             else:
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                own = _joined(sock.getsockname())
-                address = Address(_joined(peer), own, sock.fileno(), tls=bool(self.tls))
+                own = joined(sock.getsockname())
+                address = Address(joined(peer), own, sock.fileno(), tls=bool(self.tls))
             if self.tls is not None:
                 # The handshake then happens inside the first reads.
                 sock = self.tls.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
@@ -488,7 +488,7 @@ class _Link:
                 if code := sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                     raise OSError(code, sockets.error_text(code))
                 self._is_connected = True
-                address = Address(_joined(sock.getpeername()), _joined(sock.getsockname()))
+                address = Address(joined(sock.getpeername()), joined(sock.getsockname()))
                 self._report(Connected(self._number, address))
             elif events & selectors.EVENT_WRITE:
                 del self.output[: sock.send(self.output[:_READ_BYTES])]
@@ -555,8 +555,3 @@ def bind_unix(path: str) -> socket.socket:
             raise UsageError(f"Cannot listen on {path}: {error.strerror or error}.") from None
         cleanup.pop_all()
     return sock
-
-
-def _joined(address: Any) -> str:
-    host, port = address[:2]
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -245,6 +245,7 @@ class InProcessNode:
         replies = b"".join(session.out)
         engine.disconnect(session)
         engine.table.entries["CONFIG"].children[b"RESETSTAT"].reset()
+        engine.started_ms = engine.monotonic_ms
         self.runtime.ready.append(self)
         return replies == b"+OK\r\n" * 5
 

@@ -205,6 +205,9 @@ def pytest_runtest_makereport(
         if failure := type(call).from_call(check, call.when).excinfo:
             call.excinfo = failure
     report = (yield).get_result()
+    is_missed = faults and call.excinfo and call.excinfo.errisinstance(faults.MissedFault)
+    if is_missed and vars(report).pop("wasxfail", None) is not None:
+        report.outcome = "failed"  # the test has not shown the bug that its xfail stands for
     if report.failed and not hasattr(report, "pyredis_is_of_search"):  # that shows another run
         for name, server in _histories(item).items():
             if commands := server.commands[-_REPORTED_COMMANDS:]:

@@ -15,6 +15,7 @@ from pyredis.node.node import DataNode
 from pyredis.protocol.resp import Error, ProtocolError, RequestReader
 from pyredis.protocol.specs.registry import NOT_QUEUED
 from pyredis.protocol.specs.secrets import redacted
+from pyredis.testing import rivals
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Kind, NodeFault, call_plainly
 from pyredis.testing.history import Call
@@ -124,6 +125,8 @@ class Proxy:
         entry = table.find_shown(argv)
         if entry is None or not entry.arity_min <= len(argv) <= entry.arity_max:
             return None
+        if rivals.is_rival(self._channel):
+            return None  # faults are meant for the program
         name = entry.spec.name
         if name in ("EVALSHA", "EVALSHA_RO") and self._session.multi is None:
             assert isinstance(node.parts, DataNode)
@@ -263,7 +266,8 @@ class _Actions:
             pass  # the batch of the command has ended
         for fault in self._faults:
             try:
-                call_plainly(fault.effect)
+                with rivals.acting():
+                    call_plainly(fault.effect)
             except BaseException as error:  # pytest.fail raises no Exception
                 fault.fail(error)
         self._release()

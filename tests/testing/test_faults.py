@@ -503,3 +503,35 @@ def test_reset_keeps_connections_unless_more_than_data_may_have_changed(
             server.reset(keep_connections=True)
             assert (client.dbsize(), client.info()["number_of_cached_scripts"]) == (0, 0)
             assert bool(client.client_getname()) == is_kept
+
+
+@pytest.mark.parametrize(
+    "transport", ["tcp", "memory", pytest.param("tls", marks=pytest.mark.slow)]
+)
+def test_the_commands_of_an_action_use_up_no_fault(transport: str) -> None:
+    with Server(tls=transport == "tls") as server:
+        rival = FakeRedis(server=server) if transport == "memory" else server.client()
+        server.faults.before_next(lambda: rival.incr("rival"))
+        fault = server.faults.lose_next_reply()
+        with pytest.raises(redis.ConnectionError):
+            server.client(retry=None).set("own", 1)
+        assert str(fault.command) == "SET own 1"
+        with server.faults.fail_next(), pytest.raises(redis.ResponseError):
+            rival.get("rival")  # its connection is exempt only during the action
+    assert "sendall" not in vars(socket.socket)
+
+
+def test_faults_hit_other_threads_while_an_action_runs(server: Server) -> None:
+    both = threading.Barrier(2, timeout=10)
+    for key in ("key0", "key1"):
+        server.faults.before_next(both.wait, key=key)
+    other = threading.Thread(target=server.client().get, args=["key0"])
+    other.start()
+    server.client().get("key1")
+    other.join()
+
+
+def test_a_reset_that_keeps_connections_restarts_the_uptime(server: Server) -> None:
+    server.time.advance(days=1)
+    server.reset(keep_connections=True)
+    assert server.client().info("server")["uptime_in_days"] == 0

@@ -450,3 +450,18 @@ def test_the_server_is_not_rewritten_by_pytest(run_pytest: RunPytest) -> None:
     # pytest marks the package like this, as it does when it finds the plugin in a wheel.
     plugin = "import pytest; pytest.register_assert_rewrite('pyredis')"
     assert " 1 passed in " in run_pytest(source, first_plugin=plugin).stdout
+
+
+def test_a_missed_fault_is_no_expected_failure(run_pytest_here: RunPytest) -> None:
+    source = """
+        import pytest
+
+        @pytest.mark.xfail(strict=True, raises=AssertionError)
+        @pytest.mark.parametrize("name", ["INCR", "INCRBY"])
+        def test_known_bug(pyredis_server, name):
+            pyredis_server.faults.fail_next(command=name)
+            assert pyredis_server.client().pipeline(False).incr("n").execute(False) == [1]
+    """
+    output = run_pytest_here(source).stdout
+    assert "The fault fail_next(command='INCR') never fired" in output
+    assert " 1 failed, 1 xfailed in " in output

@@ -299,3 +299,16 @@ def test_the_search_works_with_other_plugins(run_pytest: RunPytest) -> None:
     output = run_pytest(source_of(source), *plugins).stdout
     assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost" in output
     assert "test_it: 5 of 8 runs in " in output
+
+
+def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) -> None:
+    source = """
+        @search(faults="lost-reply")
+        def test_it(pyredis_server, pyredis_client):
+            rival = pyredis_server.client()
+            pyredis_server.faults.before_next(lambda: rival.incr("n"))
+            assert pyredis_client.get("n") == b"1"
+    """
+    output = run_pytest_here(source_of(source)).stdout
+    assert "test_it: 1 of 1 runs in " in output
+    assert " 1 passed in " in output

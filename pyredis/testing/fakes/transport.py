@@ -16,6 +16,7 @@ from types import BuiltinFunctionType, coroutine
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.system.sockets import error_text
+from pyredis.testing import rivals
 
 if TYPE_CHECKING:
     from pyredis.testing.channel import Channel
@@ -56,6 +57,7 @@ class _Transport:
         self._check_reachable()
         if channel.eof and channel.session is None:
             return  # as with TCP, the first write succeeds and the next read fails
+        rivals.note(channel)
         with runtime.lock:
             channel.write(data)
             runtime.run()
