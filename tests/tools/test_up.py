@@ -314,6 +314,7 @@ def test_screen_shows_events() -> None:
          "pyredis up sentinel: argument --down-after: '2000' is not a time such as 2s or 500ms"),
         ("hold node-1 -",
          "The shell took '->' for a redirection, and made a file; write 'to' instead"),
+        ("--port x kill primary", "pyredis up: --port needs the port of a running group"),
         ("stop --port x", "pyredis up: --port needs the port of a running group"),
         ("sentinel --quorum 0",
          "pyredis up sentinel: argument --quorum: '0' is not a number from 1 to 50"),

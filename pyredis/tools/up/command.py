@@ -73,6 +73,8 @@ def main(arguments: Sequence[str], program: str) -> int:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # not every terminal has the marks
     words = list(arguments)
+    if words[:1] == ["--port"] and words[2:] and not words[2].startswith("-"):
+        words = [*words[2:], *words[:2]]
     verb = words.pop(0) if words and not words[0].startswith("-") else ""
     if verb in KINDS:
         _start(f"{program} {verb}".rstrip(), verb, words)

@@ -48,7 +48,7 @@ class WatchedGroup(Group):
         self.on_poll: Callable[[], None] = lambda: None  # called a few times a second
         self._poll_s = 0.0  # when the next poll is due
         self.writers = new_writers(layout, self.hub)
-        self.network: tuple[str, ...] = ()  # the actions on the network that are in effect
+        self._faults: list[tuple[str, tuple[str, ...]]] = []  # the text and the words of each
         self.alerts: tuple[str, ...] = ()  # those that Prometheus reports as firing
         self._ready_us: int | None = None
         # A kept cluster may have been left incomplete, and must run so that it can be repaired.
@@ -189,7 +189,18 @@ class WatchedGroup(Group):
         super().change_routes(verb, *args)
         self.hub.set_routes(self.routes)
         assert self._last_step is not None
-        self.network = () if self.routes == Routes() else (*self.network, self._last_step.text)
+        self._faults.append((self._last_step.text, (verb, *args)))
+        for fault in self._faults:
+            others, routes = [each for each in self._faults if each is not fault], Routes()
+            for _, words in others:
+                routes = routes.after(*words)
+            if routes == self.routes:  # it has been undone or replaced
+                self._faults = others
+
+    @property
+    def network(self) -> tuple[str, ...]:
+        """The actions on the network that are in effect."""
+        return tuple(text for text, _ in self._faults)
 
     def cut(self, *names: str) -> None:
         """Reset the connections of one host, or those between two."""
