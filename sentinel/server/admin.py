@@ -26,7 +26,7 @@ from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.names import RETRY_MS, is_ip
 from pyredis.sentinel.model.settings import PERIODS, PORT_MAX
-from pyredis.sentinel.rules import election, selection
+from pyredis.sentinel.rules import election, monitoring, selection
 from pyredis.sentinel.rules.failover import end as end_failover
 
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,18}")
@@ -131,6 +131,9 @@ def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None
         raise Error("INPROG Failover already in progress")
     manual_mode = Mode.COORDINATED if is_coordinated else Mode.FORCED
     if not selection.select(group, now_ms, manual_mode).eligible:
+        for node in group.replicas.values() if is_coordinated else ():
+            if node.report.priority == 0 and node.link.is_open:  # it may just have been raised
+                monitoring.request_info(group, now_ms, node)
         raise Error("NOGOODSLAVE No suitable replica to promote")
     kind = "coordinated " if is_coordinated else ""
     sentinel.shared.log("warning", f"Executing user requested {kind}FAILOVER of '{name}'")

@@ -148,6 +148,19 @@ at 4s kill a
     play(steps + AWAY + B_WINS, nodes="a b c x")
 
 
+def test_a_refused_handover_asks_for_a_priority_that_may_have_been_raised() -> None:
+    steps = """
+config b: replica-priority 0
+at 2s b: CONFIG SET replica-priority 10
+at 2010ms s: SENTINEL FAILOVER m COORDINATED -> first
+at 2020ms s: SENTINEL FAILOVER m COORDINATED
+expect reply first contains NOGOODSLAVE
+expect primary m == b
+end 2500ms
+"""
+    play(steps, nodes="a b", replicas="b", sentinels="s")
+
+
 def test_a_detached_replica_keeps_its_priority_of_0() -> None:
     steps = """
 config b: replica-priority 0
