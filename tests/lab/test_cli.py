@@ -308,6 +308,15 @@ def test_probable_mistakes_cause_warnings(
     ]
 
 
+def test_a_step_runs_if_an_expectation_prolongs_the_run(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path = tmp_path / "s.txt"
+    path.write_text("nodes a\nalways until 3s up a\nat 2s kill a\nend 1s\n")
+    assert main(["run", str(path), "--no-causes"]) == 1
+    assert capsys.readouterr().err == ""
+
+
 def test_steps_without_effect_are_listed(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -73,12 +73,14 @@ def _warnings(scenario: Scenario) -> Iterator[str]:
     """Yield warnings about probable mistakes: unknown commands, and steps after the end."""
     known = set(command_table().catalog.positions)
     known |= {"SENTINEL"} if scenario.sentinels else set()
+    ends = [(e.until_us or e.time_us or 0) + (e.within_us or 0) for e in scenario.expectations]
+    last_us = max([scenario.end_us, *ends])  # an undecided expectation prolongs the run
     printed = set()
     for step in scenario.steps:
         if step.words[0] == "command" and step.words[3].upper() not in known:
             warning = f"unknown command {step.words[3]}"
-        elif step.time_us > scenario.end_us:
-            warning = f"this step is after the end of the run ({show_time(scenario.end_us)})"
+        elif step.time_us > last_us:
+            warning = f"this step is after the end of the run ({show_time(last_us)})"
         else:
             continue
         if step.line not in printed:
