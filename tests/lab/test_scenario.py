@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -9,13 +10,21 @@ import pytest
 from pyredis.lab.cli import SHIPPED
 from pyredis.lab.run.campaign import random_scenario
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.model import Expectation, ScenarioError, Step
+from pyredis.lab.scenario.groups import count_events
+from pyredis.lab.scenario.model import (
+    CLUSTER_EVENTS,
+    SENTINEL_EVENTS,
+    Expectation,
+    ScenarioError,
+    Step,
+)
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.world.world import US_PER_S
 from tests.support import ROOT
 
 FILES = sorted([*(ROOT / "tests" / "scenarios").glob("*.txt"), *SHIPPED.glob("*.txt")])
+GROUP = "sentinels s\nmonitor g a quorum 1\n"
 
 EXAMPLE = """\
 # a comment
@@ -199,6 +208,14 @@ def test_random_scenarios_round_trip(seed: int) -> None:
         ("expect full-syncs == few", "expected a number, found 'few'"),
         ("expect full-syncs contains 1x", "expected a number"),
         ('expect a: GET k < ""', "expected a number"),
+        ("expect events +sdown == 0", "expected Sentinels or a cluster for 'events'"),
+        (f"{GROUP}expect events +switch_master == 0", "+switch-master"),
+        (f'{GROUP}expect events "+sdown a" == 0', "master, slave, sentinel after +sdown"),
+        (f"{GROUP}expect events +sdown of a == 0", "expected one of s, found 'a'"),
+        (f"{GROUP}expect primary g != c", "expected one of a, b, found 'c'"),
+        (f"{GROUP}expect config-epoch g != one", "expected a number"),
+        ('cluster\nexpect events "Failover election won" == 0', '"Failover election won:"'),
+        ('cluster\nexpect owner 7 in "none|a|c"', "expected one of a, b, found 'c'"),
         ("expect log a == x", "expected one of contains lacks, found '=='"),
         ("expect reply ok == OK", "expected the label of a reply ('-> LABEL' after a command)"),
         ("at 1s a: PING -> p\nexpect reply q == OK", "the label of a reply (p), found 'q'"),
@@ -210,6 +227,21 @@ def test_errors_name_the_line_and_what_was_expected(line: str, message: str) -> 
     last = 3 + line.count("\n")
     assert str(caught.value).startswith(f"some.txt, line {last}: expected ")
     assert message in str(caught.value)
+
+
+def test_the_events_of_conditions_are_those_that_are_logged() -> None:
+    sentinel, cluster = (
+        "".join(path.read_text("utf-8") for path in (ROOT / folder).rglob("*.py"))
+        for folder in ("sentinel", "cluster")
+    )
+    causes = "not-elected no-good-slave tilt master-timeout slave-timeout".split()
+    assert all(f'"{each}"' in sentinel for each in causes)
+    logged = {*re.findall(r'"([-+][a-z][a-z-]+)"', sentinel)}
+    logged |= {f"-failover-abort-{each}" for each in causes}
+    logged -= {"+script-child", "-script-child", "+slave-reconf"}  # only for debugging; a prefix
+    assert set(SENTINEL_EVENTS) == logged
+    assert all(f"{each} " in cluster for each in CLUSTER_EVENTS)
+    assert count_events([["-tilt #tilt mode exited", "-failover-abort-tilt master"]], "-tilt") == 1
 
 
 @pytest.mark.parametrize("text", ["", "# nothing", "title x"])

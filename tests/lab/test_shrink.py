@@ -50,6 +50,19 @@ def test_a_successful_run_cannot_be_shrunk() -> None:
         Shrinker(parse_scenario("nodes a\nend 1s"), 1, simulate)
 
 
+@pytest.mark.parametrize("condition", ['primary g in "b|c"', "events +odown == 1"])
+def test_the_servers_that_a_condition_needs_are_kept(condition: str) -> None:
+    text = f"nodes a b c\nsentinels s\nmonitor g a quorum 1\nexpect {condition}"
+
+    def failing(scenario: Scenario) -> Outcome:
+        outcome = Outcome(1, scenario)
+        if scenario.expectations and (scenario.config or "events" in condition):
+            outcome.violations.append(Violation("expectation", "no", 0, 4))
+        return outcome
+
+    assert parse_scenario(render(Shrinker(parse_scenario(text), 1, failing).shrink())).expectations
+
+
 def test_a_shrunk_scenario_can_be_parsed() -> None:
     text = (
         "nodes a ab c\nconfig c: replicaof {a.host} {a.port}\nconfig c: masteruser {ab}\n"
@@ -114,6 +127,6 @@ def test_signature_has_kind_and_reason_but_no_numbers() -> None:
 
 
 def test_a_candidate_whose_sentinel_cannot_start_is_skipped() -> None:
-    text = "nodes a\nsentinels s\nmonitor m a quorum 1 down-after 1s\nexpect primary m == b\nend 1s"
+    text = "nodes a\nsentinels s\nmonitor m a quorum 1 down-after 1s\nexpect primary m != a\nend 1s"
     shrinker = Shrinker(parse_scenario(text), 1, lambda each: Runner().run(each, 1))
     assert [each.text for each in shrinker.shrink().config] == ["sentinel monitor m {a} 1"]

@@ -52,5 +52,7 @@ def client_count(what: str, clients: Sequence[SimClient], now_us: int) -> int | 
         locks = [client.lock for client in clients if client.lock is not None]
         if not locks:
             return NO_LOCK
+        if what == "double-locks" and len(locks) == 1:
+            return "only one client has the option 'lock'"
         return sum(len(each.held) for each in locks) if what == "locks" else count_overlaps(locks)
     return None

@@ -245,8 +245,10 @@ def _units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
 
 def _without(scenario: Scenario, name: str) -> Scenario | None:
     """Return the scenario without a node; None if an expectation or a Sentinel needs it."""
-    if any(name in each.words[1:] for each in scenario.expectations):
-        return None
+    for first, *rest in (each.words for each in scenario.expectations):
+        is_last = first == "events" and scenario.sentinels == (name,)
+        if is_last or name in "|".join(rest).split("|"):  # also among the alternatives of ``in``
+            return None
     if any(_names(each.text, name) for each in scenario.config if each.node in scenario.sentinels):
         return None
     loads = tuple(

@@ -5,17 +5,21 @@ Each function returns the words of an ``Expectation``. ``expect.py`` evaluates t
 
 from __future__ import annotations
 
+import re
+
 from pyredis.lab.history.verdicts import GUARANTEES
 from pyredis.lab.scenario.groups import GROUP_CONDITIONS
 from pyredis.lab.scenario.model import (
     CHECKS,
     CLIENT_COUNTERS,
     CLUSTER_CHECKS,
+    CLUSTER_EVENTS,
     COUNTERS,
     DURATIONS,
     GROUP_CHECKS,
     OPERATORS,
     ORDER,
+    SENTINEL_EVENTS,
     TEXT,
 )
 from pyredis.lab.scenario.render import show_time
@@ -44,14 +48,14 @@ def parse_condition(scope: Scope, words: Words) -> tuple[str, ...]:
         return (first,)
     if scope.is_cluster and first == "owner":
         slot = str(scope.slot(words.next("a slot")))
-        return first, slot, *_comparison(scope, words.rest())
+        return first, slot, *_node_comparison(scope, words, "none")
     if first in GROUP_CONDITIONS:
         group = scope.group_name(words.next("a group name"))
-        return first, group, *(() if first == "agree" else _comparison(scope, words.rest()))
+        if first == "config-epoch":
+            return first, group, *_comparison(scope, words.rest(), counter=True)
+        return first, group, *(() if first == "agree" else _node_comparison(scope, words))
     if first == "events":
-        (event,) = unquote([words.next("an event such as +switch-master")])
-        of = ("of", scope.server(words.next("a Sentinel"))) if words.accept("of") else ()
-        return first, event, *of, *_comparison(scope, words.rest(), counter=True)
+        return first, *_event(scope, words), *_comparison(scope, words.rest(), counter=True)
     if first in COUNTERS:
         return (first, *_of(scope, first, words), *_comparison(scope, words.rest(), counter=True))
     if first in DURATIONS:
@@ -94,6 +98,38 @@ def _of(scope: Scope, counter: str, words: Words) -> tuple[str, ...]:
     else:
         return ()
     return "of", name
+
+
+def _event(scope: Scope, words: Words) -> tuple[str, ...]:
+    """Parse ``EVENT [of NAME]``, and refuse an event that these servers never log."""
+    (event,) = unquote([words.next("an event such as +switch-master")])
+    if scope.is_cluster:
+        if re.sub(r"(?<=election) for epoch \d+\.$", "", event) not in CLUSTER_EVENTS:
+            scope.fail("one of " + ", ".join(f'"{each}"' for each in CLUSTER_EVENTS), event)
+    elif not scope.sentinels:
+        scope.fail("Sentinels or a cluster for 'events'")
+    else:
+        name, _, subject = event.partition(" ")
+        subjects = scope.groups() if name == "+switch-master" else ["master", "slave", "sentinel"]
+        if name not in SENTINEL_EVENTS:
+            scope.fail("one of " + " ".join(SENTINEL_EVENTS), name)
+        if event != name and subject not in subjects:
+            scope.fail(f"one of {', '.join(subjects)} after {name}", subject)
+    if not words.accept("of"):
+        return (event,)
+    loggers = scope.sentinels or scope.nodes
+    if (logger := words.next("a name")) not in loggers:
+        scope.fail("one of " + ", ".join(loggers), logger)
+    return event, "of", logger
+
+
+def _node_comparison(scope: Scope, words: Words, *others: str) -> tuple[str, str]:
+    """Parse a comparison with the names of data nodes, or with one of ``others``."""
+    operator, value = _comparison(scope, words.rest(), ("==", "!=", "in"))
+    for name in value.split("|") if operator == "in" else [value]:
+        if name not in others:
+            scope.node(name)
+    return operator, value
 
 
 def _reply_condition(scope: Scope, node: str, words: list[str]) -> tuple[str, ...]:

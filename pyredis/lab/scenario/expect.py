@@ -139,8 +139,15 @@ def _check_history(history: History, guarantee: str, is_wanted: bool) -> str:
     answered = [op for op in history.operations if op.status in ("ok", "fail")]
     if not answered:
         return "no recorded operation has had a reply"
-    if guarantee != "linearizable" and all(op.f != "read" for op in answered):
+    if all(op.f == "write" for op in answered):
         return "no recorded read has had a reply"
+    if guarantee != "linearizable":
+        # These guarantees relate a read to an earlier operation of the same client.
+        earlier = "read" if guarantee == "monotonic-reads" else "write"
+        firsts = [op for op in reversed(answered) if (op.f == "read") == (earlier == "read")]
+        first = {op.process: op.call for op in firsts}
+        if not any(op.f == "read" and first.get(op.process, op.call) < op.call for op in answered):
+            return f"no client has read after a {earlier} of its own"
     verdict = GUARANTEES[guarantee](history.operations)
     if verdict.holds is is_wanted:
         return ""

@@ -141,8 +141,8 @@ def disagreement(run: GroupQueries, group: str) -> str:
 
 
 def count_events(logs: Iterable[list[str]], event: str) -> int:
-    """Return the number of lines in these logs that contain ``event``."""
-    return sum(f"{event} " in f"{line} " for log in logs for line in log)
+    """Return the number of lines in these logs that contain ``event`` as whole words."""
+    return sum(f" {event} " in f" {line} " for log in logs for line in log)
 
 
 def as_fields(reply: Any) -> dict[str, str]:

@@ -64,6 +64,22 @@ CLUSTER_CHECKS: Final = (
     *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair", "never-worse"),
 )
 """The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
+SENTINEL_EVENTS: Final = """
+    +sdown -sdown +odown -odown +new-epoch +try-failover +vote-for-leader +elected-leader
+    +failover-state-select-slave +selected-slave +failover-state-send-slaveof-noone
+    +failover-state-wait-promotion +promoted-slave +failover-state-reconf-slaves +slave-reconf-sent
+    +slave-reconf-sent-be -slave-reconf-sent-timeout +slave-reconf-inprog +slave-reconf-done
+    +failover-end +failover-end-for-timeout +switch-master +config-update-from +convert-to-slave
+    +fix-slave-config -failover-abort-not-elected -failover-abort-no-good-slave -failover-abort-tilt
+    -failover-abort-master-timeout -failover-abort-slave-timeout +monitor -monitor +reset-master
+    +set +slave -dup-slave +sentinel -dup-sentinel +sentinel-address-switch +sentinel-invalid-addr
+    +reboot +tilt -tilt -script-error -script-timeout
+""".split()
+"""What ``events`` counts: a closed list, since a misspelled event would always be absent."""
+CLUSTER_EVENTS: Final = (
+    *("Marking node", "as failing", "Starting a failover election", "Failover election won:"),
+    "Migrating to orphaned master",
+)
 
 
 class ScenarioError(Exception):

@@ -69,6 +69,12 @@ def test_errors_have_no_effect_and_the_story_keeps_the_history() -> None:
     [
         ("expect linearizable", "no recorded operation has had a reply"),
         ("load w1 to n1 register write\nexpect monotonic-reads", "no recorded read"),
+        ("load w1 to n1 register write\nexpect linearizable", "no recorded read"),
+        (
+            "load w1 to n1 register write\nload w2 to n1 register read\nexpect read-your-writes",
+            "no client has read after a write of its own",
+        ),
+        ("load w1 to n1 lock 1s\nexpect double-locks == 0", "only one client"),
         ("load w1 to n1 register read\nexpect not linearizable", "it holds for all"),
         ("load w1 to n1 register read\nexpect outage < 1s", "only a client that writes"),
         ("load w1 to n1 mix none\nexpect unanswered == 0", "no client has the option"),
