@@ -34,6 +34,7 @@ PYTHON_VERSION: Final = "3.12"
 TEST_PACKAGES: Final = ("pytest", "pytest-timeout", "colorama", "redis", "time-machine")
 TESTS: Final = "tests/platforms/test_end_to_end.py"
 QUICK_PYTHON_VERSION: Final = "3.11"  # newer ones copy files with a call that Wine 8 lacks
+QUICK_LIMITS: Final = ("cryptography<43", "grimp<3.3")  # newer ones need a DLL that Wine 8 lacks
 LAB_RUNS: Final = (("first-failover",), ("cluster-failover", "--seed", "2"))
 LIMIT_S: Final = 900.0
 QUICK_LIMIT_S: Final = 3600.0
@@ -62,7 +63,7 @@ class Wine:
     def install(self) -> None:
         """Install whatever the cache lacks. Raises subprocess.CalledProcessError."""
         # pip evaluates markers for this system, so it would look for a uvloop for Windows.
-        packages = requirements("dev") if self.is_quick else requirements()
+        packages = [*requirements("dev"), *QUICK_LIMITS] if self.is_quick else requirements()
         packages = [each for each in packages if "!= 'win32'" not in each] + [*TEST_PACKAGES]
         version = QUICK_PYTHON_VERSION if self.is_quick else PYTHON_VERSION
         if is_installed(self.folder, [version, *packages]):

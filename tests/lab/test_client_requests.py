@@ -156,7 +156,8 @@ def test_the_count_of_a_wait_is_checked_and_recorded() -> None:
 @pytest.mark.parametrize(
     ("replies", "until_ms", "problem"),
     [
-        ({}, 0, "w could not write anything"),
+        ({}, 0, "w did nothing: the run ended by its start time"),
+        ({}, 1, "w could not write anything"),
         (
             {"a SETBIT": "-OOM_no"},
             200,
