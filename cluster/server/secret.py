@@ -18,6 +18,7 @@ traffic between two nodes, use ``tls-cluster``.
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 from typing import TYPE_CHECKING, Final
 
@@ -43,6 +44,11 @@ HEAD_BYTES: Final = 4 + TAG_BYTES
 PROOF_MS: Final = 5000  # for a peer to prove the secret
 WARNING_PERIOD_MS: Final = 10_000
 _UNPROVEN: Final = "has not proved the cluster-secret"
+
+
+def from_password(password: bytes) -> str:
+    """Return a ``cluster-secret`` for a password. It is slow, so that it speeds up no guessing."""
+    return hashlib.pbkdf2_hmac("sha256", password, b"bus", 10_000).hex()
 
 
 def _mac(key: bytes, data: bytes) -> bytes:

@@ -107,6 +107,15 @@ def test_only_a_replica_gets_replicaof() -> None:
     assert 'masterauth "two \\"words\\""' in node_lines(NODE, "a")
 
 
+def test_the_password_protects_a_bus_without_tls() -> None:
+    node = NODE._replace(role="cluster")
+    nodes = node, node._replace(name="b"), node._replace(password="other")
+    own, peers, strangers = (node_lines(each, "")[0] for each in nodes)
+    assert own.startswith("cluster-secret ")
+    assert own == peers != strangers
+    assert "tls-cluster yes" in node_lines(node._replace(tls_dir="tls"), "")
+
+
 def test_a_new_sentinel_monitors_the_current_primary() -> None:
     assert sentinel_lines(SENTINEL, [], [], [])[0] == "sentinel monitor mymaster a 6379 2"
     lines = sentinel_lines(SENTINEL, [], [], [Answer(3, "c")])

@@ -1,5 +1,5 @@
-# Only the members and pods with the label pyredis-client=true may connect; the cluster bus, which
-# has no password, is for members only.
+# Only the members and pods with the label pyredis-client=true may connect; the cluster bus
+# is for members only.
 # Metrics are open to namespaces with the label pyredis-metrics=true.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -7,13 +7,13 @@ server gets its own port. Sentinels listen 20000 ports higher, as they do by def
 
 from __future__ import annotations
 
-import hashlib
 import socket
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from pyredis.base.system.sockets import allow_rebind
+from pyredis.cluster.server.secret import from_password
 from pyredis.config.kinds import encode, quoted
 from pyredis.local import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, Node, Program, layout
 from pyredis.local.ports import can_bind
@@ -74,9 +74,8 @@ class Layout(NamedTuple):
             for name in "requirepass", f"sentinel auth-pass {GROUP_NAME}":
                 monitoring += (f"{name} {quoted(password)}",)
             if self.kind == "cluster" and self.is_pyredis:
-                # Derived, so that kept files stay valid; slowly, so that it speeds up no guessing.
-                secret = hashlib.pbkdf2_hmac("sha256", encode(password), b"bus", 10_000)
-                own = (f"cluster-secret {secret.hex()}", *own)
+                # Derived, so that kept files stay valid.
+                own = (f"cluster-secret {from_password(encode(password))}", *own)
         servers = (n._replace(directives=n.directives + own) for n in self.servers)
         sentinels = (n._replace(directives=n.directives + monitoring) for n in self.sentinels)
         login = Target(password=password)
