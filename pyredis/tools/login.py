@@ -107,8 +107,10 @@ def locate(
     password = os.environ.get("REDISCLI_AUTH", "") if options.password is None else options.password
     files = options.cacert, options.cert, options.key
     host, port = options.host or _DEFAULT.host, options.port or _DEFAULT.port
+    # Unlike in redis-cli, a forgotten --tls does not send the password in clear.
+    tls = options.tls or options.insecure or any(files)
     target = Target(
-        host, port, options.socket, options.user, password, options.tls, *files, options.insecure
+        host, port, options.socket, options.user, password, tls, *files, options.insecure
     )
     has_place = options.host or options.port or options.socket
     if ":" not in name and (name or not has_place):
@@ -155,7 +157,7 @@ def _with_url(target: Target, text: str) -> Target:
         unix_path=unquote(url.path) if url.scheme == "unix" else "",
         user=unquote(url.username or "") or target.user,
         password=unquote(url.password or "") or target.password,
-        tls=target.tls or url.scheme == "rediss",
+        tls=target.tls or url.scheme == "rediss" or bool(files),
         **files,
     )
 
