@@ -7,6 +7,7 @@ for each connection: the samples must be read between batches, and the server fo
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from ipaddress import ip_address
@@ -25,6 +26,8 @@ MAX_CONNECTIONS: Final = 16  # these count against the file descriptors reserved
 MAX_REQUEST_BYTES: Final = 16 * 1024
 TIMEOUT_S: Final = 10.0
 _CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+# A Host that no web site can have: an address, a name without dots, or a reserved domain.
+_LOCAL_HOST: Final = re.compile(rb"([\d.]+|\[.*\]|[^.]*|.*\.(localhost|internal))(:\d+)?")
 
 
 def exposition(samples: Iterable[Sample]) -> bytes:
@@ -65,6 +68,7 @@ class MetricsEndpoint:
         self._sockets = [
             each.sock for each in listen_tcp(hosts, config.metrics_port, MAX_CONNECTIONS)
         ]
+        self._is_local = all(ip_address(s.getsockname()[0]).is_loopback for s in self._sockets)
         self._listeners = [
             loop.run_until_complete(
                 loop.create_server(lambda: _Scrape(self), sock=each, backlog=MAX_CONNECTIONS)
@@ -83,12 +87,16 @@ class MetricsEndpoint:
         for scrape in list(self.scrapes):
             scrape.abort()
 
-    def respond(self, request_line: bytes, peer_ip: str) -> tuple[HTTPStatus, bytes]:
+    def respond(self, request: bytes, peer_ip: str) -> tuple[HTTPStatus, bytes]:
         """Return the status and the body of the response to a request."""
-        server, words = self.server, request_line.split()
+        server, words = self.server, request.partition(b"\r\n")[0].split()
         is_protected = server.config.protected_mode and server.node.acl.default.nopass
         if is_protected and not ip_address(peer_ip).is_loopback:
             return HTTPStatus.FORBIDDEN, b"The server is in protected mode.\n"
+        hosts = re.findall(rb"\r\nhost:[ \t]*(\S*)", request.lower())
+        if (is_protected or self._is_local) and not all(map(_LOCAL_HOST.fullmatch, hosts)):
+            # Only this machine may read, but a web site can point its own name at 127.0.0.1.
+            return HTTPStatus.FORBIDDEN, b"Name this server by its address, or as localhost.\n"
         if len(words) != 3:
             return HTTPStatus.BAD_REQUEST, b"This port serves HTTP.\n"
         if words[1].partition(b"?")[0] != b"/metrics":
@@ -125,7 +133,7 @@ class _Scrape(asyncio.Protocol):
         if len(self._request) > MAX_REQUEST_BYTES or peer is None:
             self.abort()
         elif b"\r\n\r\n" in self._request:
-            status, body = self._endpoint.respond(self._request.partition(b"\r\n")[0], peer[0])
+            status, body = self._endpoint.respond(self._request, peer[0])
             head = (
                 f"HTTP/1.1 {status.value} {status.phrase}\r\nContent-Type: {_CONTENT_TYPE}\r\n"
                 f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"

@@ -74,14 +74,28 @@ def test_idle_connections_do_not_lock_out_a_scrape(server: local.Member) -> None
 
 def test_protected_mode_refuses_other_hosts() -> None:
     endpoint = MetricsEndpoint.__new__(MetricsEndpoint)
+    endpoint._is_local = False
     user = SimpleNamespace(nopass=True)
     endpoint.server = SimpleNamespace(  # type: ignore[assignment]
         config=SimpleNamespace(protected_mode=True),
         node=SimpleNamespace(acl=SimpleNamespace(default=user)),
     )
     assert endpoint.respond(b"GET / HTTP/1.1", "10.0.0.2")[0] is HTTPStatus.FORBIDDEN
+    named = b"GET / HTTP/1.1\r\nHost: redis.example:9121\r\n\r\n"
+    assert endpoint.respond(named, "127.0.0.1")[0] is HTTPStatus.FORBIDDEN
     user.nopass = False
-    assert endpoint.respond(b"GET / HTTP/1.1", "10.0.0.2")[0] is HTTPStatus.NOT_FOUND
+    assert endpoint.respond(named, "10.0.0.2")[0] is HTTPStatus.NOT_FOUND
+
+
+def test_a_web_site_cannot_read_a_local_port(server: local.Member) -> None:
+    own = "localhost:1", "127.0.0.1", "[::1]:1", "redis-1:1", "host.docker.internal:1"
+    foreign = "evil.example:1", "localhost.evil.example", "127.0.0.1.example", "example.:1"
+    with server.connect() as client:
+        client.call("CONFIG", "SET", "protected-mode", "no")  # the address alone keeps it local
+    for host in own + foreign:
+        with socket.create_connection((local.HOST, metrics_port(server)), 20) as connection:
+            connection.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+            assert connection.recv(12) == (b"HTTP/1.1 404" if host in own else b"HTTP/1.1 403")
 
 
 def test_labels_may_contain_any_bytes() -> None:
