@@ -18,7 +18,7 @@ import pytest
 import trustme
 
 from pyredis.persistence.aof.manifest import Manifest, decode
-from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools.backup.backups import LISTING, _open_as_owner, backups, node_name, restore
 from pyredis.tools.backup.folder_users import find_folder_user
 from pyredis.tools.cli import main
@@ -383,6 +383,32 @@ def test_a_node_cannot_name_a_file_that_its_user_cannot_read(tmp_path: Path) -> 
             _open_as_owner(snapshot, path)
     _open_as_owner(secret.stat(), secret).close()
     _open_as_owner(stranger, Path("/etc/passwd")).close()
+
+
+def test_a_node_does_not_choose_what_is_copied(
+    node: Node,
+    store: Path,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    secret, config = tmp_path / "secret", Client.config
+    secret.write_text("# port 1\nTOKEN=1\n")
+    lies = {"aclfile": str(secret)}
+    monkeypatch.setattr(Client, "config", lambda self, name: lies.get(name) or config(self, name))
+    assert run("create", store, "--port", node.port) == 0
+    assert "users.acl" not in os.listdir(only(store))
+    assert "secret: neither a configuration nor an ACL file" in capsys.readouterr().out
+
+    lies["dbfilename"] = "./dump.rdb"
+    assert run("create", tmp_path / "path", "--port", node.port) == 1
+    assert "invalid file name" in capsys.readouterr().err
+    assert os.listdir(tmp_path / "path") == []
+
+    lies.clear()
+    monkeypatch.setattr(socket.socket, "getpeername", lambda self: ("192.0.2.1", 6379))
+    assert run("create", tmp_path / "remote", "--port", node.port) == 1
+    assert "is not here: give its path with --data-dir" in capsys.readouterr().err
 
 
 def test_a_listing_of_another_shape_is_damaged(

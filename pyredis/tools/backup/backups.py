@@ -44,6 +44,7 @@ from pyredis.base.system.files import (
     sync_directory,
 )
 from pyredis.cluster.model import slots
+from pyredis.config.table import BY_NAME
 from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import SUFFIX, AofFile, Manifest, ManifestError, decode
 from pyredis.protocol.client.blocking import Client, ResponseError, Target
@@ -232,8 +233,8 @@ class BackupCreator:
         def copy(folder: str) -> list[File]:
             if over_wire:
                 return [self._dump(folder)]
-            files = [self._snapshot(folder), *self._append_only(folder)]
-            return [*files, *self._settings(folder, server.get("config_file", ""))]
+            snapshot, state = self._snapshot(folder)
+            return [snapshot, *self._append_only(folder), *self._settings(folder, state)]
 
         return _create(_new_path(self._folder), node, self._names, copy, self._emit)
 
@@ -241,7 +242,8 @@ class BackupCreator:
         self._emit("Fetching a snapshot with SYNC ...")
         return _write_file(folder, RDB, self._client.dump())
 
-    def _snapshot(self, folder: str) -> File:
+    def _snapshot(self, folder: str) -> tuple[File, os.stat_result]:
+        """Copy a new snapshot. Also return the state of the very file that was read."""
         client = self._client
         self._names[RDB] = client.config("dbfilename")
         source = os.path.join(self._node_folder(), self._names[RDB])
@@ -267,7 +269,7 @@ class BackupCreator:
                 "path here, give it with --data-dir; if it is out of reach, use --over-wire."
             )
         with open(source, "rb") as file:
-            return _write_file(folder, RDB, chunks(file))
+            return _write_file(folder, RDB, chunks(file)), os.fstat(file.fileno())
 
     def _append_only(self, folder: str) -> list[File]:
         """Copy the append-only file."""
@@ -289,14 +291,15 @@ class BackupCreator:
             manifest, files = open_parts(source, filename, opened)
             return list(_copy_parts(folder, manifest, files))
 
-    def _settings(self, folder: str, configuration: str) -> Iterator[File]:
+    def _settings(self, folder: str, snapshot: os.stat_result) -> Iterator[File]:
         """Copy the configuration and the ACL file. Only their owner may read the copies."""
-        snapshot = os.lstat(os.path.join(self._node_folder(), self._names[RDB]))
+        configuration = self._server.get("config_file", "")
         for name, path in ((CONFIGURATION, configuration), (ACL, self._client.config("aclfile"))):
             if not path:
                 continue
             try:
                 with _open_as_owner(snapshot, Path(self._node_folder(), path)) as file:
+                    _check_directives(file)
                     yield _write_file(folder, name, chunks(file), mode=0o600)
             except OSError as error:
                 self._emit(f"The backup omits {cause(error, path)}")
@@ -306,7 +309,8 @@ class BackupCreator:
     def _node_folder(self) -> str:
         if not self._data_folder:
             self._data_folder = self._client.config("dir")
-            if not os.path.exists(self._data_folder):
+            # A node on another machine must not choose which files of this one are read.
+            if not (self._client.is_local and os.path.exists(self._data_folder)):
                 raise ToolError(
                     f"The node's folder {self._data_folder} is not here: give its path with "
                     "--data-dir, or use --over-wire."
@@ -345,6 +349,15 @@ def _open_as_owner(snapshot: os.stat_result, path: Path) -> BinaryIO:
             return file
         file.close()
     raise OSError("not a file that the node's user can read")
+
+
+def _check_directives(file: BinaryIO) -> None:
+    """Raise OSError for a file, such as a key, that has text but no directive. Rewind others."""
+    words = {word.lower() for line in file for word in line.decode("latin-1").split()[:1]}
+    names = {word for word in words if not word.startswith("#")}
+    if names and names.isdisjoint({*BY_NAME, "include", "loadmodule", "rename-command", "user"}):
+        raise OSError("neither a configuration nor an ACL file")
+    file.seek(0)
 
 
 def backup_of_aof(source: str, filename: str, path: str, origin: str, emit: Emit) -> Backup:
@@ -398,7 +411,7 @@ def _create(
         }
         data = json.dumps(listing, indent=2) + "\n"
         _write(os.path.join(temporary, LISTING), (data.encode(),))
-        verify(Backup(temporary, listing), emit)
+        verify(open_backup(temporary), emit)  # which also checks the names from the node
         sync_directory(temporary)
         rename(temporary, path)
         sync_directory(parent)
