@@ -90,7 +90,8 @@ class Logic(Generic[D]):
         client: Any,
         *,
         namespace: str = "cache",
-        serializer: Any = values,
+        classes: Iterable[type] = (),
+        serializer: Any = None,
         max_misses: float | None = None,
         local_size: int = 0,
         local_ttl: float | timedelta = 10,
@@ -101,7 +102,8 @@ class Logic(Generic[D]):
     ) -> None:
         """Create a cache on a redis-py client, which remains the caller's to close.
 
-        ``namespace`` is the prefix of all keys. ``serializer`` has ``dumps`` and ``loads``.
+        ``namespace`` is the prefix of all keys. ``classes`` are the dataclasses, named tuples and
+        enums that values may contain, unless a ``serializer`` with ``dumps`` and ``loads`` is used.
         ``max_misses`` limits this object's loader calls per second. The second tier holds up to
         ``local_size`` values for ``local_ttl`` seconds. A node that does not reply in ``timeout``
         seconds has failed. A failed node, or a failed loader whose stale value can be served, is
@@ -117,6 +119,7 @@ class Logic(Generic[D]):
             )
         if not isinstance(namespace, str) or not re.fullmatch(r"[\w.-]+", namespace):
             raise ValueError("A namespace consists of letters, digits, '.', '-' and '_'.")
+        serializer = values.Json(classes) if serializer is None else serializer
         if not (hasattr(serializer, "dumps") and hasattr(serializer, "loads")):
             raise TypeError("A serializer must have the functions dumps and loads.")
         if max_misses is not None:

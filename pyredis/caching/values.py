@@ -1,8 +1,8 @@
 """The default serializer: JSON, from which a value comes back as it went in.
 
 What JSON can express is stored as plain JSON, so programs in other languages can read it. Any other
-value becomes ``{"$type": NAME, "value": ...}``, or is refused. Unlike pickle, loading imports no
-module and calls no constructor of a dataclass, so whoever can write to Redis cannot run code.
+value becomes ``{"$type": NAME, "value": ...}``, or is refused. Unlike pickle, loading makes only
+objects of the classes that the program has listed, so whoever can write to Redis cannot run code.
 
 The standard library makes each conversion. A serialization library would need the same table: CBOR
 returns a tuple as a list and a time zone as an offset, and pydantic must be told the type to load.
@@ -13,12 +13,9 @@ import dataclasses
 import enum
 import json
 import math
-import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from functools import reduce
-from inspect import getattr_static
 from typing import Any
 from uuid import UUID
 from zoneinfo import ZoneInfo
@@ -57,34 +54,56 @@ _CONVERSIONS: dict[type, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
 _BY_NAME = {kind.__name__: restore for kind, (_, restore) in _CONVERSIONS.items()}
 
 
-def dumps(value: Any) -> str:
-    """Return a value as JSON. Raises TypeError if it would not come back the same."""
-    return json.dumps(_plain(value))
+class Json:
+    """A serializer for plain data, and for the dataclasses, named tuples and enums ``classes``."""
 
+    def __init__(self, classes: Iterable[type] = ()) -> None:
+        self._classes = {_name_of(kind): kind for kind in classes}
 
-def loads(data: bytes | str) -> Any:
-    """Return the value that ``dumps`` was given. Raises an exception if its class has changed."""
-    return json.loads(data, object_hook=_restore)
+    def dumps(self, value: Any) -> str:
+        """Return a value as JSON. Raises TypeError if it would not come back the same."""
+        return json.dumps(self._plain(value))
 
+    def loads(self, data: bytes | str) -> Any:
+        """Return the value that ``dumps`` was given. Raises an exception if a class has changed."""
+        return json.loads(data, object_hook=self._restore)
 
-def _plain(value: Any) -> Any:
-    kind = type(value)  # a subclass may have more state, or other behavior
-    if value is None or kind in (bool, int, str) or (kind is float and math.isfinite(value)):
+    def _plain(self, value: Any) -> Any:
+        kind = type(value)  # a subclass may have more state, or other behavior
+        if value is None or kind in (bool, int, str) or (kind is float and math.isfinite(value)):
+            return value
+        if kind is list:
+            return list(map(self._plain, value))
+        if kind is dict and _TYPE not in value and all(type(name) is str for name in value):
+            return {name: self._plain(item) for name, item in value.items()}
+        if kind in _CONVERSIONS:
+            return {_TYPE: kind.__name__, "value": self._plain(_CONVERSIONS[kind][0](value))}
+        if (state := state_of(value)) is None:
+            raise TypeError(
+                f"a {kind.__qualname__} is neither plain data nor a dataclass, named tuple or "
+                "enum; convert it, or pass serializer= to the cache"
+            )
+        if self._classes.get(_name_of(kind)) is not kind:
+            raise TypeError(f"pass classes=[{kind.__qualname__}] to the cache")
+        return {_TYPE: _name_of(kind), "value": self._plain(state)}
+
+    def _restore(self, fields: dict[str, Any]) -> Any:
+        if _TYPE not in fields:
+            return fields
+        name, state = fields[_TYPE], fields["value"]
+        if name in _BY_NAME:
+            return _BY_NAME[name](state)
+        kind: Any = self._classes.get(name)
+        if isinstance(kind, enum.EnumType):
+            return kind(state["value"])
+        if kind is None or _field_names(kind) != list(state):
+            raise TypeError(f"{name} is not among the cache's classes, or has other fields")
+        if issubclass(kind, tuple):
+            return tuple.__new__(kind, state.values())
+        value = object.__new__(kind)
+        for field, item in state.items():
+            object.__setattr__(value, field, item)  # the class may be frozen
         return value
-    if kind is list:
-        return list(map(_plain, value))
-    if kind is dict and _TYPE not in value and all(type(name) is str for name in value):
-        return {name: _plain(item) for name, item in value.items()}
-    if kind in _CONVERSIONS:
-        return {_TYPE: kind.__name__, "value": _plain(_CONVERSIONS[kind][0](value))}
-    state = state_of(value)
-    name = f"{kind.__module__}:{kind.__qualname__}"
-    if state is None or _class_named(name) is not kind:
-        raise TypeError(
-            f"a {kind.__qualname__} is neither plain data nor a dataclass, named tuple or enum "
-            "that a module defines; convert it, or pass serializer= to the cache"
-        )
-    return {_TYPE: name, "value": _plain(state)}
 
 
 def state_of(value: Any) -> dict[str, Any] | None:
@@ -112,27 +131,7 @@ def _field_names(kind: type) -> list[str] | None:
     return list(kind._fields) if issubclass(kind, tuple) and hasattr(kind, "_fields") else None
 
 
-def _class_named(name: str) -> Any:
-    module, _, path = name.partition(":")
-    found: Any = sys.modules.get(module)
-    # ``getattr`` would run properties, and the ``__getattr__`` of a module that imports lazily.
-    return reduce(lambda outer, part: getattr_static(outer, part, None), path.split("."), found)
-
-
-def _restore(fields: dict[str, Any]) -> Any:
-    if _TYPE not in fields:
-        return fields
-    name, state = fields[_TYPE], fields["value"]
-    if name in _BY_NAME:
-        return _BY_NAME[name](state)
-    kind = _class_named(name)
-    if issubclass(type(kind), enum.EnumType):  # ``isinstance`` would wake a lazy proxy
-        return kind(state["value"])
-    if not issubclass(type(kind), type) or _field_names(kind) != list(state):
-        raise TypeError(f"{name} is unknown here, or has other fields")
-    if issubclass(kind, tuple):
-        return tuple.__new__(kind, state.values())
-    value = object.__new__(kind)
-    for field, item in state.items():
-        object.__setattr__(value, field, item)  # the class may be frozen
-    return value
+def _name_of(kind: type) -> str:
+    if not isinstance(kind, type):
+        raise TypeError(f"{kind!r} is not a class.")
+    return f"{kind.__module__}:{kind.__qualname__}"

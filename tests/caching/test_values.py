@@ -5,8 +5,6 @@ import dataclasses
 import datetime
 import enum
 import json
-import sys
-import types
 import typing
 import zoneinfo
 
@@ -14,7 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.caching import values
+from pyredis.caching import Cache
+from pyredis.caching.values import Json
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -45,6 +44,7 @@ class Color(enum.IntEnum):
     RED = 1
 
 
+values = Json([Row, Open, Slotted, Items, Pair, Color])
 ZONES = st.sampled_from([None, datetime.UTC, datetime.timezone(datetime.timedelta(hours=-3.5))])
 KEYS = st.one_of(
     *(
@@ -90,33 +90,31 @@ def test_plain_data_is_plain_json():
 
 
 def test_value_that_would_change_is_refused():
-    @dataclasses.dataclass
-    class Local:
-        pass
-
     extended, slotted = Open(1), Slotted(1)
     extended.other = slotted.other = 2
     with_more_state = extended, slotted, Items(1), collections.OrderedDict(), collections.Counter()
-    for value in (Local(), *with_more_state, [object()]):
+    for value in (*with_more_state, [object()]):
         with pytest.raises(TypeError, match="neither plain data nor"):
             values.dumps(value)
 
 
 @pytest.mark.parametrize("name", ["os:system", "subprocess:Popen", "this:s", f"{__name__}:Row"])
 def test_only_known_classes_with_the_same_fields_are_made(name, capsys):
-    with pytest.raises(TypeError, match="unknown here, or has other fields"):
+    with pytest.raises(TypeError, match="not among the cache's classes, or has other fields"):
         values.loads(json.dumps({"$type": name, "value": {"args": "true"}}))
     assert capsys.readouterr().out == ""
 
 
-@pytest.mark.parametrize("path", ["lazy", "request.body"])
-def test_a_name_runs_no_code(path, monkeypatch):
-    class Request:
-        body = property(lambda self: pytest.fail("a property has run"))
+@pytest.mark.parametrize("value", [Row(1), Pair(1, 2), Color.RED])
+def test_a_class_must_be_listed(value):
+    with pytest.raises(TypeError, match="not among the cache's classes"):
+        Json().loads(values.dumps([value]))
+    with pytest.raises(TypeError, match=rf"pass classes=\[{type(value).__name__}\]"):
+        Json().dumps([value])
 
-    module = types.ModuleType("application")
-    vars(module).update(request=Request(), __getattr__=lambda name: pytest.fail("an import"))
-    with monkeypatch.context() as patch:
-        patch.setitem(sys.modules, "application", module)
-        with pytest.raises(TypeError, match="unknown here"):
-            values.loads(json.dumps({"$type": f"application:{path}", "value": {}}))
+
+def test_a_cache_makes_only_its_own_classes(pyredis_server):
+    client = pyredis_server.client()
+    listing, other = (Cache(client, classes=c, timeout=60) for c in ([Row], []))
+    assert listing.get("k", lambda: Row(1)) == listing.get("k") == Row(1)
+    assert other.get("k", lambda: "loaded") == "loaded"
