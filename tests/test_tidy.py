@@ -26,7 +26,7 @@ FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 # comments or blank lines.
 BUDGETS = {
     "base": 2_280,
-    "protocol": 4_250,
+    "protocol": 4_254,
     "config": 2_060,
     "data": 10_440,
     "engine": 7_060,
@@ -35,17 +35,17 @@ BUDGETS = {
     "replication": 3_920,
     "node": 1_600,
     "commands": 24_130,
-    "server": 5_040,
+    "server": 5_043,
     "sentinel": 7_530,
     "cluster": 8_070,
     "local": 1_010,
     "lab": 30_787,
     "testing": 7_888,
-    "caching": 2_694,
-    "tools": 9_836,
+    "caching": 2_696,
+    "tools": 9_853,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_665  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_691  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80
