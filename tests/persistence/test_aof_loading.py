@@ -55,6 +55,10 @@ def test_incomplete_last_file_is_truncated(tail: bytes) -> None:
     assert again(server)("KEYS", "*") == [b"a"]
 
 
+def test_a_preamble_of_valkey_is_loaded() -> None:
+    assert load_parts(b"VALKEY080\0\1a\1b\xff" + bytes(8))("GET", "a") == b"b"
+
+
 def test_truncated_file_may_be_followed_by_empty_files() -> None:
     server = load_parts(SET_A, SET_A + MULTI, b"")
     assert server.disk.files()[FOLDER + "i2"] == SET_A

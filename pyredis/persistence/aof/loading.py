@@ -41,7 +41,7 @@ from pyredis.persistence.loading import (
     log_summary,
     progress_line,
 )
-from pyredis.persistence.rdb.format import MAGIC
+from pyredis.persistence.rdb.format import SIGNATURES
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Input
@@ -193,7 +193,7 @@ class _FileReplay:
         loading = self._loading
         try:
             self._read()
-            if self._data.startswith(MAGIC):
+            if self._data.startswith(SIGNATURES):
                 yield from self._preamble()
             while True:
                 try:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 MAGIC: Final = b"REDIS"
 MAGIC_VALKEY: Final = b"VALKEY"
 """The signature of Valkey 9 and later, followed by a three-digit version."""
+SIGNATURES: Final = (MAGIC, MAGIC_VALKEY)
 HEADER_BYTES: Final = 9
 CHECKSUM_BYTES: Final = 8
 CHECKSUM_SINCE: Final = 5
