@@ -42,10 +42,10 @@ BUDGETS = {
     "lab": 30_787,
     "testing": 7_888,
     "caching": 2_696,
-    "tools": 9_853,
+    "tools": 9_874,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_691  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_712  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

@@ -80,7 +80,8 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
 
     own = first.host, first.port
     with Client(first, _TIMEOUT_S) as client, reading_replies(first.name):
-        mode = client.info("server").get("redis_mode")
+        server = client.info("server")
+        mode = server.get("redis_mode") or server.get("server_mode")  # Valkey's
         if mode == "cluster":
             view = read_view(_text(client.call("CLUSTER", "NODES")))
             peers = {e.id: (e.host, e.port) for e in view.lines.values() if e.is_member}

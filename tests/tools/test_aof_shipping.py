@@ -81,6 +81,15 @@ def test_an_interrupted_upload_leaves_the_last_point(
     assert source.fetch() == source.file.read_bytes()
 
 
+def test_a_damaged_file_is_reported_and_kept_whole(source: Source) -> None:
+    source.append(b"first", tail=bytes(8))
+    content = source.append(b"second")
+    source.ship()
+    with pytest.raises(ToolError, match="is damaged"):
+        source.fetch()
+    assert (source.folder / "fetched.damaged" / source.file.name).read_bytes() == content
+
+
 def test_damaged_objects_are_detected(source: Source) -> None:
     with pytest.raises(ToolError, match="has no restore point"):
         source.fetch()

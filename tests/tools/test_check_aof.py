@@ -13,6 +13,7 @@ import pytest
 
 from pyredis.protocol.resp import encode_command
 from pyredis.tools.cli import main
+from pyredis.tools.files.check_aof import good_size
 from tests.tools.test_check_rdb import sealed
 
 TOOL = "redis-check-aof"
@@ -255,6 +256,24 @@ def test_truncation_does_not_split_a_transaction(tmp_path: Path) -> None:
     path.write_bytes(whole + aof("MULTI", "SET b 1", "#TS:300", "SET c 1", "EXEC"))
     assert ours(path, "--truncate-to-timestamp", 200) == 0
     assert path.read_bytes() == whole
+
+
+def test_truncation_cannot_go_back_before_the_base(folder: Path) -> None:
+    (folder / "a.1.base.rdb").write_bytes(sealed(b"\xfa\5ctime\x03200"))
+    assert ours(folder, "--truncate-to-timestamp", 199) == 1
+    assert (folder / "a.2.incr.aof").read_bytes() == TIMED
+    assert ours(folder, "--truncate-to-timestamp", 200) == 0
+
+
+def test_base_of_valkey_is_valid(folder: Path) -> None:
+    (folder / "a.1.base.rdb").write_bytes(b"VALKEY080\xff" + bytes(8))
+    assert ours(folder) == 0
+
+
+def test_a_copy_omits_only_an_unfinished_end() -> None:
+    for name in ("cut", "open", "zeros", "garbage within"):
+        size = len(FILES[name])
+        assert (good_size(io.BytesIO(FILES[name]), size) == size) == (name == "garbage within")
 
 
 def test_base_in_resp_format_is_checked(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -28,7 +28,7 @@ from typing import Final
 
 from pyredis.persistence.aof.manifest import SUFFIX, Manifest
 from pyredis.tools.backup.backups import Backup, Emit, backup_of_aof, open_parts
-from pyredis.tools.console import ToolError, cause, format_size
+from pyredis.tools.console import ToolError, cause, format_size, free_path
 
 PIECE_BYTES: Final = 4 << 20
 _DIRECTORY_NOT_FOUND: Final = 3  # an exit status of rclone
@@ -146,7 +146,12 @@ def fetch(remote: str, path: str, name: str, emit: Emit) -> Backup:
                 with open(joined / filename, "wb") as file:
                     for digest in pieces:
                         file.write(_read_piece(Path(folder, digest)))
-            return backup_of_aof(str(joined), _aof_name(name, point), path, remote, emit)
+            appendfilename = _aof_name(name, point)
+            try:
+                return backup_of_aof(str(joined), appendfilename, path, remote, emit)
+            except ToolError as error:  # this may be the only copy, and check-aof can repair it
+                kept = joined.rename(free_path(f"{Path(path)}.damaged"))
+                raise ToolError(f"{error}\nThe files as they were shipped are in {kept}") from error
     except OSError as error:
         raise ToolError(cause(error, path)) from error
 

@@ -109,8 +109,15 @@ class Inspector:
         return [view for view in self.views if view.myself.is_primary]
 
     def diagnose(self) -> list[Diagnosis]:
-        """Return a diagnosis of each slot that is importing or migrating on some primary."""
+        """Return a diagnosis of each slot that is importing or migrating on some primary.
+
+        Raises ToolError if a node has several databases, as Valkey can: keys are counted and moved
+        only in the first, and a node deletes the others when it loses their slot.
+        """
         primaries = self.primaries()
+        for client in (self._clients[view.myself.id] for view in primaries):
+            if client.request("SELECT", 1) == "OK":
+                raise ToolError(f"{client.target.name} has several databases: use valkey-cli.")
         return [diagnose(slot, primaries, self.count(slot)) for slot in opened(primaries)]
 
     def perform(self, step: Step) -> None:

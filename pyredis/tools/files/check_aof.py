@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 from pyredis.base.system.files import sync
 from pyredis.commands.table import command_table
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError, decode
+from pyredis.persistence.rdb.format import HEADER_BYTES, SIGNATURES
 from pyredis.tools.console import (
     Arguments,
     Progress,
@@ -48,7 +49,6 @@ from pyredis.tools.files.check_rdb import check_stream
 if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Table
 
-_MAGIC = b"REDIS"
 AOF_FOLDER = "appendonlydir"
 _COMMANDS_SHOWN = 20
 _MANIFEST_MAX_BYTES = 1 << 24
@@ -132,7 +132,7 @@ def _check_parts(path: str, text: bytes, options: Options) -> None:
         last = number == len(parts) - 1
         if part is manifest.base:
             with open_file(part_path)[0] as file:
-                form = "RDB" if read(file, len(_MAGIC)) == _MAGIC else "RESP"
+                form = "RDB" if read(file, HEADER_BYTES).startswith(SIGNATURES) else "RESP"
             print(f"Start to check BASE AOF ({form} format).")
             _check_file(part_path, part.name, last, options, "BASE AOF")
         else:
@@ -177,15 +177,19 @@ def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -
 
 
 def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey:
-    """Read a file, including any RDB preamble. Raises Failed if the preamble is damaged."""
-    head = read(file, len(_MAGIC))
+    """Read a file, including any RDB preamble. Raises Failed if that is damaged or too new."""
+    head = read(file, HEADER_BYTES)
     source: Iterator[bytes] = chain((head,), chunks(file))
     start = 0
     rest = b""
-    if head == _MAGIC:
+    if head.startswith(SIGNATURES):
         check = check_stream(source, size, name, print, full=not options.quiet)
         if check.error is not None:
             print("RDB preamble of AOF file is not sane, aborting.")
+            raise Failed
+        saved = check.survey.aux.get(b"ctime", b"")[:20]
+        if options.until_s is not None and saved.isdigit() and int(saved) > options.until_s:
+            print(f"AOF {name} was rewritten at {int(saved)}, and cannot go back before that.")
             raise Failed
         print("RDB preamble is OK, proceeding with AOF tail...")
         start, rest = check.reader.offset, check.reader.rest
@@ -259,7 +263,8 @@ def _skip_damage(path: str, name: str, size: int, survey: AofSurvey, options: Op
     gaps = [end for _, end in [(0, start), *kept] if end < size and end not in dict(kept)]
     print(
         f"This will cut {lost} bytes out of the AOF {name}, at {', '.join(map(str, gaps))}. What "
-        "the commands there did will be missing."
+        "the commands there did will be missing. If one was a SELECT, those after it will change "
+        "the wrong database."
     )
     if not confirm("Continue?", options.yes):
         print("Aborting...")
@@ -316,14 +321,17 @@ def _truncate(path: str, size: int, keep: bool) -> str:
 
 
 def good_size(file: BinaryIO, size: int) -> int:
-    """Return the length of the valid prefix of an AOF's first ``size`` bytes (no preamble)."""
+    """Return the length of an AOF's first ``size`` bytes without an unfinished end (no preamble).
+
+    Other damage is included, so that a check of the copy finds it.
+    """
     survey = AofSurvey(_table())
     left = size
     while left and (chunk := file.read(min(left, io.DEFAULT_BUFFER_SIZE * 32))):
         survey.feed(chunk)
         left -= len(chunk)
     survey.finish()
-    return survey.good
+    return size if survey.malformed and not survey.zero_bytes else survey.good
 
 
 def main(arguments: list[str], program: str = "pyredis check-aof") -> int:
