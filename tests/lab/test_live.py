@@ -209,7 +209,7 @@ def test_story_of_a_failover_has_causes_phases_and_losses() -> None:
     reports.add(460, "fault", "", action="kill a", nodes=["a"])
     reports.decide(1500, "c", "MarkedPfail", node_id="a", silence_ms=1000)
     (ongoing,) = reports.story()["outages"]
-    assert ongoing["text"].endswith("after 'kill a', and has not been served since")
+    assert "after 'kill a', and still had none at " in ongoing["text"]
     assert reports.recorder.last_failover() == []
 
     reports.decide(1510, "c", "MarkedFail", node_id="a")

@@ -232,7 +232,7 @@ def test_explain_names_the_first_unmet_condition() -> None:
 
 def test_the_summary_says_why_there_is_no_failover() -> None:
     summary = "\n".join(story_of(NO_MAJORITY)["summary"])
-    assert "after 'power-off a' and 'power-off s', and was never served again" in summary
+    assert "after 'power-off a' and 'power-off s', and still had none at " in summary
     assert ": 1 of 2 Sentinels can vote; 2 votes are needed" in summary
     assert "Lost: none of 19 acknowledged writes; no primary serves 19 of them, which" in summary
 

@@ -196,7 +196,7 @@ class LiveRecorder(StoryBuilder):
     def _outage(self, client: ClientHistory, gap: Gap | None) -> list[Outage]:
         if gap is None:
             return []
-        return [describe_outage(client.load, gap, self.events, self._changes, is_over=False)]
+        return [describe_outage(client.load, gap, self.events, self._changes)]
 
     def _lost_writes(self) -> Iterator[tuple[str, Writes]]:
         """Yield the cause and the description of each group of lost writes."""

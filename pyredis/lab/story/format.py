@@ -196,7 +196,7 @@ Outage = TypedDict(
         "client": str,
         "from": int,
         "until": int,
-        "ended": bool,  # False if the client was never served again
+        "ended": bool,  # False if it lasted until the client or the run stopped
         "servers": NotRequired[list[str]],  # that served the client before and after it, or ""
         "cause": int | None,  # the last step in ``because``
         "because": NotRequired[Because],

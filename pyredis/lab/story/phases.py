@@ -62,9 +62,8 @@ def describe_outage(
     states: Sequence[StateChange],
     because: Because | None = None,
     ended_by: Sequence[int] | None = None,
-    is_over: bool = True,
 ) -> Outage:
-    """Describe an outage; ``is_over`` refers to the run.
+    """Describe an outage.
 
     ``because`` and ``ended_by``, the steps that its end needed, are the results of experiments.
     Without them, the text only says which steps came before.
@@ -106,8 +105,8 @@ def describe_outage(
         text += after(each for each in past if each["time"] <= gap.start_us + load.interval_us)
     else:
         text += f", {because['text']}"
-    if not gap.after:
-        text += ", and was never served again" if is_over else ", and has not been served since"
+    if not gap.after:  # the client or the run has stopped, so nothing is known about later times
+        text += f", and still had none at {seconds(gap.end_us)}"
     outage: Outage = {
         "client": load.name,
         "from": gap.start_us,
