@@ -129,7 +129,8 @@ def main(root: Path) -> None:
     if not grader.is_confined():
         # Without results, Gradescope reports a fault of the autograder, and gives no mark.
         sys.exit("This container does not let the grader confine a submission.")
-    users = json.loads((root / "submission_metadata.json").read_bytes())["users"]
+    about = root / "submission_metadata.json"  # a test outside Gradescope has none
+    users = json.loads(about.read_bytes())["users"] if about.exists() else []
     wanted = exercise.name + exercise.suffix
     files = [
         path

@@ -21,6 +21,7 @@ from pyredis.lab.exercises.clients.runs import mark_client
 from pyredis.lab.exercises.functions import mark_function
 from pyredis.lab.exercises.marks import Grade, Sheet, describe, failure_of, limited_trace
 from pyredis.lab.exercises.model import (
+    VALUE,
     Attack,
     Configure,
     Exercise,
@@ -92,7 +93,7 @@ def _values(sheet: Sheet, text: str, names: Collection[str]) -> dict[str, tuple[
             raise _error(sheet, number, f"expected one of {', '.join(names)}, found {name[:40]!r}")
         if name in found:
             raise _error(sheet, number, f"{name} is given twice")
-        if not re.fullmatch(r"[\w.-]{1,20}", value, re.ASCII):
+        if not VALUE.fullmatch(value):
             raise _error(sheet, number, f"expected one word or number after {name}")
         found[name] = number, value
     return found
@@ -236,11 +237,15 @@ def _mark_prediction(exercise: Predict, text: str, sheet: Sheet) -> Iterator[Non
             )
         exercise = named
     answers = _values(sheet, text.replace(" ?", " _"), [each.name for each in exercise.question])
-    scenario = parse_scenario(exercise.drawn_scenario(), exercise.name)
+    scenario = parse_scenario(drawn := exercise.drawn_scenario(), exercise.name)
     with Runner().simulation(scenario, 1) as run:
         if violations := run.run().violations:
             raise ExerciseError(f"{exercise.name}: the scenario fails at {violations[0]}")
         for each in exercise.question:
+            answerable = [f"== {choice}" for choice in each.choices] or [f">= 0{each.unit}"]
+            if not any(_holds(run, drawn, f"{each.measure} {rest}") for rest in answerable):
+                wanted = "one of the choices" if each.choices else "a number of at least 0"
+                raise ExerciseError(f"{exercise.name}: '{each.measure}' does not yield {wanted}")
             number, value = answers.get(each.name, (0, "_"))
             if value == "_":
                 sheet.add(f"{sheet.filename} has no answer for {each.name}.")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import hashlib
+import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -21,6 +22,7 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS
 
+VALUE: Final = re.compile(r"[\w.-]{1,20}", re.ASCII)  # of a setting or a prediction
 _ACTIONS: Final = {
     "kill": "`kill NODE` ends a process at once. Its host resets its connections.",
     "power-off": "`power-off NODE` stops a host silently. Data that is not synced to disk is lost.",
@@ -219,6 +221,7 @@ class Write(CaseExercise):
         """Check the function and the scenarios. Raises ExerciseError or ScenarioError."""
         require(self.function in RULES, f"function must be one of {', '.join(RULES)}")
         require(Path(self.results).parent == Path(), "results must name a file in the same folder")
+        require(not self.results or self.results.endswith(".json"), "results must end in .json")
         for each in self.boundary:
             each.holds(self.function, lambda *_: 0)
         super().validate()
@@ -306,7 +309,7 @@ class Attack(Exercise):
             parse_condition(self.scenario, condition)
 
     def _details(self) -> Iterator[str]:
-        yield "Your steps are added to this scenario:"
+        yield "Your steps are added to this scenario, and must do their harm before it ends:"
         yield indented(self.scenario)
         yield (
             f"You may use at most {self.faults} steps such as `at {self.after}s kill NODE`, none "
@@ -385,6 +388,8 @@ class Predict(Exercise):
             parse_scenario(self.drawn_scenario(**{name: value}), f"scenario with {name} {value}")
         require(bool(self.question), "at least one [[question]] is needed")
         for each in self.question:
+            require(each.tolerance >= 0, "a tolerance must not be negative")
+            require(all(map(VALUE.fullmatch, each.choices)), "a choice must be one short word")
             for rest in [f"== {choice}" for choice in each.choices] or [f">= 1{each.unit}"]:
                 parse_condition(self.drawn_scenario(), f"{each.measure} {rest}")
 

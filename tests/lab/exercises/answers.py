@@ -83,6 +83,7 @@ ANSWERS = {
         {
             "slow": ("2s", "5s", "which phase"),
             "nervous": ("2s", "500ms", "a stall from a crash"),
+            "lucky": ("2s", "1300ms", "a stall from a crash"),
             "one-opinion": ("quorum 2", "quorum 1", "How many opinions"),
             "all-opinions": ("quorum 2", "quorum 3", "left to agree"),
         },

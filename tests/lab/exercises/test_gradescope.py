@@ -60,3 +60,6 @@ def test_a_prediction_is_drawn_for_the_address_of_the_student(tmp_path: Path) ->
     gradescope.main(tmp_path)
     assert results(tmp_path)["score"] == 0
     assert "not of ada@example.org" in results(tmp_path)["output"]
+    (tmp_path / "submission_metadata.json").unlink()
+    gradescope.main(tmp_path)
+    assert "lost: 1 is too low" in results(tmp_path)["output"]

@@ -186,6 +186,18 @@ def test_an_attack_must_depend_on_the_disabled_safeguard() -> None:
 TEXTS = 'title = "T"\ntask = "T"\n'
 HEAD = f'kind = "write"\n{TEXTS}function = "key_slot"\n'
 CASE = '[[case]]\nname = "n"\nhint = "h"\nscenario = "nodes a"\n'
+QUESTION = (
+    f'kind = "predict"\n{TEXTS}scenario = "nodes a\\nend 1s"\n'
+    '[[question]]\nname = "q"\ntext = "T"\nhint = "h"\nmeasure = "a: GET k"\n'
+)
+
+
+@pytest.mark.parametrize("choices", ["[]", '["x", "y"]'])
+def test_a_question_without_a_right_answer_is_refused(tmp_path: Path, choices: str) -> None:
+    path = tmp_path / "mine.toml"
+    path.write_text(f"{QUESTION}choices = {choices}")
+    with pytest.raises(ExerciseError, match="'a: GET k' does not yield"):
+        grade(find_exercise(str(path)), "q 1")
 
 
 @pytest.mark.parametrize(
@@ -204,6 +216,9 @@ CASE = '[[case]]\nname = "n"\nhint = "h"\nscenario = "nodes a"\n'
             (f"{HEAD}{CASE}[[boundary]]\nhint = 'h'\nclaim = '{claim}'", "must be CALL == VALUE")
             for claim in ("key_slot() == 1", "exit(1) == 1", "key_slot(1) < key_slot(2)", "1 =")
         ),
+        (f"{QUESTION}tolerance = -1", "must not be negative"),
+        (f'{QUESTION}choices = ["(nil)"]', "one short word"),
+        (f'{HEAD}results = "mine.toml"\n{CASE}', "must end in .json"),
         (HEAD, "case is missing"),
         (f"{HEAD}case = []", "at least one"),
         (f"{HEAD}case = [1]", "must be written as"),
