@@ -213,6 +213,7 @@ def test_invalid_files_are_reported(
         (["run", "x", "--seeds", "2..1"], "--seeds: expected the smaller number first"),
         (["campaign", "--seeds", "1..99999999"], "--seeds: expected at most 10000000 seeds"),
         (["campaign", "--jobs", "0"], "--jobs: expected a positive integer"),
+        (["campaign", "--sentinels", "--cluster"], "--cluster: not allowed with"),
         (["shrink", "x", "--runs", "-3"], "--runs: expected a positive integer"),
     ],
 )

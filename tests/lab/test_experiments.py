@@ -185,6 +185,15 @@ def test_compare_measures_each_value(tmp_path: Path, capsys: pytest.CaptureFixtu
     assert [(int(float(row[3])), row[8]) for row in rows] == [(1, "0"), (2, "0"), (3, "2")]
 
 
+def test_compare_needs_a_client_that_writes(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    path = tmp_path / "s.txt"
+    path.write_text("nodes a\nload r to a counter read\nat 1s kill a\nend 2s")
+    assert main(["compare", str(path), "--vary", "appendonly=yes,no", "--seeds", "1"]) == 2
+    assert "has no client that writes" in capsys.readouterr().err
+
+
 def test_statistics_and_chart() -> None:
     slow = [Measurement(seed, seed * 1_000_000, seed == 3, seed - 1, "") for seed in (1, 2, 3)]
     assert statistics(slow) == ("1.0 s", "2.0 s", "3.0 s", 3, 1, 2, 2, 0)

@@ -130,3 +130,10 @@ def test_a_candidate_whose_sentinel_cannot_start_is_skipped() -> None:
     text = "nodes a\nsentinels s\nmonitor m a quorum 1 down-after 1s\nexpect primary m != a\nend 1s"
     shrinker = Shrinker(parse_scenario(text), 1, lambda each: Runner().run(each, 1))
     assert [each.text for each in shrinker.shrink().config] == ["sentinel monitor m {a} 1"]
+
+
+def test_a_failure_that_needs_a_fault_keeps_what_the_fault_destroys() -> None:
+    text = "nodes a\nat 1s a: SET k v\nat 1s a: SET j v\nat 2s kill a\nat 3s start a\n"
+    scenario = parse_scenario(f"{text}expect a: GET k == v\nend 4s")
+    found = Shrinker(scenario, 5, simulate, keeps_cause=True).shrink()
+    assert [step.words[-2:] for step in found.steps] == [("k", "v"), ("kill", "a"), ("start", "a")]

@@ -33,8 +33,9 @@ def add_commands(commands: Commands) -> None:
         "--jobs", type=positive_int, default=1, help="number of worker processes (default: 1)"
     )
     campaign.set_defaults(kind="replication")
+    kinds = campaign.add_mutually_exclusive_group()
     for name, what in (("sentinels", "Sentinel deployments"), ("cluster", "clusters")):
-        campaign.add_argument(
+        kinds.add_argument(
             f"--{name}", dest="kind", action="store_const", const=name, help=f"test {what}"
         )
     add_without(campaign)

@@ -104,8 +104,8 @@ def _compare(options: argparse.Namespace) -> int:
     """
     name, _, values = options.vary.partition("=")
     variants = {f"{name}={each}": prepare(options, f"{name}={each}") for each in values.split(",")}
-    if not all(scenario.loads for scenario, _ in variants.values()):
-        raise LabError(f"{options.file} has no client, so it has no outages to compare")
+    if all(load.only_reads for scenario, _ in variants.values() for load in scenario.loads):
+        raise LabError(f"{options.file} has no client that writes, so it has no outages to compare")
     results, seeds = {}, options.seeds
     for setting, (scenario, runner) in variants.items():
         runs = compare.measure(runner, scenario, seeds, options.jobs)
@@ -128,7 +128,7 @@ def _shrink(options: argparse.Namespace) -> int:
         return runner.run(smaller, options.seed)
 
     try:
-        shrinker = Shrinker(scenario, options.seed, run, options.runs)
+        shrinker = Shrinker(scenario, options.seed, run, options.runs, keeps_cause=True)
     except ValueError as error:
         raise LabError(f"{options.file}, seed {options.seed}: {error}") from error
     found = shrinker.shrink()

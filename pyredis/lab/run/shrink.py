@@ -3,7 +3,8 @@
 The method is delta debugging (Zeller and Hildebrandt, 2002): remove a part, run again with the same
 seed, and keep the smaller scenario if it still fails in the same way. Two failures are the same if
 they break the same invariant, or the same expectation, for the same reason; names and numbers may
-differ.
+differ. But ``GET k == v`` fails with the same words whether a crash has lost the key or nobody has
+set it. So with ``keeps_cause``, a failed expectation that needs the faults must go on needing them.
 
 It removes, in this order and again until nothing more can be removed:
 
@@ -76,7 +77,14 @@ def _is_number(word: str) -> bool:
 class Shrinker:
     """A delta-debugging search for a smaller scenario with the same failure."""
 
-    def __init__(self, scenario: Scenario, seed: int, run: Run, runs_max: int = 600) -> None:
+    def __init__(
+        self,
+        scenario: Scenario,
+        seed: int,
+        run: Run,
+        runs_max: int = 600,
+        keeps_cause: bool = False,
+    ) -> None:
         """Run the scenario once to find its failure. Raises ValueError if it succeeds.
 
         ``run`` runs a scenario with the seed; the search calls it at most ``runs_max`` times.
@@ -90,6 +98,11 @@ class Shrinker:
             raise ValueError("the run succeeds, so there is nothing to shrink")
         self.violation = outcome.violations[0]
         self._wanted = signature(self.violation, self.scenario)
+        self._keeps_cause = (
+            keeps_cause
+            and self.violation.kind == "expectation"
+            and self._needs_faults(self.scenario)
+        )
 
     def shrink(self) -> Scenario:
         """Return the smallest scenario found that fails in the same way."""
@@ -108,17 +121,31 @@ class Shrinker:
 
     def _fails(self, scenario: Scenario) -> bool:
         """Run a scenario. If it fails in the same way, keep it and return True."""
-        if self.runs >= self._runs_max or scenario == self.scenario:
+        if scenario == self.scenario or (violation := self._failure(scenario)) is None:
             return False
+        if self._keeps_cause and not self._needs_faults(scenario):
+            return False
+        self.scenario, self.violation = scenario, violation
+        return True
+
+    def _needs_faults(self, scenario: Scenario) -> bool:
+        """Return whether the failure is gone if the only steps are the commands."""
+        commands = tuple(step for step in scenario.steps if step.words[0] == "command")
+        if commands == scenario.steps or self.runs >= self._runs_max:
+            return False
+        return self._failure(replace(scenario, steps=commands)) is None
+
+    def _failure(self, scenario: Scenario) -> Violation | None:
+        """Run a scenario if a run is left, and return its failure if it is the wanted one."""
+        if self.runs >= self._runs_max:
+            return None
         self.runs += 1
         try:
-            outcome = self._run(scenario)
+            violations = self._run(scenario).violations
         except (FatalConfigError, StartError):  # a remaining line depends on a removed one
-            return False
-        if outcome.succeeded or signature(outcome.violations[0], scenario) != self._wanted:
-            return False
-        self.scenario, self.violation = scenario, outcome.violations[0]
-        return True
+            return None
+        is_same = violations and signature(violations[0], scenario) == self._wanted
+        return violations[0] if is_same else None
 
     # Reductions
 
