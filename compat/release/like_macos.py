@@ -1,12 +1,13 @@
 """Importing this module makes a Python on Linux resemble one on macOS.
 
 It reports that platform, and loses what macOS lacks: ``/proc``, epoll and other calls of Linux, and
-all loopback addresses but 127.0.0.1. It gains nothing, so kqueue, for example, remains untested.
+all loopback addresses but 127.0.0.1. It gains only ``F_FULLFSYNC``, so kqueue remains untested.
 """
 
 import _socket
 import builtins
 import errno
+import fcntl
 import io
 import os
 import resource
@@ -49,6 +50,10 @@ def restrict_loopback(name):
     setattr(socket.socket, name, restricted)
 
 
+def control(fd, command, *arguments, real=fcntl.fcntl, sync=os.fsync):
+    return sync(fd) if command == fcntl.F_FULLFSYNC else real(fd, command, *arguments)
+
+
 sysconfig.get_config_vars()  # they are found by the name of the platform
 sys.platform = "darwin"
 sys.modules["_scproxy"] = proxies = types.ModuleType("_scproxy")  # urllib imports it there
@@ -57,6 +62,7 @@ proxies._get_proxy_settings = lambda: {"exclude_simple": False}
 for module, names in LINUX_ONLY.items():
     for name in names.split():
         vars(module).pop(name, None)
+fcntl.F_FULLFSYNC, fcntl.fcntl = 51, control
 socket.TCP_KEEPALIVE = vars(socket).pop("TCP_KEEPIDLE")
 for name in ("open", "stat", "listdir", "scandir", "readlink"):
     hide_proc(os, name)

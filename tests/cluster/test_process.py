@@ -17,6 +17,7 @@ import redis
 import trustme
 from redis.cluster import ClusterNode, RedisCluster
 
+from pyredis.base.system import files
 from pyredis.cluster.server.process import InUseError, NodesFile, is_exposed
 from pyredis.local import HOST, StartError, free_cluster_port
 from pyredis.local.cluster import is_served
@@ -240,11 +241,10 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
 
 
 def test_a_bus_without_tls_causes_a_warning_or_is_refused(tmp_path: Path) -> None:
-    with socket.socket() as sock:  # so far its address is that of all interfaces
-        assert is_exposed(Listener(sock))
-        assert not is_exposed(Listener(sock, tls=True))
-        sock.bind((HOST, 0))
-        assert not is_exposed(Listener(sock))
+    for host, tls in ("0.0.0.0", False), ("0.0.0.0", True), (HOST, False):
+        with socket.socket() as sock:  # it never listens
+            sock.bind((host, 0))
+            assert is_exposed(Listener(sock, tls=tls)) == (host != HOST and not tls)
     with (
         pytest.raises(StartError, match="protected-mode needs tls-cluster"),
         nodes(tmp_path, [OURS], "cluster-bus-port-protected-mode yes"),
@@ -272,6 +272,11 @@ def test_all_nodes_resume_after_a_restart(tmp_path: Path) -> None:
         assert one.info("stats")["sync_full"] == "0"  # the replica has resynchronized partially
 
 
+def names_in(folder: Path) -> list[str]:
+    """Return the names of the files in a folder, except that of the lock file on Windows."""
+    return [name for name in os.listdir(folder) if not name.endswith(".lock")]
+
+
 def test_nodes_conf_is_locked_by_one_process(tmp_path: Path) -> None:
     path = tmp_path / "nodes.conf"
     one, other = NodesFile(str(path)), NodesFile(str(path))
@@ -280,7 +285,7 @@ def test_nodes_conf_is_locked_by_one_process(tmp_path: Path) -> None:
     with pytest.raises(InUseError):
         other.open()
     assert path.read_text() == "a\n"
-    assert os.listdir(tmp_path) == ["nodes.conf"]
+    assert names_in(tmp_path) == ["nodes.conf"]
     one.close()
     assert other.open() == "a\n"
     other.close()
@@ -293,14 +298,14 @@ def test_a_mounted_nodes_conf_is_written_in_place(
     def refuse(*paths: str) -> None:
         raise OSError(errno.EBUSY, "Device or resource busy")
 
-    monkeypatch.setattr(os, "rename", refuse)
+    monkeypatch.setattr(files, "rename", refuse)
     path = tmp_path / "nodes.conf"
     file = NodesFile(str(path))
     file.open()
     for text in ("a\n", "long" * 5000, "b\n"):
         file.write(text, is_synced)
         assert path.read_text().strip() == text.strip()
-    assert os.listdir(tmp_path) == ["nodes.conf"]
+    assert names_in(tmp_path) == ["nodes.conf"]
     with pytest.raises(InUseError):
         NodesFile(str(path)).open()
     file.close()
@@ -327,7 +332,7 @@ def test_nodes_conf_changes_its_size_only_with_a_sync(
     the last line, which records the vote.
     """
     path, synced_sizes = tmp_path / "nodes.conf", [0]
-    monkeypatch.setattr(os, "fsync", lambda fd: synced_sizes.append(path.stat().st_size))
+    monkeypatch.setattr(files, "sync_directory", lambda _: synced_sizes.append(path.stat().st_size))
     file = NodesFile(str(path))
     file.open()
     for text in ("a long text\n", "short\n", "medium\n", "the longest text\n"):
@@ -348,13 +353,13 @@ def test_a_temporary_file_left_by_a_crash_is_reused(
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "getpid", lambda: 1)
-        patch.setattr(os, "rename", crash)
+        patch.setattr(files, "rename", crash)
         patch.setattr(os, "unlink", crash)
         with pytest.raises(OSError):
             file.write("a longer text\n")
-    assert len(os.listdir(tmp_path)) == 2
+    assert len(names_in(tmp_path)) == 2
     file.write("a\n")
-    assert os.listdir(tmp_path) == ["nodes.conf"]
+    assert names_in(tmp_path) == ["nodes.conf"]
     assert Path(file.path).read_text() == "a\n"
     for text in ("longer\n", "b\n", "long" * 5000, "c\n"):
         file.write(text, is_synced=False)

@@ -41,7 +41,7 @@ def test_states() -> None:
 def test_the_reading_order_lists_exactly_the_existing_files() -> None:
     folder = Path(cluster.__file__).parent
     paths = [*folder.glob("*.py"), *folder.glob("*/*.py")]
-    names = {str(path.relative_to(folder)) for path in paths if path.name != "__init__.py"}
+    names = {path.relative_to(folder).as_posix() for path in paths if path.name != "__init__.py"}
     assert not {name for name in names if f"`{name}`" not in README}
     assert set(re.findall(r"`((?:model|rules|extensions|server)/\w+\.py)`", README)) <= names
 

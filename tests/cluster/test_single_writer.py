@@ -18,7 +18,9 @@ WRITERS = {
     "rules/votes.py": "voted_ms",
     "rules/availability.py": "is_ok",
 }
-TREES = {str(path.relative_to(ROOT)): ast.parse(path.read_text()) for path in ROOT.rglob("*.py")}
+TREES = {
+    path.relative_to(ROOT).as_posix(): ast.parse(path.read_text()) for path in ROOT.rglob("*.py")
+}
 
 
 def assigned_attributes(node: ast.AST, is_initializer: bool = False) -> Iterator[str]:

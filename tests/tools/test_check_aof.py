@@ -159,7 +159,7 @@ def test_failed_repair_leaves_only_the_original_file(
 
     path = tmp_path / "a.aof"
     path.write_bytes(HEAD + b"xx" + TAIL)
-    monkeypatch.setattr("os.fsync", fail)
+    monkeypatch.setattr("pyredis.base.system.files.sync", fail)
     assert ours(path, "--skip-damage", "--yes") == 1
     assert [each.name for each in tmp_path.iterdir()] == ["a.aof"]
     assert path.read_bytes() == HEAD + b"xx" + TAIL
