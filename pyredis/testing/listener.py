@@ -15,6 +15,7 @@ import selectors
 import socket
 import ssl
 import threading
+import time
 import weakref
 from typing import TYPE_CHECKING, Any, Final, Literal
 
@@ -252,7 +253,7 @@ class Port:
             # A socket cannot stop listening. One that is only bound refuses, and keeps the port.
             self._unbind()
             if not self.node.runtime.closed:
-                self._sock = bind_unix(self._address) if self._is_unix else bind(*self._address[:2])
+                self._sock = bind_unix(self._address) if self._is_unix else self._rebind()
         self._mode = mode
         if self._is_unix and (permissions := self.node.engine.config.unixsocketperm):
             with contextlib.suppress(FileNotFoundError):  # the server is being closed
@@ -263,6 +264,14 @@ class Port:
             self._listener.watch(self._sock, selectors.EVENT_READ, self)
         elif mode == "ignore":
             self._fill_backlog()
+
+    def _rebind(self) -> socket.socket:
+        # Without epoll or kqueue, a closed socket keeps its port until the thread leaves select.
+        for _ in range(100):
+            with contextlib.suppress(UsageError):
+                return bind(*self._address[:2])
+            time.sleep(0.005)
+        return bind(*self._address[:2])
 
     def _fill_backlog(self) -> None:
         """Listen with a full queue of connections, so that the kernel answers no new one."""
