@@ -40,12 +40,12 @@ BUDGETS = {
     "cluster": 8_070,
     "local": 1_010,
     "lab": 30_825,
-    "testing": 7_897,
+    "testing": 7_943,
     "caching": 2_696,
     "tools": 9_874,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_759  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_805  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from pyredis.config.config import BY_NAME, decode, encode
-from pyredis.protocol.quoting import quote
+from pyredis.protocol.quoting import quote, split_args
 from pyredis.protocol.specs.releases import RELEASES, Release, numbers
 from pyredis.testing.errors import UsageError
 
@@ -87,6 +87,21 @@ def rules_by_user(users: Mapping[str, str]) -> dict[str, list[str]]:
     if not isinstance(users, Mapping) or not all(isinstance(x, str) for x in users.values()):
         raise UsageError("The option users must look like {'reader': 'on >secret ~* +@read'}.")
     return {str(name): rules.split() for name, rules in users.items()}
+
+
+def parse_lines(lines: Iterable[str]) -> dict[str, Any]:
+    """Return the directives in the lines of the option ``pyredis_config``, by name."""
+    config: dict[str, Any] = {}
+    for line in lines:
+        try:
+            name, *words = (word.decode() for word in split_args(line.encode()))
+        except ValueError:
+            raise UsageError(f"The line {line!r} of pyredis_config is invalid.") from None
+        if name in _REPEATABLE:
+            config.setdefault(name, []).append(line.partition(" ")[2])
+        else:
+            config[name.lower()] = words[0] if len(words) == 1 else words
+    return config
 
 
 def config_text(directives: Mapping[Any, Any]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import weakref
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 from urllib.parse import urlsplit
 
@@ -12,7 +12,7 @@ import pytest
 
 from pyredis.protocol.quoting import split_args
 from pyredis.testing.connections import check_client_options, close_with_loop
-from pyredis.testing.directives import config_text, directive_name, rules_by_user
+from pyredis.testing.directives import config_text, directive_name, parse_lines, rules_by_user
 from pyredis.testing.errors import UsageError, require
 
 if TYPE_CHECKING:
@@ -61,11 +61,13 @@ class ExternalServer:
 
     ``users`` and the directives are those of ``Server``, and are applied with ACL SETUSER and
     CONFIG SET. What cannot be done to a running server from outside skips the test.
+    ``session_lines`` are those of ``pyredis_config``; the URL replaces its address and password.
     """
 
     def __init__(
         self,
         url: str,
+        session_lines: Iterable[str] = (),
         *,
         users: Mapping[str, str] | None = None,
         config: Mapping[str, Any] | None = None,
@@ -74,13 +76,16 @@ class ExternalServer:
         given = {**(config or {}), **directives}
         for option in _IN_PROCESS_OPTIONS & given.keys():
             _skip(f"the option {option}")
-        if users and "default" in users:
+        shared = parse_lines(session_lines)
+        self._users = {name: rules for name, *rules in map(str.split, shared.pop("user", ()))}
+        self._users |= rules_by_user(users or {})
+        given = {x: shared[x] for x in shared if x not in _IN_PROCESS_OPTIONS} | given
+        if "default" in self._users:
             _skip("a change of the default user")  # it could lock the plugin out of the server
         lines = config_text({directive_name(name): value for name, value in given.items()})
         self.url = url
         self.host, self.port = urlsplit(url).hostname, urlsplit(url).port or 6379
         self._settings = _joined_by_name(lines)
-        self._users = rules_by_user(users or {})
         self._clients: weakref.WeakSet[redis.Redis] = weakref.WeakSet()
         self._async_clients: list[Any] = []  # kept, because they cannot close when collected
         self._admin = _administrator(url)

@@ -11,7 +11,7 @@ import contextlib
 import functools
 import sys
 from collections.abc import Callable, Generator, Iterator
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 import pytest
 
@@ -32,6 +32,7 @@ _OF_SENTINEL_GROUPS: Final = (
     "sentinels name quorum sentinel-port sentinel-password sentinel-config".split()
 )
 _SESSION_OPTIONS: Final = ("pyredis_env", "pyredis_config")
+_MISUSE: Final = "pyredis_is_misuse"  # an attribute of an exception of pytest.fail
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
@@ -192,21 +193,36 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Ite
 
 
 @pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Note that reports are those of subtests, after which a fault may still fire."""
+    vars(item)["_pyredis_is_running"] = True
+    yield
+    del vars(item)["_pyredis_is_running"]
+
+
+@pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, Any, None]:
     """Fail a test whose fault never fired, and add the last commands to a failure's report."""
+    is_subtest = "_pyredis_is_running" in vars(item)
     # The server is not imported unless the tests use it.
-    faults = sys.modules.get("pyredis.testing.faults")
+    faults = None if is_subtest else sys.modules.get("pyredis.testing.faults")
     if faults is not None and call.when == "teardown":
         sys.modules["pyredis.testing.runtime"].await_actions()
     if faults is not None and (call.when != "setup" or call.excinfo):
         check = functools.partial(faults.check_faults, quietly=call.excinfo is not None)
         if failure := type(call).from_call(check, call.when).excinfo:
             call.excinfo = failure
+    # A unittest.TestCase closes its servers without telling them that it has failed or is skipped.
+    if faults is not None and (outcomes := getattr(item, "_excinfo", None)):
+        outcomes[1:] = [each for each in outcomes[1:] if not each.errisinstance(faults.MissedFault)]
     report = (yield).get_result()
-    is_missed = faults and call.excinfo and call.excinfo.errisinstance(faults.MissedFault)
-    if is_missed and vars(report).pop("wasxfail", None) is not None:
+    error, errors = call.excinfo and call.excinfo.value, sys.modules.get("pyredis.testing.errors")
+    is_own = errors is not None and isinstance(error, errors.MissedFault | errors.UsageError)
+    if (is_own or getattr(error, _MISUSE, False)) and vars(report).pop(
+        "wasxfail", None
+    ) is not None:
         report.outcome = "failed"  # the test has not shown the bug that its xfail stands for
     if report.failed and not hasattr(report, "pyredis_is_of_search"):  # that shows another run
         for name, server in _histories(item).items():
@@ -257,7 +273,7 @@ def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Server | Externa
     if url is not None:
         from pyredis.testing.external import ExternalServer
 
-        kind = functools.partial(ExternalServer, url)
+        kind = functools.partial(ExternalServer, url, request.config.getini("pyredis_config"))
     elif _shares_server(request.node):
         kind = _plainly(lambda: _session_server(request.config)).for_test
     else:
@@ -347,15 +363,14 @@ def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest
     options: dict[str, Any] = {}
     for marker in reversed(list(request.node.iter_markers("pyredis"))):
         if marker.args:
-            pytest.fail("The pyredis marker takes only keyword arguments.", pytrace=False)
+            _refuse("The pyredis marker takes only keyword arguments.")
         is_own = marker in request.node.own_markers
         for name, value in marker.kwargs.items():
             takers = _fixtures_that_take(name)
             if fixture in takers or not (takers or fixture.endswith("_client")):
                 options[name] = value
             elif takers and is_own and not set(takers) & {*request.fixturenames}:
-                message = f"The option {name!r} is for {' and '.join(takers)}, not for {fixture}."
-                pytest.fail(message, pytrace=False)
+                _refuse(f"The option {name!r} is for {' and '.join(takers)}, not for {fixture}.")
     return _plainly(lambda: kind(**options))
 
 
@@ -386,7 +401,13 @@ def _plainly(create: Callable[[], T]) -> T:
         return create()
     except (UsageError, ImportError) as error:
         message = str(error)
-    pytest.fail(message, pytrace=False)
+    _refuse(message)
+
+
+def _refuse(message: str) -> NoReturn:
+    failure = pytest.fail.Exception(message, pytrace=False)
+    setattr(failure, _MISUSE, True)
+    raise failure
 
 
 @contextlib.contextmanager

@@ -40,12 +40,15 @@ def acting() -> Iterator[None]:
 
 def note(connection: Channel | str) -> None:
     """Note that this thread is about to send on a connection."""
-    if _USED and (used := _USED.get(threading.get_ident())) is not None:
-        used.add(connection)
+    for thread, used in list(_USED.items()) if _USED else ():
+        if thread == threading.get_ident():
+            used.add(connection)
+        elif not (isinstance(connection, str) and connection.endswith(":0")):  # a Unix socket
+            used.discard(connection)  # a pool has passed it on
 
 
 def is_rival(channel: Channel) -> bool:
-    """Return whether a running action has sent something on a connection."""
+    """Return whether a running action was the last to send on a connection."""
     return any(channel in each or channel.address.peer in each for each in list(_USED.values()))
 
 

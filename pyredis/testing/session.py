@@ -9,8 +9,7 @@ from typing import Any, Final
 from unittest import mock
 from urllib.parse import urlsplit
 
-from pyredis.protocol.quoting import split_args
-from pyredis.testing.directives import config_text, settings_of
+from pyredis.testing.directives import config_text, parse_lines, settings_of
 from pyredis.testing.errors import UsageError
 from pyredis.testing.server import Server
 
@@ -21,17 +20,7 @@ class SessionServer(Server):
     """A server that outlives tests. ``lines`` are those of the option ``pyredis_config``."""
 
     def __init__(self, lines: list[str]) -> None:
-        config: dict[str, Any] = {}
-        for line in lines:
-            try:
-                name, *words = (word.decode() for word in split_args(line.encode()))
-            except ValueError:
-                raise UsageError(f"The line {line!r} of pyredis_config is invalid.") from None
-            if name in ("user", "rename-command"):
-                config.setdefault(name, []).append(line.partition(" ")[2])
-            else:
-                config[name] = words[0] if len(words) == 1 else words
-        super().__init__(config=config)
+        super().__init__(config=parse_lines(lines))
         self._config_text = self._node.config_text
 
     def close(self) -> None:

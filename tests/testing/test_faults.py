@@ -535,3 +535,17 @@ def test_a_reset_that_keeps_connections_restarts_the_uptime(server: Server) -> N
     server.time.advance(days=1)
     server.reset(keep_connections=True)
     assert server.client().info("server")["uptime_in_days"] == 0
+
+
+def test_a_connection_that_an_action_has_returned_to_its_pool_meets_faults(server: Server) -> None:
+    shared, both = server.client(), threading.Barrier(2, timeout=10)
+    server.faults.before_next(lambda: (shared.incr("rival"), both.wait(), both.wait()))
+    other = threading.Thread(target=server.client().get, args=["key"])
+    other.start()
+    both.wait()
+    try:
+        with server.faults.fail_next(), pytest.raises(redis.ResponseError):
+            shared.incr("own")
+    finally:
+        both.wait()
+        other.join()

@@ -465,3 +465,78 @@ def test_a_missed_fault_is_no_expected_failure(run_pytest_here: RunPytest) -> No
     output = run_pytest_here(source).stdout
     assert "The fault fail_next(command='INCR') never fired" in output
     assert " 1 failed, 1 xfailed in " in output
+
+
+@pytest.mark.slow
+def test_bad_use_is_no_expected_failure(run_pytest_here: RunPytest) -> None:
+    source = """
+        import pytest
+
+        pytestmark = pytest.mark.xfail
+
+        def test_command(pyredis_server):
+            pyredis_server.faults.fail_next(command="GTE")
+
+        @pytest.mark.pyredis(maxmemroy=1)
+        def test_directive(pyredis_server): ...
+
+        @pytest.mark.pyredis_search(faults="lost-replay")
+        def test_search(): ...
+
+        @pytest.mark.pyredis_search(faults="lost-reply")
+        def test_known_bug(pyredis_client):
+            assert pyredis_client.incr("n") == 1
+    """
+    assert " 2 failed, 1 xfailed, 1 error in " in run_pytest_here(source, "--tb=line").stdout
+
+
+def test_a_unittest_that_skips_itself_has_missed_no_fault(run_pytest_here: RunPytest) -> None:
+    source = """
+        import unittest
+        from pyredis.testing import Server
+
+        class Case(unittest.TestCase):
+            def setUp(self):
+                self.enterContext(Server()).faults.drop_next()
+
+            def test_skipped(self):
+                self.skipTest("not today")
+
+            def test_missed(self): ...
+    """
+    assert " 1 failed, 1 skipped in " in run_pytest_here(source, "--tb=line").stdout
+
+
+def test_the_server_of_the_url_gets_pyredis_config(
+    run_pytest_here: RunPytest, server: Server
+) -> None:
+    source = """
+        import pytest
+
+        @pytest.mark.pyredis(maxmemory_samples=7)
+        def test_it(pyredis_client):
+            found = pyredis_client.config_get("hz", "maxmemory-samples")
+            assert found == {"hz": "20", "maxmemory-samples": "7"}
+            assert pyredis_client.acl_getuser("reader")["keys"] == ["~a"]
+    """
+    lines = "pyredis_config=hz 20\nmaxmemory-samples 6\nport 1\nuser reader on ~a"
+    output = run_pytest_here(source, f"--pyredis-url={server.url}", "-o", lines).stdout
+    assert " 1 passed in " in output
+    assert server.client().config_get("hz") == {"hz": "10"}
+
+
+def test_a_fault_may_fire_in_a_later_subtest(run_pytest_here: RunPytest) -> None:
+    source = """
+        import pytest, redis
+
+        @pytest.mark.parametrize("name", ["SET", "DEL"])
+        def test_it(pyredis_server, pyredis_client, subtests, name):
+            pyredis_server.faults.fail_next(command=name)
+            with subtests.test():
+                pyredis_client.get("key")
+            with subtests.test():
+                pyredis_client.pipeline(False).set("key", 1).execute(False)
+    """
+    output = run_pytest_here(source, "--tb=line").stdout
+    assert "fail_next(command='DEL') never fired; the server saw GET key, SET key 1." in output
+    assert " 1 failed, 1 passed" in output

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+import sys
 import textwrap
+from collections.abc import Iterator
 
 import pytest
 
-from pyredis.testing import UsageError
+from pyredis.testing import UsageError, no_faults
 from pyredis.testing.search.run import Plan
 from tests.testing.conftest import RunPytest
 
@@ -312,3 +314,23 @@ def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) 
     output = run_pytest_here(source_of(source)).stdout
     assert "test_it: 1 of 1 runs in " in output
     assert " 1 passed in " in output
+
+
+def test_a_missing_package_is_not_blamed_on_the_program(
+    run_pytest_here: RunPytest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(sys.modules, "time_machine", None)
+    output = run_pytest_here(source_of(COUNTER)).stdout
+    assert "\nThe search needs the package time_machine: run pip install time-machine.\n" in output
+    assert " 1 failed in " in output
+
+
+def test_no_faults_refuses_a_function_whose_body_runs_later() -> None:
+    async def coroutine() -> None: ...
+
+    def generator() -> Iterator[None]:
+        yield
+
+    for function in (coroutine, generator):
+        with pytest.raises(UsageError, match="with no_faults"):
+            no_faults()(function)

@@ -23,7 +23,7 @@ from _pytest.runner import runtestprotocol
 from pyredis.base.system.signals import interrupt_main_thread
 from pyredis.testing import current
 from pyredis.testing.clock import real_ns
-from pyredis.testing.errors import MissedFault, UsageError
+from pyredis.testing.errors import MissedFault, UsageError, require
 from pyredis.testing.search.run import FAULTS, Plan, Run, no_faults
 
 _TIMEOUT_S: Final = 15.0  # for a run, plus a multiple of the duration without a fault
@@ -91,6 +91,7 @@ class _Attempt:
     run: Run
     timeout_s: float | None = None
     is_reported: bool = False
+    misuse: str = ""  # why there has been no search
     has_accepted: bool = False  # an exception that is not among the failures
     failures: list[tuple[BaseException, pytest.TestReport]] = field(default_factory=list)
     thread_error: BaseException | None = None  # of another thread, until it has been reported
@@ -122,12 +123,13 @@ class Search:
         last = _Attempt(Run())
         try:
             self._options = _Options.of(marker)
+            require("time_machine", "The search")  # or its absence would pass for the program's bug
             if (only := item.config.getoption("pyredis_fault")) is not None:
                 last = _Attempt(Run(Plan.parse(only)), self._options.timeout)
             else:
                 self._search(item)
-        except UsageError as error:
-            self._verdict = str(error)
+        except (UsageError, ModuleNotFoundError) as error:
+            last.misuse = str(error)
         last.is_reported = True
         self._begin(item, last)
 
@@ -273,7 +275,7 @@ class Search:
         if not attempt.is_reported:
             attempt.failures += [] if error is None else [(error, report)]
             return
-        run, verdict = attempt.run, self._verdict
+        run, misuse = attempt.run, attempt.misuse
         if call.when == "call" and self._summary:
             report.user_properties.append(("pyredis_search", self._summary))
         if error is not None:
@@ -285,10 +287,11 @@ class Search:
                 report.sections.append(("Search", "It passed at first, but cannot be repeated."))
         elif call.when == "call":
             if run.plan is not None and run.hit is None:
-                verdict = f"The fault {run.plan} never fired; the test sent no such command."
-            if verdict:
+                misuse = f"The fault {run.plan} never fired; the test sent no such command."
+            if verdict := misuse or self._verdict:
                 failed = type(call).from_call(lambda: pytest.fail(verdict, False), "call")
                 assert failed.excinfo is not None
+                vars(failed.excinfo.value)["pyredis_is_misuse"] = bool(misuse)
                 call.excinfo, report.outcome = failed.excinfo, "failed"
                 report.longrepr = item.repr_failure(failed.excinfo)
                 report.sections, report.pyredis_is_of_search = self._sections, True

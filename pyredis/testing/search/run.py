@@ -7,10 +7,11 @@ arguments or its position, that stays the same if keys are random or if threads 
 from __future__ import annotations
 
 import contextlib
+import inspect
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.testing.errors import UsageError
 from pyredis.testing.groups.cluster import Cluster
@@ -41,18 +42,27 @@ _LATE_REAL_S: Final = 10  # the same in real time, for a client whose waits cann
 _exemptions: Final[list[None]] = []  # one for each open ``no_faults``; a list changes atomically
 
 
-@contextlib.contextmanager
-def no_faults() -> Iterator[None]:
+class _Exemption(contextlib.ContextDecorator):
+    def __enter__(self) -> None:
+        _exemptions.append(None)
+
+    def __exit__(self, *exception: object) -> None:
+        _exemptions.pop()
+
+    def __call__(self, function: Any) -> Any:
+        kinds = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+        if any(is_kind(function) for is_kind in kinds):  # its body runs after the call
+            raise UsageError("In a coroutine or a generator, write `with no_faults():` instead.")
+        return super().__call__(function)
+
+
+def no_faults() -> _Exemption:
     """Exempt the commands of all clients from the search, for the duration of a ``with`` block.
 
     Use it for what a test marked ``pyredis_search`` sends to prepare or to check its data. The
     commands of fixtures are always exempt. Faults that the test injects itself still apply.
     """
-    _exemptions.append(None)
-    try:
-        yield
-    finally:
-        _exemptions.pop()
+    return _Exemption()
 
 
 class Plan(NamedTuple):
