@@ -1,5 +1,5 @@
 """The version of pyredis, and the Redis version that it is compatible with."""
 
-VERSION = "0.1.0"
+VERSION = "1.0.0"
 REDIS_VERSION = "8.8.0"
 """The Redis version reported to clients, unless ``announced-version`` selects another."""
