@@ -169,7 +169,7 @@ class Process:
         Raises StartError if the program cannot be run.
         """
         program, *arguments = self.command
-        if os.sep in program:
+        if os.path.dirname(program):
             program = os.path.abspath(program)  # the process has another working directory
         options = {"cwd": self.folder, "stdin": subprocess.DEVNULL, **self._popen_options}
         options["env"] = {**os.environ, "PYTHONPATH": _python_path(), **options.get("env", {})}
