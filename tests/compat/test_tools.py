@@ -86,6 +86,7 @@ def test_every_program_has_its_job() -> None:
     }
 
 
+@pytest.mark.unix("process groups")
 @pytest.mark.parametrize(
     ("script", "succeeded", "said"),
     [

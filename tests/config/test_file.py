@@ -335,7 +335,7 @@ def test_rewrite_writes_the_file(tmp_path: Path) -> None:
 
 def test_dir_is_resolved_and_validated(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    assert resolve_dir("/", str(tmp_path)) == str(tmp_path.resolve())
+    assert resolve_dir("/", str(tmp_path)) == tmp_path.resolve().as_posix()
     for path, reason in (("no", "No such file or directory"), ("file", "Not a directory")):
         with pytest.raises(ConfigError, match=reason):
             resolve_dir(str(tmp_path), path)
@@ -441,6 +441,7 @@ def test_errors_match_redis(text: str, tmp_path: Path) -> None:
     assert ours.splitlines()[1:] == theirs[1:]
 
 
+@pytest.mark.unix("mounted files")
 @pytest.mark.parametrize("content", [b"short\n", b"much longer than the old content\n"])
 @pytest.mark.parametrize(("call", "code"), [("rename", errno.EBUSY), ("open", errno.EROFS)])
 def test_a_mounted_file_is_written_in_place(

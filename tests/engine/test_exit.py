@@ -165,7 +165,7 @@ def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
     """Requests that are read in the loop iteration in which loading fails see no empty dataset."""
     server = SimServer(SimDisk())
     engine = server.engine
-    loop = asyncio.new_event_loop()
+    loop = asyncio.SelectorEventLoop()
     statuses: list[int] = []
 
     def leave(status: int) -> None:

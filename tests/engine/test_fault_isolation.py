@@ -67,7 +67,9 @@ class InjectedError(Exception):
 def called(frame: FrameType) -> str:
     code = frame.f_code
     name = code.co_filename.removeprefix(CODE)
-    return "" if name == code.co_filename or "<" in code.co_name else f"{name}:{code.co_qualname}"
+    if name == code.co_filename or "<" in code.co_name:
+        return ""
+    return f"{name}:{code.co_qualname}".replace("\\", "/")
 
 
 class World:
@@ -229,7 +231,7 @@ class SocketServer:
             config, SystemClock(), Random(1), table, lambda level, text: self.log.append(text)
         )
         self.node = DataNode(self.engine)
-        self.loop = asyncio.new_event_loop()
+        self.loop = asyncio.SelectorEventLoop()
         self.loop.set_exception_handler(lambda loop, context: self.log.append("BUG REPORT"))
         self.server = Server(self.node, config, self.loop, self.engine.log)
         self.server.start()

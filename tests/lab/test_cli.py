@@ -176,13 +176,13 @@ def test_shrink_writes_a_scenario(folder: Path, capsys: pytest.CaptureFixture[st
         (["replay", "good.txt"], "not a trace"),
         (["run", "wrong.txt"], "wrong.txt, line 1: expected one of title"),
         (["run", "latin.txt"], "latin.txt, line 2: not valid UTF-8"),
-        (["run", "."], "cannot read .: Is a directory"),
-        (["run", ""], "cannot read '': Is a directory"),
+        (["run", "."], "cannot read .: "),
+        (["run", ""], "cannot read '': "),
         (["show", "bare.lab"], "bare.lab: the header has no source"),
         (["show", "newer.lab"], "newer.lab: unsupported trace version 2, expected 1"),
         (["show", "odd.lab"], "odd.lab: corrupt trace"),
         (["replay", "real.lab"], "real.lab: a run on real processes cannot be repeated"),
-        (["run", "good.txt", "--trace", "none/t.lab"], "cannot write none/t.lab"),
+        (["run", "good.txt", "--trace", "none/t.lab"], f"cannot write {Path('none/t.lab')}"),
     ],
 )
 def test_invalid_files_are_reported(

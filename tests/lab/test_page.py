@@ -80,7 +80,7 @@ def test_command_line_puts_a_saved_story_beside_the_run(run: list[str]) -> None:
         ("--beside damaged.json", "--beside requires --html"),
         ("--html page.html --beside damaged.json", "damaged.json"),
         ("--html page.html --beside missing.json", "cannot read missing.json"),
-        ("--html missing/page.html", "cannot write missing/page.html"),
+        ("--html missing/page.html", f"cannot write {Path('missing/page.html')}"),
         ("--html page.html --seeds 1..2", "--html"),
         ("--html page.html --beside", "--beside"),
     ],

@@ -168,7 +168,8 @@ def test_files_of_a_member_are_written_once(tmp_path: Path) -> None:
     assert (member.command, member.node.program) == (["newer", f"{member.config_path}"], ("newer",))
     local.Member(node(2)._replace(nodes_conf="other"), tmp_path)
     lines = member.config_path.read_text().splitlines()
-    assert lines == ["port 1", "bind 127.0.0.1", f'dir "{tmp_path}"', "hz 1"]
+    escaped = str(tmp_path).replace("\\", "\\\\")
+    assert lines == ["port 1", "bind 127.0.0.1", f'dir "{escaped}"', "hz 1"]
     assert (tmp_path / "nodes.conf").read_text() == "nodes"
 
 

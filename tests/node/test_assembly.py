@@ -44,6 +44,7 @@ def start(disk: Disk, text: str = "", files: MemoryFiles | None = None) -> Engin
 
 
 @pytest.mark.parametrize("text", ["", "appendonly yes\nappendfsync always"])
+@pytest.mark.unix("a configuration file whose path has no drive")
 def test_two_nodes_keep_their_files_in_their_own_directories(
     text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

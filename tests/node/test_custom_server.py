@@ -97,7 +97,7 @@ def test_custom_server_runs_on_real_sockets() -> None:
     config = Config()
     config.port, config.bind = free_port(), ("127.0.0.1",)
     engine = Engine(config, SystemClock(), random.Random(1), table())
-    node, loop = Listener(engine, "127.0.0.1"), asyncio.new_event_loop()
+    node, loop = Listener(engine, "127.0.0.1"), asyncio.SelectorEventLoop()
     server = Server(node, config, loop, engine.log)
     server.start()
     server.wake()

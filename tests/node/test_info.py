@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 
 import pytest
 
@@ -205,7 +206,7 @@ def test_real_process_reports_its_pid_and_memory() -> None:
         assert int(found["used_memory_peak"]) >= int(found["used_memory"])
         assert int(found["total_system_memory"]) > 1 << 20
         assert float(found["used_cpu_user"]) > 0
-        assert found["executable"].startswith("/")
+        assert os.path.isabs(found["executable"])
         grown = int(found["used_memory"]) + (20 << 20)
         client("SETRANGE", "big", 30 << 20, "x")
         after = fields(client("INFO", "memory", "stats"))

@@ -87,7 +87,7 @@ def test_folders_hold_their_own_files(disk: Disk) -> None:
     assert inside.names() == ["a", "c"]
     assert disk.names() == ["inside"]
     assert read(inside, "c") == read(disk, "inside/c") == b"y"
-    assert inside.folder == f"{disk.folder}/inside"
+    assert Path(inside.folder) == Path(disk.folder, "inside")
     inside.sync_directory()
     inside.remove("a")
     assert inside.size("c") == 1

@@ -246,5 +246,5 @@ def test_unreadable_file_stops_the_server(tmp_path: Path) -> None:
     (tmp_path / "dump.rdb").mkdir()
     with running(tmp_path, wait=False) as node:
         assert node.finish() == 1
-        assert "can't open the RDB file dump.rdb for reading: Is a directory" in node.log
+        assert "can't open the RDB file dump.rdb for reading: " in node.log
     shutil.rmtree(tmp_path / "dump.rdb")

@@ -10,6 +10,8 @@ from lupa.lua51 import LuaRuntime
 
 from tests.support import ROOT
 
+pytestmark = pytest.mark.unix("a C library whose long has 64 bits, for comparison")
+
 NUMBERS = (
     0,
     -0.5,

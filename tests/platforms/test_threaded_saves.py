@@ -52,7 +52,7 @@ class Runner:
     """A ``ThreadedChildren`` with its event loop and its log."""
 
     def __init__(self) -> None:
-        self.loop = asyncio.new_event_loop()
+        self.loop = asyncio.SelectorEventLoop()
         self.log: list[str] = []
         self.children = ThreadedChildren(
             self.loop, lambda what: what(), lambda level, text: self.log.append(text)

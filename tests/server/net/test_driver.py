@@ -116,7 +116,7 @@ class Bench:
         self.loop.close()
 
 
-LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": lambda: uvloop.new_event_loop()}
+LOOPS = {"asyncio": asyncio.SelectorEventLoop, "uvloop": lambda: uvloop.new_event_loop()}
 
 
 @pytest.fixture(params=LOOPS)

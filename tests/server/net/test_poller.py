@@ -62,7 +62,7 @@ def test_batches_are_in_the_order_of_arrival(
             loop.stop()
         return is_shared
 
-    with contextlib.closing(asyncio.new_event_loop()) as loop:
+    with contextlib.closing(asyncio.SelectorEventLoop()) as loop:
         poller = EpollPoller(loop, on_ready)
         for ours, _ in reversed(sockets):
             poller.add(ours.fileno())
@@ -83,7 +83,7 @@ def test_each_batch_costs_one_poll(
     epoll = Mock(wraps=select.epoll(), closed=False)
     monkeypatch.setattr(select, "epoll", lambda: epoll)
     used = sockets[:clients]
-    with contextlib.closing(asyncio.new_event_loop()) as loop:
+    with contextlib.closing(asyncio.SelectorEventLoop()) as loop:
         poller = EpollPoller(loop, lambda ready: not all(ours.recv(1) for ours, _ in used))
         for ours, _ in used:
             poller.add(ours.fileno())

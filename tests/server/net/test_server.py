@@ -110,7 +110,7 @@ def test_exception_disconnects_only_one_client() -> None:
     node, _ = new_node()
     engine = node.engine
     engine.config.port, engine.config.bind = free_port(), ("127.0.0.1",)
-    loop, lines = asyncio.new_event_loop(), []
+    loop, lines = asyncio.SelectorEventLoop(), []
     engine.log = lambda level, text: lines.append(text)
     server = Server(node, engine.config, loop, engine.log)
     engine.table.entries["ECHO"].handler = lambda ctx, text: "a defect"  # not a valid reply
@@ -266,7 +266,7 @@ def test_a_client_that_half_closes_still_gets_its_replies(node: Node) -> None:
 def test_accepts_per_loop_iteration_are_limited() -> None:
     node, _clock = new_node(max_new_connections_per_cycle=3)
     engine = node.engine
-    loop = asyncio.new_event_loop()
+    loop = asyncio.SelectorEventLoop()
     server = Server(node, engine.config, loop, engine.log)
     port = free_port()
     (listener,) = listen_tcp(("127.0.0.1",), port, 511, False, 0)
@@ -379,7 +379,7 @@ def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) 
 
     node, _ = new_node()
     engine = node.engine
-    loop = asyncio.new_event_loop()
+    loop = asyncio.SelectorEventLoop()
     server = net.Server(node, engine.config, loop, lambda level, text: None)
     remote = Address("192.0.2.7:5000", "192.0.2.1:6379", loopback=False)
     monkeypatch.setattr(net, "_address", lambda *ignored: remote)
@@ -412,7 +412,7 @@ def test_asyncio_poller_serves_clients() -> None:
     engine = node.engine
     engine.config.port = free_port()
     engine.config.bind = ("127.0.0.1",)
-    loop = asyncio.new_event_loop()
+    loop = asyncio.SelectorEventLoop()
     server = net.Server(node, engine.config, loop, lambda level, text: None)
     server._poller.close()
     server._poller = poller.LoopPoller(loop, server._on_ready)
@@ -451,7 +451,7 @@ def test_many_concurrent_clients_are_served(node: Node) -> None:
 def test_no_reply_is_sent_before_the_aof_is_written() -> None:
     sim = SimServer(SimDisk(), appendfsync="always")
     sim.disk.faults["sync"] = errno.EIO
-    loop = asyncio.new_event_loop()
+    loop = asyncio.SelectorEventLoop()
     server = Server(sim.node, sim.engine.config, loop, lambda level, text: None)
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
@@ -478,7 +478,7 @@ def test_any_error_while_loading_stops_the_server(
     broken = MagicMock(side_effect=RuntimeError("of no kind that is expected"))
     monkeypatch.setattr(server.node.saver, name, broken)
     logged: list[str] = []
-    loop = asyncio.new_event_loop()
+    loop = asyncio.SelectorEventLoop()
     load_data(
         loop,
         MagicMock(wake=loop.stop),
