@@ -196,6 +196,7 @@ class TLSConnection(Connection):
                 piece = self._tls.read(_TLS_RECORD_BYTES)
                 if not piece:
                     end_input(self.sock)
+                    data = b""  # without other input, report the end now
                     break
                 pieces.append(piece)
         except ssl.SSLWantReadError:
@@ -266,7 +267,8 @@ def end_input(sock: socket.socket) -> None:
     """Shut down the read side of a socket after the peer's TLS ``close_notify``.
 
     The socket becomes readable and returns EOF, as after a TCP half-close. The server therefore
-    sees the end only after it has processed the preceding input.
+    sees the end only after it has processed the preceding input. On Windows it does not become
+    readable, so there an alert that arrives with other input takes effect when the peer closes.
     """
     with contextlib.suppress(OSError):
         sock.shutdown(socket.SHUT_RD)

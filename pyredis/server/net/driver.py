@@ -527,6 +527,9 @@ class TLSLink(Link):
             while piece := self._tls.read(READ_BYTES):
                 pieces.append(piece)
             end_input(self._sock)
+            if not pieces:
+                self._ended()
+                return
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError as error:
