@@ -100,6 +100,7 @@ def test_a_draw_is_repeatable_and_spread_over_the_packages() -> None:
     assert shares == {"pyredis/lab": 6, "sentinel": 3, "pyredis/node": 1}
 
 
+@pytest.mark.unix("symbolic links")
 def test_linked_packages_count_once() -> None:
     paths = modules(ROOT)
     assert {path.partition("/")[0] for path in paths} == set(PRODUCT)

@@ -113,7 +113,7 @@ FAILING = {
     "`SET key 1` (command 1), before that write is replicated": """
         @search(faults="failover")
         def test_it(pyredis_cluster):
-            client = pyredis_cluster.client(socket_timeout=0.1)
+            client = pyredis_cluster.client(socket_timeout=2)  # a retry would write again
             client.set("key", 1)
             assert client.get("key")
         """,

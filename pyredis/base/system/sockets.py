@@ -102,7 +102,7 @@ def send_pieces(sock: socket.socket, pieces: Sequence[bytes | memoryview]) -> in
 def error_text(code: int) -> str:
     """Return the message for a socket's error number, such as the value of ``SO_ERROR``."""
     if sys.platform == "win32":
-        return ctypes.FormatError(code)
+        return ctypes.FormatError(code).rstrip(".")
     return os.strerror(code)
 
 

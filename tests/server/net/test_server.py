@@ -73,6 +73,7 @@ def test_large_value_round_trips(node: Node) -> None:
     assert client("GET", "big") == value
 
 
+@pytest.mark.unix("the limit of file descriptors")
 def test_config_set_fails_if_the_system_rejects_the_value(node: Node) -> None:
     client = node.client()
     taken = socket.create_server(("127.0.0.1", 0))

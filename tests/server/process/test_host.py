@@ -199,6 +199,7 @@ def test_the_watchdog_removes_its_processes_and_its_directory(tmp_path: Path) ->
     assert child.returncode == -signal.SIGKILL
 
 
+@pytest.mark.unix("Unix sockets")
 def test_a_private_socket_is_only_for_its_owner(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -63,6 +63,7 @@ def test_the_formats_of_valkey(tmp_path: Path, format_: str, timestamps: str, pa
     assert re.fullmatch(pattern + "\n", (tmp_path / "log").read_text())
 
 
+@pytest.mark.unix("a time zone that follows the patched local time")
 def test_times_and_levels_are_shown_as_configured(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

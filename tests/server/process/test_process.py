@@ -84,7 +84,8 @@ def test_missing_config_file_is_reported_in_the_log(tmp_path: Path) -> None:
     path = tmp_path / "redis.conf"
     for missing in (path, tmp_path / "included.conf"):
         end = run(str(path))
-        text = f" # Fatal error, can't open config file '{missing}': No such file or directory\n"
+        name = missing.as_posix()
+        text = f" # Fatal error, can't open config file '{name}': No such file or directory\n"
         assert (end.returncode, end.stderr) == (1, "")
         assert end.stdout.endswith(text)
         assert ":C " in end.stdout
