@@ -35,7 +35,7 @@ BUDGETS = {
     "replication": 3_920,
     "node": 1_600,
     "commands": 24_130,
-    "server": 5_043,
+    "server": 5_048,
     "sentinel": 7_530,
     "cluster": 8_070,
     "local": 1_010,
@@ -45,7 +45,7 @@ BUDGETS = {
     "tools": 9_874,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_805  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_810  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

@@ -160,7 +160,7 @@ def test_bad_use_is_refused(server: Server) -> None:
         (lambda: server.client(port=1), "the server supplies it"),
         (lambda: server.faults.fail_next(command="SETT"), "no command 'SETT'"),
         (lambda: server.faults.lose_next_reply(times=0), "positive integer"),
-        (lambda: Server(port=server.port), "already in use"),
+        (lambda: Server(port=server.port), f"Cannot listen on .*:{server.port}: "),
     ]:
         with pytest.raises(UsageError, match=text):
             call()

@@ -185,7 +185,8 @@ class Shell:
         for name, mark in ("stdout", "|"), ("stderr", "!"):
             stream = _Stream(lambda data, mark=mark: self._add(mark, data), is_terminal)
             stream.writelines = lambda lines, write=stream.write: write(b"".join(lines))
-            patch.setattr(sys, name, io.TextIOWrapper(stream, "utf-8", write_through=True))
+            text = io.TextIOWrapper(stream, "utf-8", newline="\n", write_through=True)
+            patch.setattr(sys, name, text)
         stream = _Stream(None, is_terminal, stdin)
         patch.setattr(sys, "stdin", io.TextIOWrapper(stream, "utf-8"))
 

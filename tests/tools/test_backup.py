@@ -159,6 +159,7 @@ def test_each_node_keeps_its_own_backups(store: Path) -> None:
     assert kept == [node.port for node in nodes]
 
 
+@pytest.mark.unix("symbolic links")
 def test_error_message_names_the_real_cause(
     node: Node, store: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -304,7 +304,8 @@ def test_aof_is_found_inside_a_data_directory(
     assert "All AOF files and manifest are valid" in capsys.readouterr().out
     folder.rename(data / "renamed")
     assert ours(data) == 1
-    message = f"{data}: expected one manifest (*.manifest), found 2: other/b.manifest, renamed/a."
+    found = f"{Path('other/b.manifest')}, {Path('renamed/a.')}"
+    message = f"{data}: expected one manifest (*.manifest), found 2: {found}"
     assert message in capsys.readouterr().err
     (data / "other" / "b.manifest").unlink()
     assert ours(data, "--quiet") == 0
