@@ -333,6 +333,7 @@ def test_rewrite_writes_the_file(tmp_path: Path) -> None:
         DiskFiles().replace(str(tmp_path / "no" / "a.conf"), b"")
 
 
+@pytest.mark.unix("the messages of the system")
 def test_dir_is_resolved_and_validated(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     assert resolve_dir("/", str(tmp_path)) == tmp_path.resolve().as_posix()

@@ -96,6 +96,7 @@ def test_doctor(shell: Shell, names: dict[str, Any]) -> None:
     shell.play("doctor", **names, server=server, command=doctor, brief=brief, whole=whole)
 
 
+@pytest.mark.unix("the transcript shows paths")
 def test_up(shell: Shell) -> None:
     def show(group: layout.Layout, *rest: object) -> None:
         """Print what would be started."""

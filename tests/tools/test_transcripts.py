@@ -39,6 +39,10 @@ def string(name: str, value: str = "v", expiry_ms: int | None = None) -> bytes:
     return b"%b\0%c%b%c%b" % (expiry, len(name), name.encode(), len(value), value.encode())
 
 
+UNIX = pytest.mark.unix("the transcript shows paths, file modes or messages of the system")
+
+
+@UNIX
 def test_pyredis(shell: Shell) -> None:
     shell.play("pyredis")
 
@@ -47,10 +51,12 @@ def test_check_rdb(shell: Shell) -> None:
     shell.play("check_rdb", **FILES, string=string)
 
 
+@UNIX
 def test_check_aof(shell: Shell) -> None:
     shell.play("check_aof", **FILES, aof_salvage=aof_salvage, aof_survey=aof_survey, os=os)
 
 
+@UNIX
 def test_rdb(shell: Shell) -> None:
     # The true sizes depend on the version of Python.
     shell.patch(rdb_view, "memory_bytes", lambda key: 100 * key.size_bytes)
@@ -64,6 +70,7 @@ def test_cli(shell: Shell) -> None:
         shell.play("cli", encode=encode, session=session)
 
 
+@UNIX
 def test_prompt(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     class Editor:
         """Types the lines that ``typed`` has left, and then Ctrl-D."""
@@ -89,6 +96,7 @@ def test_prompt(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     shell.play("prompt", typed=typed, prompt=prompt, complete=complete)
 
 
+@UNIX
 def test_service(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     def restart(arguments: list[str]) -> None:
         print("python", *arguments)
@@ -150,6 +158,7 @@ def backup_names(shell: Shell) -> dict[str, Any]:
     return FILES | {"info": info, "edit": edit, "os": os, "folder_users": folder_users}
 
 
+@UNIX
 def test_backup(shell: Shell, backup_names: dict[str, Any]) -> None:
     shell.play("backup", **backup_names)
 
@@ -174,6 +183,7 @@ def rclone(command: str, paths: list[Path], text: str) -> str:
     return ""
 
 
+@UNIX
 def test_aof_shipping(shell: Shell, backup_names: dict[str, Any]) -> None:
     def run(words: list[str], input: str, **options: bool) -> subprocess.CompletedProcess[str]:
         assert options == {"capture_output": True, "text": True, "check": False}

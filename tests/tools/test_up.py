@@ -319,7 +319,8 @@ def test_screen_shows_events() -> None:
         ("sentinel --quorum 0",
          "pyredis up sentinel: argument --quorum: '0' is not a number from 1 to 50"),
         ("sentinel --quorum 4", "A quorum of 4 needs --sentinels 4 or more"),
-        ("--port PORT --keep /dev/null", "Cannot keep files in /dev/null: File exists"),
+        pytest.param("--port PORT --keep /dev/null", "Cannot keep files in /dev/null: File exists",
+                     marks=pytest.mark.unix("/dev/null")),
     ],
 )  # fmt: skip
 def test_bad_input_gets_one_sentence(

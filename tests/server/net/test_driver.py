@@ -502,6 +502,7 @@ def test_a_silent_peer_makes_room_for_later_ones(tls_bench: Bench, monkeypatch: 
     assert len(tls_bench.driver.sockets()) == 1 + UNPROVEN_MAX
 
 
+@pytest.mark.unix("a socket that becomes readable when its input is shut down")
 def test_tls_shuts_down_cleanly_on_both_sides(tls_bench: Bench, authority: trustme.CA) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("another.example").configure_cert(context)

@@ -87,7 +87,7 @@ def test_missing_config_file_is_reported_in_the_log(tmp_path: Path) -> None:
         name = missing.as_posix()
         text = f" # Fatal error, can't open config file '{name}': No such file or directory\n"
         assert (end.returncode, end.stderr) == (1, "")
-        assert end.stdout.endswith(text)
+        assert end.stdout.replace("\\", "/").endswith(text)
         assert ":C " in end.stdout
         path.write_text(f"include {tmp_path}/included.conf\n")
 
