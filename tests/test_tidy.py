@@ -39,13 +39,13 @@ BUDGETS = {
     "sentinel": 7_530,
     "cluster": 8_070,
     "local": 1_010,
-    "lab": 30_825,
+    "lab": 30_833,
     "testing": 7_943,
     "caching": 2_696,
     "tools": 9_874,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_810  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_818  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

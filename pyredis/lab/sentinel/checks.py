@@ -35,6 +35,7 @@ from pyredis.sentinel.model.events import (
     ClearedSdown,
     Elected,
     ElectionStarted,
+    EpochAdvanced,
     GroupEvent,
     MarkedSdown,
     Member,
@@ -70,6 +71,7 @@ class GroupChecks:
         self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
         self._names: dict[str, str] = {}  # by Sentinel ID
         self._candidacies: dict[str, set[tuple[str, int]]] = {}  # by ID: groups and epochs
+        self._running: dict[str, set[str]] = {}  # by Sentinel: the groups that have an attempt
         self._owners: dict[str, str] = {}  # by host: its server, also after a new address
         self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
         self._voters: dict[tuple[str, int, str], set[str]] = {}  # by group, epoch and candidate ID
@@ -92,20 +94,26 @@ class GroupChecks:
         known = self._read.get(node.name, 0)
         self._read[node.name] = len(node.decisions)
         candidacies = self._candidacies.setdefault(sentinel.settings.my_id, set())
+        running = self._running.get(node.name, set())
         for _, event in node.decisions[known:]:
             if isinstance(event, VoteGranted):
                 vote = event.group, event.epoch, event.candidate
                 self._voters.setdefault(vote, set()).add(node.name)
             elif isinstance(event, ElectionStarted):
                 candidacies.add((event.group, event.epoch))
+                running.add(event.group)
+            elif isinstance(event, EpochAdvanced):  # an attempt moves on with the current epoch
+                candidacies.update((name, event.epoch) for name in running)
             if isinstance(event, GroupEvent) and event.group in sentinel.groups:
                 self._liveness.on_event(node, event)
                 self._on_event(node, sentinel.groups[event.group], event)
+        candidacies.update((name, sentinel.shared.current_epoch) for name in running)  # if adopted
+        self._running[node.name] = {
+            g.name for g in sentinel.groups.values() if g.failover.is_active
+        }
         for group in sentinel.groups.values():
             known_key = node.name, node.incarnation, group.name
             self._known[known_key] = max(self._known.get(known_key, 0), len(group.peers))
-            if group.failover.is_active:  # an attempt moves on with the current epoch
-                candidacies.add((group.name, sentinel.shared.current_epoch))
             self._check_vote(node, group)
             self._check_config(node, group)
         for own_id, name in [key for key in self._epochs if key[0] == sentinel.settings.my_id]:

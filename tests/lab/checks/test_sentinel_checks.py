@@ -6,6 +6,7 @@ from pyredis.sentinel.model.events import (
     ClearedSdown,
     Elected,
     ElectionStarted,
+    EpochAdvanced,
     MarkedSdown,
     ReplicaSelected,
     TiltExited,
@@ -77,19 +78,19 @@ NO_CANDIDATE = "candidacy: s votes for t, which is not a candidate for g in epoc
     ({"votes": [("s", "x", 1)]}, SKIPPED),
     ({"votes": [("t", "t", 2), ("s", "t", 1)]}, NO_CANDIDATE),
     ({"votes": [("t", "t", 0), ("s", "t", 1)]}, NO_CANDIDATE),
-    ({"votes": [("t", "t", 0), ("s", "t", 1)], "goes_on_in": 1}, "checks made: 2"),
+    ({"votes": [("t", "t", 0), ("s", "t", 1)], "is_active": True}, "checks made: 2"),
     ({"votes": [("t", "x", 1), ("s", "t", 1)]}, NO_CANDIDATE),
     ({"votes": [("t", "t", 1, "other"), ("s", "t", 1)]}, NO_CANDIDATE),
 )
 def test_a_vote_goes_to_a_candidate(changes: Changes, expected: str) -> None:
     run = Deployment()
-    if "goes_on_in" in changes:
-        run.t.group.failover.is_active = True
-        run.t.sentinel.shared.current_epoch = changes["goes_on_in"]
+    run.t.group.failover.is_active = changes.get("is_active", False)
     for voter, candidate, epoch, *other in changes["votes"]:
         if voter == candidate:
             started = {"group": (*other, "g")[0], "epoch": epoch, "mode": Mode.FORCED}
             run.decide(run.servers[voter], ElectionStarted, **started)
+        else:
+            run.decide(run.t, EpochAdvanced, group="other", epoch=epoch)
         vote(run, voter, candidate, epoch, *other)
     assert run.result("candidacy") == expected
 
