@@ -192,9 +192,12 @@ class Process:
         if not self.is_up:
             raise self.start_error()
         try:
-            # No AUTH: any reply but LOADING, NOAUTH included, shows that the server is ready.
             with Client(self.target._replace(password=""), REPLY_S) as client:
                 reply = client.request("PING")
+                is_locked = isinstance(reply, Failure) and reply.startswith("NOAUTH")
+                if is_locked and (login := self.target.auth_command):
+                    client.request(*login)  # a server that is loading says NOAUTH first
+                    reply = client.request("PING")
         except TransportError:
             return False
         if isinstance(reply, Failure) and reply.startswith("LOADING"):

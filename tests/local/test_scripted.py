@@ -126,14 +126,15 @@ def test_command_line_and_environment(
 
 
 def test_start_waits_for_the_end_of_loading(world: World, process: local.Process) -> None:
-    world.script("1", "PING", b"", "-LOADING", "-NOAUTH")
-    process.start()
-    assert (process.state, world.clock.elapsed_ms) == (State.RUNNING, 10)
-    assert world.taken("send") == ["send 127.0.0.1:1 PING"] * 3
+    world.script("1", "PING", b"", "-LOADING", "-NOAUTH", "-LOADING", "-NOAUTH")
+    process.start()  # a wrong password must not make it wait
+    assert (process.state, world.clock.elapsed_ms) == (State.RUNNING, 15)
+    sent = [each.split()[2] for each in world.taken("send")]
+    assert sent == "PING PING PING AUTH PING PING AUTH PING".split()
     world.script("1", "PING", "-LOADING")
     with pytest.raises(local.WaitTimeoutError, match=r"60 seconds, waiting until 127\S+ is ready"):
         process.wait_until_ready(poll_s=10)
-    assert world.clock.elapsed_ms == 70_010
+    assert world.clock.elapsed_ms == 70_015
 
 
 def test_call_is_repeated_only_if_the_connection_was_lost(
