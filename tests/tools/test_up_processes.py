@@ -353,7 +353,7 @@ def test_failure_to_start_in_the_background_is_reported(
 @pytest.mark.usefixtures("background")
 def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
     api = pytest.importorskip("playwright.sync_api", reason="needs the extra 'browser'")
-    options = f"-d --web --load --port {new_port()} --sentinels 1 --replicas 1 --down-after 1s"
+    options = f"-d --web --load --port {new_port()} --sentinels 1 --replicas 1 --down-after 3s"
     assert pyredis_up("sentinel", *options.split()) == 0
     (url,) = re.findall(r"http://\S+", capsys.readouterr().out)
     problems: list[object] = []
