@@ -50,10 +50,12 @@ def stored(stopped_server):
 
 
 @pytest.fixture
-def manual(stopped_server, clock, monkeypatch):
+def manual(stopped_server, clock, monkeypatch, caplog):
     """A function that returns a new cache on ``stopped_server``, and its ``ManualDriver``."""
     monkeypatch.setattr(Cache, "_new_driver", lambda: ManualDriver(clock))
     monkeypatch.setattr(random, "uniform", lambda low, high: (low + high) / 2)
+    thread = threading.get_ident()  # a thread of an earlier test may still log its timeout
+    monkeypatch.setattr(caplog.handler, "filters", [lambda record: record.thread == thread])
 
     def new(client=None, **options):
         client = client or stopped_server.client(retry=None)
