@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import msgpack
@@ -15,6 +16,7 @@ from pyredis.lab.simulator import Runner
 from pyredis.lab.world.trace import Trace, read_trace
 from pyredis.tools.cli import main as pyredis
 
+IS_FOLDER = "Permission denied" if sys.platform == "win32" else "Is a directory"
 GOOD = "title Two of them\nnodes a b\nconfig b: replicaof {a}\nload w to a until 3s\nend 4s\n"
 BAD = GOOD + "at 2s kill b\nat 2s cut a\nexpect up b\n"
 
@@ -176,8 +178,8 @@ def test_shrink_writes_a_scenario(folder: Path, capsys: pytest.CaptureFixture[st
         (["replay", "good.txt"], "not a trace"),
         (["run", "wrong.txt"], "wrong.txt, line 1: expected one of title"),
         (["run", "latin.txt"], "latin.txt, line 2: not valid UTF-8"),
-        (["run", "."], "cannot read .: "),
-        (["run", ""], "cannot read '': "),
+        (["run", "."], f"cannot read .: {IS_FOLDER}"),
+        (["run", ""], f"cannot read '': {IS_FOLDER}"),
         (["show", "bare.lab"], "bare.lab: the header has no source"),
         (["show", "newer.lab"], "newer.lab: unsupported trace version 2, expected 1"),
         (["show", "odd.lab"], "odd.lab: corrupt trace"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -246,5 +247,6 @@ def test_unreadable_file_stops_the_server(tmp_path: Path) -> None:
     (tmp_path / "dump.rdb").mkdir()
     with running(tmp_path, wait=False) as node:
         assert node.finish() == 1
-        assert "can't open the RDB file dump.rdb for reading: " in node.log
+        reason = "" if sys.platform == "win32" else "Is a directory"
+        assert f"can't open the RDB file dump.rdb for reading: {reason}" in node.log
     shutil.rmtree(tmp_path / "dump.rdb")

@@ -6,6 +6,7 @@ import asyncio
 import os
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -160,7 +161,10 @@ def test_bad_use_is_refused(server: Server) -> None:
         (lambda: server.client(port=1), "the server supplies it"),
         (lambda: server.faults.fail_next(command="SETT"), "no command 'SETT'"),
         (lambda: server.faults.lose_next_reply(times=0), "positive integer"),
-        (lambda: Server(port=server.port), f"Cannot listen on .*:{server.port}: "),
+        (
+            lambda: Server(port=server.port),
+            "Cannot listen" if sys.platform == "win32" else "already in use",
+        ),
     ]:
         with pytest.raises(UsageError, match=text):
             call()
