@@ -42,10 +42,10 @@ BUDGETS = {
     "lab": 30_833,
     "testing": 7_943,
     "caching": 2_696,
-    "tools": 9_874,
+    "tools": 9_877,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_818  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_821  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

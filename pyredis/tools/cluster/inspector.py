@@ -116,8 +116,11 @@ class Inspector:
         """
         primaries = self.primaries()
         for client in (self._clients[view.myself.id] for view in primaries):
-            if client.request("SELECT", 1) == "OK":
-                raise ToolError(f"{client.target.name} has several databases: use valkey-cli.")
+            reply, name = client.request("SELECT", 1), client.target.name
+            if reply == "OK":
+                raise ToolError(f"{name} has several databases: use valkey-cli.")
+            if "NOPERM" in str(reply) and "valkey_version" in client.info("server"):
+                raise ToolError(f"Cannot tell if {name} has several databases: allow SELECT.")
         return [diagnose(slot, primaries, self.count(slot)) for slot in opened(primaries)]
 
     def perform(self, step: Step) -> None:
