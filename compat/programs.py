@@ -39,7 +39,10 @@ from pyredis.tools.console import exit_on_signals
 
 JOBS: Final = Path(__file__).parent / "jobs"
 JOB_S: Final = 60
-PYTHON: Final = ("rq==3.0.0", "celery[redis]==5.7.0", "huey==3.5.4", "django==5.2.19")
+PYTHON: Final = (
+    *("rq==3.0.0", "celery[redis]==5.7.0", "huey==3.5.4", "django==5.2.19"),
+    "redis==8.1.0",  # with 8.2, an rq worker that quits can wait a minute for its Pub/Sub thread
+)
 NODE: Final = ("ioredis@6.0.0", "redis@6.3.1")
 
 
