@@ -90,7 +90,7 @@ def test_a_vote_request_updates_the_role_of_its_sender() -> None:
     assert world.run(100, lambda: successor.is_primary)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_four_of_nine_primaries_fail_at_once(seed: int) -> None:
     world = formed(seed=seed, primaries=9)

@@ -58,6 +58,7 @@ def test_a_scenario_can_be_printed_and_read_again() -> None:
     assert (again.shards, again.nodes) == (scenario.shards, scenario.nodes)
 
 
+@pytest.mark.slow
 def test_failed_conditions_report_what_they_found() -> None:
     conditions = {
         "agree": "a2 is not connected to a1",

@@ -88,6 +88,7 @@ def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.Monkey
     assert found.endswith("(the bound is 7.100 s): a1 is not in the state ok")
 
 
+@pytest.mark.slow
 def test_an_erased_primary_has_to_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(election, "why_ineligible", lambda cluster: Ineligibility.NO_FAILOVER)
     found = failure(f"config *: cluster-replica-validity-factor 0\n{ERASED}")

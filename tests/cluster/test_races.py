@@ -101,6 +101,7 @@ def test_a_repair_keeps_the_copy_that_clients_have_used() -> None:
     run(WRITERS + text)
 
 
+@pytest.mark.slow
 def test_no_manual_failover_to_a_replica_that_has_not_noticed_a_restart() -> None:
     text = """
         config a1: repl-diskless-sync-delay 4

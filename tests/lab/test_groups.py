@@ -66,6 +66,7 @@ def test_a_simulation_rejects_a_scenario_of_another_kind() -> None:
         Simulation(parse_scenario(GROUP), 1)
 
 
+@pytest.mark.slow
 def test_failed_conditions_report_what_they_found() -> None:
     conditions = {
         "agree mymaster": "a should be the primary, but its ROLE is NOANSWER",

@@ -178,6 +178,7 @@ def test_an_outage_names_what_keeps_a_cluster_replica_from_failing_over() -> Non
     assert setting in story["outages"][0]["phases"][-1]["text"]
 
 
+@pytest.mark.slow
 def test_the_summary_blames_tilt_for_a_slow_failover() -> None:
     story = story_of(TILT)
     assert phases(story)["tilt"] > 28_000_000
@@ -289,6 +290,7 @@ def test_the_summary_gives_the_time_of_a_much_later_suspicion() -> None:
     assert re.search(r"so did s and t \(the last at 32\.\d+ s\)$", line)
 
 
+@pytest.mark.slow
 def test_the_summary_does_not_show_two_leaders_in_one_epoch() -> None:
     text = SENTINELS.replace("down-after 1s", "down-after 1s failover-timeout 1s")
     story = record(parse_scenario(f"{text}at 3s kill b\nat 3s kill a\nend 9s"), 1).story

@@ -60,7 +60,11 @@ from tests.lab.exercises.answers import ANSWERS
 from tests.support import ROOT
 from tests.support.transcripts import compare
 
-TRANSCRIPTS = sorted(Path(__file__).with_name("transcripts").glob("*.txt"))
+SLOW = ("campaign-", "cluster", "exercises")  # each simulates for several seconds
+TRANSCRIPTS = [
+    pytest.param(path, marks=[pytest.mark.slow] * path.name.startswith(SLOW), id=path.stem)
+    for path in sorted(Path(__file__).with_name("transcripts").glob("*.txt"))
+]
 Reader = Callable[[str], None]
 
 # What depends on the machine, the folder or the layout of the source code
@@ -290,7 +294,7 @@ def play(lines: list[str]) -> Iterator[str]:
         yield from (f"| {each}".rstrip() for each in text.splitlines())
 
 
-@pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", TRANSCRIPTS)
 def test_transcript(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("pyredis.lab.exercises.isolation._WARNINGS", {})  # they differ by system

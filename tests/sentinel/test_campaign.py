@@ -146,7 +146,7 @@ end 16s
 }
 
 
-@pytest.mark.sample(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_the_group_recovers(name: str) -> None:
     scenario = parse_scenario(FOUND[name])

@@ -67,6 +67,7 @@ def test_the_default_backoff_exceeds_the_liveness_bound() -> None:
     assert failure(outcome) == ("liveness", 70.0)
 
 
+@pytest.mark.slow
 def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
@@ -74,11 +75,13 @@ def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> 
     assert outcome.violations[0].text.endswith("all Sentinels name a, but c is a primary too")
 
 
+@pytest.mark.slow
 def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 61.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["kill", "power-off"])
 def test_an_empty_replica_must_be_promoted_if_no_other_server_returns(fault: str) -> None:
     outcome = run(f"at 3s kill c\nat 4s {fault} b\nat 4s kill a\nat 5s start c\nend 6s")
@@ -86,7 +89,7 @@ def test_an_empty_replica_must_be_promoted_if_no_other_server_returns(fault: str
     assert outcome.checks_made["liveness"] == 1
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "obstacle",
     ["at 3s kill t", "at 3s kill b\nat 3s kill c", "config {b,c}: replica-priority 0"],

@@ -129,6 +129,7 @@ def test_a_replica_is_monitored_at_the_address_that_it_announces_now() -> None:
         assert sorted(sentinel.group.replicas) == ["10.0.0.1:7002", "10.0.0.2:7001"]
 
 
+@pytest.mark.slow
 def test_a_merged_replica_is_found_again_when_its_monitored_address_fails() -> None:
     world = ready()
     old = world.data[0]

@@ -154,6 +154,7 @@ def test_the_order_of_replicas() -> None:
     assert sorted(best_first[2:] + best_first[:2], key=sort_key) == best_first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_alone", [False, True])
 def test_a_primary_with_data_of_its_own_is_the_last_choice(is_alone: bool) -> None:
     """The old primary comes back, and the new one dies before the old one is demoted."""

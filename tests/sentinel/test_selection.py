@@ -14,7 +14,7 @@ end 9s
 AWAY = "at 4s kill t\nat 4s kill u\nat 7s start t\n"  # no majority, while s keeps monitoring
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("trigger", ["at 7s start t", "at 7s s: SENTINEL FAILOVER m"])
 @pytest.mark.parametrize("old_data", ["", "at 2s c: SAVE"])
 def test_a_replica_that_restarts_as_a_primary_has_not_taken_over(
@@ -63,7 +63,7 @@ at 5s start c
     play(steps + AWAY + B_WINS)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["pause b", "partition b from {s,t,u}"])
 def test_an_empty_replica_waits_for_a_silent_one_with_data(fault: str) -> None:
     play(f"""
@@ -79,7 +79,7 @@ at 6s heal
 {B_WINS}""")
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(("wait", "at_ms"), [("1000", 5500), ("0", 4500), ("-1", 9500)])
 def test_an_empty_replica_is_promoted_when_the_wait_for_the_data_ends(
     wait: str, at_ms: int
@@ -112,6 +112,7 @@ end 11500ms
     play(steps, nodes="a b", replicas="b", sentinels="s")
 
 
+@pytest.mark.slow
 def test_an_operator_can_promote_an_empty_replica_while_the_others_are_silent() -> None:
     play("""
 at 3s kill c
@@ -126,7 +127,7 @@ end 7s
 """)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "variant",
     [
@@ -161,6 +162,7 @@ end 2500ms
     play(steps, nodes="a b", replicas="b", sentinels="s")
 
 
+@pytest.mark.slow
 def test_a_detached_replica_keeps_its_priority_of_0() -> None:
     steps = """
 config b: replica-priority 0
@@ -192,6 +194,7 @@ end 7s
     play(steps, down_after="5s")
 
 
+@pytest.mark.slow
 def test_a_guarded_primary_stays_if_its_replicas_are_empty_too() -> None:
     steps = """
 config *: startup-guard yes
@@ -208,6 +211,7 @@ end 10s
     play(steps, nodes="a b", replicas="b", down_after="5s")
 
 
+@pytest.mark.slow
 def test_an_operator_can_promote_a_replica_that_lost_its_primary_long_ago() -> None:
     steps = """
 at 2s kill s
@@ -237,6 +241,7 @@ end 10s
     play(steps, down_after="300ms")
 
 
+@pytest.mark.slow
 def test_a_promotion_is_void_once_the_primary_has_returned() -> None:
     play(f"""
 at 2s kill t
@@ -263,6 +268,7 @@ at 5s start s
     play(steps + B_WINS, replicas="c", sentinels="s")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("variant", ["", "config c: replica-priority 1"])
 def test_an_offset_from_before_a_restart_of_the_primary_does_not_count(variant: str) -> None:
     play(f"""
@@ -277,6 +283,7 @@ at 6s kill a
 {B_WINS}""")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("write", "winner"), [("", "c"), ("at 5s a: SET k new", "b")])
 def test_a_later_history_wins_only_if_it_has_keys(write: str, winner: str) -> None:
     play(f"""
@@ -291,6 +298,7 @@ end 8s
 """)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("persistence", "winner"), [("no", "c"), ("yes", "b")])
 def test_a_later_history_does_not_replace_the_only_copy(persistence: str, winner: str) -> None:
     play(f"""
@@ -307,6 +315,7 @@ end 18s
 """)
 
 
+@pytest.mark.slow
 def test_a_silent_primary_may_have_keys_that_its_last_info_did_not_show() -> None:
     play(
         """
@@ -324,6 +333,7 @@ end 9s
     )
 
 
+@pytest.mark.slow
 def test_the_time_in_tilt_is_not_held_against_a_replica() -> None:
     steps = """
 at 2s clock s +100s
@@ -334,7 +344,7 @@ end 34s
     play(steps, nodes="a b", replicas="b", sentinels="s")
 
 
-@pytest.mark.sample(2)
+@pytest.mark.slow
 @pytest.mark.parametrize("files", ["config c: appendonly yes", "at 2800ms c: SAVE"])
 @pytest.mark.parametrize("role", ["at 10ms c: REPLICAOF a", "config c: replicaof {a}"])
 def test_a_replica_that_lost_its_primary_long_ago_beats_one_that_lost_it_earlier(
@@ -378,6 +388,7 @@ end 10s
     play(steps, nodes="a b", replicas="b", sentinels="s")
 
 
+@pytest.mark.slow
 def test_a_replica_in_a_full_sync_loses_despite_its_priority() -> None:
     play(
         """

@@ -19,7 +19,7 @@ def without(command: str, nodes: str) -> str:
     return f"config {nodes}: user default on nopass ~* &* +@all -{command}\n"
 
 
-@pytest.mark.sample(2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("switch", "cause"),
     [
@@ -49,6 +49,7 @@ end 4250ms
 """)
 
 
+@pytest.mark.slow
 def test_a_primary_without_masterauth_stays_the_primary_and_why_says_so() -> None:
     steps = """
 expect at 3100ms s: SENTINEL WHY m contains "check the primary's masterauth"
@@ -75,7 +76,7 @@ end 5s
 """)
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("leader", ["at 3400ms resume s", "at 3400ms kill s"])
 @pytest.mark.parametrize(("nodes", "replicas"), [("a b c", "{b,c}"), ("a b", "b")])
 def test_the_new_primary_dies_before_the_leader_has_seen_it(
@@ -100,6 +101,7 @@ end 4800ms
     play(steps, nodes=nodes, replicas=replicas, down_after="1s")
 
 
+@pytest.mark.slow
 def test_a_leader_that_enters_tilt_does_not_hold_up_the_others() -> None:
     steps = f"""
 config b: replica-priority 1
@@ -116,6 +118,7 @@ end 8500ms
     play(steps, down_after="30s")
 
 
+@pytest.mark.slow
 def test_the_next_replica_is_promoted_if_the_best_rejects_the_command() -> None:
     play("""
 config b: replica-priority 1
@@ -139,6 +142,7 @@ end 12s
 """)
 
 
+@pytest.mark.slow
 def test_a_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
     play("""
 at 2s pause b
@@ -152,6 +156,7 @@ end 18s
 """)
 
 
+@pytest.mark.slow
 def test_a_sentinel_that_missed_a_switch_back_does_not_demote_the_primary() -> None:
     """A Sentinel that missed the latest failover does not demote the current primary.
 

@@ -48,6 +48,7 @@ def test_a_failover_happens_after_the_timeout_and_not_before(cluster: Cluster) -
     assert (cluster.replicas_of(replica), old.client().dbsize()) == ([old], 1)
 
 
+@pytest.mark.slow
 def test_a_lock_is_taken_twice_after_a_failover(cluster: Cluster) -> None:
     client, primary = cluster.client(), cluster.primary_of("job")
     first, second = (client.lock("job", timeout=3600, blocking=False) for _ in range(2))
@@ -58,6 +59,7 @@ def test_a_lock_is_taken_twice_after_a_failover(cluster: Cluster) -> None:
     assert second.acquire()
 
 
+@pytest.mark.slow
 def test_a_primary_in_a_minority_loses_its_writes_and_stops_serving(cluster: Cluster) -> None:
     old = cluster.primary_of("key")
     client = old.client()
@@ -80,6 +82,7 @@ def test_a_paused_primary_is_replaced(cluster: Cluster) -> None:
     assert (old.role, cluster.primaries[0].name) == ("replica", "node4")
 
 
+@pytest.mark.slow
 def test_a_shard_without_a_replica_cannot_recover() -> None:
     with Cluster(replicas=0, cluster_node_timeout=5000) as cluster:
         with pytest.raises(UsageError, match="no replica has replaced node2"):
@@ -127,6 +130,7 @@ def test_a_slot_with_many_keys_moves_completely(
     assert (move.source.client().dbsize(), move.target.client().dbsize()) == (0, 2000)
 
 
+@pytest.mark.slow
 def test_days_pass_without_a_false_alarm(cluster: Cluster) -> None:
     client = cluster.primary_of("key").client()
     client.set("key", 1, ex=86_400)

@@ -98,6 +98,7 @@ def test_bad_cluster_calls_are_refused() -> None:
         check_sentence(lambda: move(0, keys=["key"]), "The key 'key' is not in slot 0")
 
 
+@pytest.mark.slow
 @both
 def test_a_stall_of_the_test_or_a_patched_clock_causes_no_failover(make: Any) -> None:
     with make() as group:

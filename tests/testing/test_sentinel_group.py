@@ -67,6 +67,7 @@ def test_a_primary_that_restarts_empty_in_time_empties_its_replicas(group: Senti
     assert [node.client().keys() for node in group.replicas] == [[b"new"]] * 2
 
 
+@pytest.mark.slow
 def test_a_lock_is_taken_twice_after_a_failover(group: SentinelGroup) -> None:
     first, second = (group.client().lock("job", timeout=3600, blocking=False) for _ in range(2))
     for replica in group.replicas:
@@ -79,6 +80,7 @@ def test_a_lock_is_taken_twice_after_a_failover(group: SentinelGroup) -> None:
         first.release()
 
 
+@pytest.mark.slow
 def test_a_replicated_lock_survives_a_failover(group: SentinelGroup) -> None:
     first, second = (group.client().lock("job", timeout=3600, blocking=False) for _ in range(2))
     assert first.acquire()
@@ -86,6 +88,7 @@ def test_a_replicated_lock_survives_a_failover(group: SentinelGroup) -> None:
     assert not second.acquire()
 
 
+@pytest.mark.slow
 def test_writes_to_a_primary_that_is_cut_off_are_lost(group: SentinelGroup) -> None:
     old, client = group.primary, group.client()
     client.ping()
@@ -116,6 +119,7 @@ def test_a_minority_of_sentinels_cannot_fail_over() -> None:
             group.settle()
 
 
+@pytest.mark.slow
 def test_a_paused_primary_is_silent_and_then_demoted(group: SentinelGroup) -> None:
     old = group.primary
     with old.pause():
@@ -162,6 +166,7 @@ def test_days_pass_without_a_false_alarm(group: SentinelGroup) -> None:
     assert group.failover().name != "node1"
 
 
+@pytest.mark.slow
 def test_a_restarted_sentinel_keeps_its_id_and_the_new_primary(group: SentinelGroup) -> None:
     sentinel, new = group.sentinels[0], group.failover()
     before = sentinel.client().execute_command("SENTINEL", "MYID")
@@ -179,6 +184,7 @@ def test_the_faults_of_a_node_affect_only_its_clients(group: SentinelGroup) -> N
         group.client().get("key")
 
 
+@pytest.mark.slow
 def test_reset_restores_data_roles_and_network(group: SentinelGroup) -> None:
     client = group.client()
     client.set("key", "value")
@@ -220,6 +226,7 @@ def test_acl_users_apply_even_if_the_default_user_is_off() -> None:
             group.client().ping()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tls", [False, True])
 def test_an_async_client_follows_a_failover(tls: bool) -> None:
     async def main() -> bytes:

@@ -87,7 +87,7 @@ def digest(client: redis.Redis) -> Any:
     return client.execute_command("DEBUG", "DIGEST")
 
 
-@pytest.mark.sample(1)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_all_copies_of_the_data_are_equal(seed: int) -> None:
     rng = Random(seed)
