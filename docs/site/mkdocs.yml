@@ -96,6 +96,7 @@ nav:
       - platforms.md
       - stability.md
   - The project:
+      - evidence.md
       - Benchmarks: repository/bench/RESULTS.md
       - Changelog: repository/CHANGELOG.md
       - Contributing: repository/CONTRIBUTING.md
