@@ -386,9 +386,11 @@ def test_second_interrupt_kills_at_once() -> None:
         node.client().send("EVAL", "while true do end", "0")
         while not client("PING").startswith(b"BUSY"):
             pass  # the server has not reached that point yet
-        # Simultaneous signals would be merged, so the second is sent after the first was handled.
-        while node.process.poll() is None:
-            node.process.send_signal(signal.SIGINT)
+        node.process.send_signal(signal.SIGINT)
+        # Simultaneous signals would be merged. The reply shows that the handler has returned.
+        node.wait_for("Received SIGINT")
+        assert client("PING").startswith(b"BUSY")
+        node.process.send_signal(signal.SIGINT)
         assert node.finish() == 1
         assert "You insist" in node.log
 
