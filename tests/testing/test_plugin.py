@@ -525,6 +525,7 @@ def test_the_server_of_the_url_gets_pyredis_config(
     assert server.client().config_get("hz") == {"hz": "10"}
 
 
+@pytest.mark.skipif(pytest.version_tuple < (9,), reason="pytest 9 added the fixture `subtests`")
 def test_a_fault_may_fire_in_a_later_subtest(run_pytest_here: RunPytest) -> None:
     source = """
         import pytest, redis
