@@ -25,7 +25,7 @@ FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 # Lines of Python. A commit that raises a number says why. Save lines by removing concepts, never
 # comments or blank lines.
 BUDGETS = {
-    "base": 2_280,
+    "base": 2_300,
     "protocol": 4_254,
     "config": 2_060,
     "data": 10_440,
@@ -35,7 +35,7 @@ BUDGETS = {
     "replication": 3_920,
     "node": 1_600,
     "commands": 24_130,
-    "server": 5_048,
+    "server": 5_037,
     "sentinel": 7_530,
     "cluster": 8_070,
     "local": 1_010,
@@ -45,7 +45,7 @@ BUDGETS = {
     "tools": 9_877,
 }
 TOTAL_BUDGET = 127_000
-EXCESS = 8_821  # what capabilities that version 1.0 needs have added beyond it
+EXCESS = 8_836  # what capabilities that version 1.0 needs have added beyond it
 MAX_UNUSED_BUDGET = 200
 
 MAX_FUNCTION_LINES = 80

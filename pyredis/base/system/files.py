@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import os
 import sys
+import threading
 import time
 from contextlib import suppress
 from typing import BinaryIO, Final
@@ -17,6 +18,7 @@ from typing import BinaryIO, Final
 if sys.platform == "win32":
     from pyredis.base.system import win32
 
+_LARGE_BYTES: Final = 1 << 26
 _RENAME_PAUSES_S: Final = (0.001, 0.01, 0.05, 0.1, 0.2)
 _NOT_SUPPORTED: Final = (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL)
 
@@ -62,6 +64,24 @@ def rename(old: str, new: str) -> None:
         win32.move(old, new)
     else:
         os.rename(old, new)
+
+
+def remove(path: str) -> None:
+    """Delete a file. Freeing a large one is slow, so on Unix a thread does its last close."""
+    # Windows may keep the name of a deleted file in use until its last close.
+    if sys.platform == "win32" or os.stat(path).st_size < _LARGE_BYTES:
+        os.unlink(path)
+        return
+    fd = os.open(path, os.O_RDONLY)
+    try:
+        os.unlink(path)
+    except OSError:
+        os.close(fd)
+        raise
+    try:
+        threading.Thread(target=os.close, args=(fd,), name="close", daemon=True).start()
+    except RuntimeError:  # no more threads
+        os.close(fd)
 
 
 def copy_mode(path: str, fd: int) -> None:

@@ -12,11 +12,8 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from typing import Final
 
 from pyredis.base.system import files
-
-_LARGE_BYTES: Final = 1 << 26
 
 
 class FileOutput:
@@ -165,21 +162,8 @@ class Directory:
         files.rename(self._path(old), self._path(new))
 
     def remove(self, name: str) -> None:
-        """Delete a file. Freeing a large one is slow, so a thread does its last close."""
-        path = self._path(name)
-        if os.stat(path).st_size < _LARGE_BYTES:
-            os.unlink(path)
-            return
-        fd = files.open_descriptor(path, os.O_RDONLY)
-        try:
-            os.unlink(path)
-        except OSError:
-            os.close(fd)
-            raise
-        try:
-            threading.Thread(target=os.close, args=(fd,), name="close", daemon=True).start()
-        except RuntimeError:  # no more threads
-            os.close(fd)
+        """Delete a file."""
+        files.remove(self._path(name))
 
     def sync_directory(self) -> None:
         """Fsync the directory, so that file creations, renames and deletions are durable."""
