@@ -227,7 +227,7 @@ class Program:
 
     def _handle_signals(self) -> None:
         """Install the handlers: SIGTERM and SIGINT start a shutdown; a further SIGINT exits now."""
-        asked = False
+        asked = is_handling = False
         engine, shutdown = self.engine, self.node.shutdown
         config, log = self.config, self.log
 
@@ -242,7 +242,10 @@ class Program:
 
         def on_signal(number: int, frame: object) -> None:
             """Schedule a shutdown. This runs between bytecodes, even during a long command."""
-            nonlocal asked
+            nonlocal asked, is_handling
+            if is_handling:
+                return  # Python nests handlers, so a flood of signals would exhaust the stack
+            is_handling = True
             if self.loop.is_closed():
                 os._exit(self.status)  # shutdown is complete; only a restart may be pending
             if (asked or shutdown.waiting) and number == signal.SIGINT:
@@ -255,6 +258,7 @@ class Program:
                 log.from_signal(f"Received {signal.Signals(number).name} scheduling shutdown...")
             asked = True
             self.loop.call_soon_threadsafe(begin, number)
+            is_handling = False
 
         signal.signal(signal.SIGINT, on_signal)
         signals.on_terminate(on_signal)

@@ -424,3 +424,28 @@ def test_interrupt_after_an_aborted_shutdown_counts_as_the_first() -> None:
             assert client("SHUTDOWN", "ABORT") == b"OK"
             node.log = ""
         assert client("PING") == b"PONG"
+
+
+FLOODED = """
+import signal, sys
+from pyredis.server.data_node import DataServer
+from pyredis.server.launch import launch
+from pyredis.server.process.log import Log
+
+def from_signal(log, text):
+    print(text)
+    signal.raise_signal(signal.{0})
+
+Log.from_signal = from_signal
+DataServer.ready = lambda program: signal.raise_signal(signal.{0})
+sys.exit(launch(sys.argv[1:], DataServer))
+"""
+
+
+@pytest.mark.unix("sends signals")
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
+def test_signals_do_not_interrupt_their_handler(name: str) -> None:
+    """A flood of signals, in which the next one always arrives while the handler writes the log."""
+    command = [sys.executable, "-c", FLOODED.format(name), "--port", str(free_port()), "--save", ""]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=30, cwd=ROOT, check=True)
+    assert done.stdout.count(f"Received {name}") == 1
