@@ -28,7 +28,7 @@ from pyredis.server.net.connection import Connection, TLSConnection, format_addr
 from pyredis.server.net.driver import LOG_AGAIN_S, Driver
 from pyredis.server.net.listeners import Listener, ListenError, listen_tcp, listen_unix
 from pyredis.server.net.poller import READABLE, WRITABLE, Ready, best_poller
-from pyredis.server.net.tls import TLSError, server_context, user_names
+from pyredis.server.net.tls import TLSError, client_context, server_context, user_names
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Event, LinkUser
@@ -79,10 +79,10 @@ class Server:
         """Listen as configured. Raises ListenError or TLSError, leaving nothing open."""
         config = self.config
         try:
+            self._load_tls()
             if config.port:
                 self._listen(self._open_tcp(config.port))
             if config.tls_port:
-                self._tls = server_context(config)
                 self._listen(self._open_tcp(config.tls_port, tls=True))
             if config.unixsocket:
                 mode, group = config.unixsocketperm, config.unixsocketgroup
@@ -98,14 +98,8 @@ class Server:
             ("bind", "Failed to bind to specified addresses."),
         ):
             config.subscribe((name,), partial(self._relisten_tcp, problem))
-        config.subscribe(
-            [
-                name
-                for name in config_names(config)
-                if name.startswith("tls-") and name not in ("tls-replication", "tls-cluster")
-            ],
-            self._relisten_tls,
-        )
+        tls_names = [name for name in config_names(config) if name.startswith("tls-")]
+        config.subscribe(tls_names, self._relisten_tls)
         self._cron = self.loop.call_later(1 / config.hz, self._on_cron)
         self.engine.poll_clients = self._serve_while_busy
         self.engine.enable_nagle = enable_nagle
@@ -204,19 +198,26 @@ class Server:
         self._listen(fresh)
         self._tcp_bound = (config.bind, config.port)
 
+    def _load_tls(self) -> None:
+        """Read the certificates that the configuration needs. Raises TLSError."""
+        if self.config.tls_replication:
+            client_context(self.config)  # or the fault would show only after a failover
+        if self.config.tls_port:
+            self._tls = server_context(self.config)
+
     def _relisten_tls(self) -> None:
         """Rebuild the TLS context after CONFIG SET ``tls-*``; reopen listeners on a new port."""
         from pyredis.config.config import ConfigError
 
         config = self.config
-        if not config.tls_port:
-            self._stop_listening(keep=lambda each: not each.tls)
-            return
         try:
-            self._tls = server_context(config)
+            self._load_tls()
         except TLSError as error:
             self.log("warning", str(error))
             raise ConfigError("Unable to update TLS configuration. Check server logs.") from error
+        if not config.tls_port:
+            self._stop_listening(keep=lambda each: not each.tls)
+            return
         ports = {each.sock.getsockname()[1] for each in self._listeners if each.tls}
         if ports != {config.tls_port}:
             try:

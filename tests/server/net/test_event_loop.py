@@ -21,7 +21,7 @@ from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.net import server as net
 from pyredis.server.net.poller import LoopPoller
 from pyredis.server.net.startup import load_data
-from pyredis.server.net.tls import user_names
+from pyredis.server.net.tls import TLSError, user_names
 from tests.support import Incomplete, free_port, new_node, parse_reply, to_argv
 from tests.support.simserver import SimServer
 
@@ -298,6 +298,14 @@ def test_listeners_follow_config_set(start: Callable[..., Rig]) -> None:
         socket.create_connection((HOST, old))
     assert client("CONFIG SET port 0") == b"OK"
     assert not rig.server.listener_kinds()
+
+
+def test_tls_replication_needs_a_certificate_authority(start: Callable[..., Rig]) -> None:
+    with pytest.raises(TLSError, match="tls-ca-cert-file"):
+        start(tls_replication="yes")
+    rig = start()
+    assert b"Unable to update TLS" in rig.connect()("CONFIG SET tls-replication yes")
+    assert not rig.config.tls_replication
 
 
 def test_tls_certificates_name_users_and_are_reloaded(
