@@ -42,7 +42,7 @@ BUDGETS = {
     "lab": 30_833,
     "testing": 7_943,
     "caching": 2_696,
-    "tools": 9_877,
+    "tools": 9_883,
 }
 TOTAL_BUDGET = 127_000
 EXCESS = 8_836  # what capabilities that version 1.0 needs have added beyond it

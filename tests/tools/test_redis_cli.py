@@ -157,6 +157,13 @@ def test_h_alone_prints_help(capsys: pytest.CaptureFixture[str]) -> None:
     assert "usage: pyredis cli" in capsys.readouterr().out
 
 
+def test_help_needs_no_server(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["cli", "-p", "1", "help", "config", "get"], "pyredis") == 0
+    assert capsys.readouterr().out.startswith("CONFIG GET parameter [parameter ...]\n")
+    assert main(["cli", "-p", "1", "HELP"], "pyredis") == 0
+    assert "usage: pyredis cli" in capsys.readouterr().out
+
+
 def test_connection_failure_is_reported() -> None:
     port = free_port()
     text = f"Could not connect to Redis at 127.0.0.1:{port}: Connection refused\n".encode()

@@ -67,6 +67,12 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
         parser.error("--pattern and --count require --scan")
     if (options.scan or options.pipe) and (options.words or options.last_from_stdin):
         parser.error("--scan and --pipe cannot be combined with a command")
+    if options.words and options.words[0].upper() == "HELP":
+        from pyredis.tools.redis_cli.prompt import describe
+
+        topic = " ".join(options.words[1:]).upper()
+        print(describe(topic) if topic else parser.format_help(), end="")
+        return 0
     target, group = locate(options)
     if options.url.startswith(("redis://", "rediss://")):
         options.database = urlsplit(options.url).path.strip("/") or options.database
