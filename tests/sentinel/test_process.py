@@ -172,9 +172,9 @@ def test_events_reach_subscribers(sentinel: Process) -> None:
     client("HELLO", 3)
     assert client("PSUBSCRIBE", "*") == Push([b"psubscribe", b"*", 1])
     sentinel("SENTINEL", "SET", NAME, "down-after-milliseconds", 60_000)
-    sentinel("SENTINEL", "RESET", NAME)
-    received = [client.read()[2:] for _ in range(2)]
-    assert [b"+set", f"master {NAME} {HOST} 1 down-after-milliseconds 60000".encode()] in received
+    while (event := client.read()[2:])[0] != b"+set":
+        pass  # the primary may have been found down in the meantime
+    assert event[1] == f"master {NAME} {HOST} 1 down-after-milliseconds 60000".encode()
     client.close()
 
 
