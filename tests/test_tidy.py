@@ -141,7 +141,7 @@ def platform_dependencies(tree: ast.AST) -> set[str]:
 def long_functions(tree: ast.AST) -> set[str]:
     return {
         node.name
-        for node in ast.walk(tree)
+        for node in statements(tree)
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))
         and (node.end_lineno or 0) - node.lineno + 1 > MAX_FUNCTION_LINES
     }

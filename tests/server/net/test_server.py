@@ -40,6 +40,13 @@ def running(*options: str) -> Iterator[Node]:
         server.close()
 
 
+@pytest.fixture(scope="module")
+def shared_node() -> Iterator[Node]:
+    """One process for the tests that change no setting."""
+    with running() as server:
+        yield server
+
+
 def until_closed(client: WireClient) -> bytes:
     """Read until the server closes the connection, and return all bytes."""
     out = client.buffer
@@ -49,24 +56,24 @@ def until_closed(client: WireClient) -> bytes:
     return out
 
 
-def test_server_answers_requests_and_pipelines(node: Node) -> None:
-    client = node.client()
+def test_server_answers_requests_and_pipelines(shared_node: Node) -> None:
+    client = shared_node.client()
     assert client("SET", "a\r\nb", "\r\n") == Status(b"OK")
     assert client("GET", "a\r\nb") == b"\r\n"
     client.socket.sendall(b"PING\r\n" * 10_000)
     assert [client.read() for _ in range(10_000)] == [Status(b"PONG")] * 10_000
 
 
-def test_request_sent_byte_by_byte_is_served(node: Node) -> None:
-    client = node.client()
+def test_request_sent_byte_by_byte_is_served(shared_node: Node) -> None:
+    client = shared_node.client()
     client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     for byte in encode_command([b"SET", b"k", b"v"]) + b"GET k\r\n":
         client.socket.sendall(bytes([byte]))
     assert (client.read(), client.read()) == (b"OK", b"v")
 
 
-def test_large_value_round_trips(node: Node) -> None:
-    client = node.client()
+def test_large_value_round_trips(shared_node: Node) -> None:
+    client = shared_node.client()
     value = os.urandom(1 << 20) * 8
     assert client("SET", "big", value) == b"OK"
     assert client("STRLEN", "big") == len(value)
@@ -234,10 +241,10 @@ def test_subscriber_that_never_reads_is_closed(node: Node) -> None:
     assert client("PUBSUB", "NUMSUB", "news") == [b"news", 0]
 
 
-def test_slow_reader_receives_all_replies(node: Node) -> None:
-    client = node.client()
+def test_slow_reader_receives_all_replies(shared_node: Node) -> None:
+    client = shared_node.client()
     client("SET", "big", b"y" * 3_000_000)
-    slow = node.client()
+    slow = shared_node.client()
     for _ in range(5):
         slow.send("GET", "big")
     assert client("PING") == b"PONG"
@@ -251,14 +258,14 @@ def test_an_idle_client_is_closed_after_its_timeout(node: Node) -> None:
     assert until_closed(node.client()) == b""
 
 
-def test_the_reply_before_a_protocol_error_is_sent(node: Node) -> None:
-    client = node.client()
+def test_the_reply_before_a_protocol_error_is_sent(shared_node: Node) -> None:
+    client = shared_node.client()
     client.socket.sendall(b"PING\r\n*x\r\nPING\r\n")
     assert until_closed(client) == b"+PONG\r\n-ERR Protocol error: invalid multibulk length\r\n"
 
 
-def test_a_client_that_half_closes_still_gets_its_replies(node: Node) -> None:
-    client = node.client()
+def test_a_client_that_half_closes_still_gets_its_replies(shared_node: Node) -> None:
+    client = shared_node.client()
     client.socket.sendall(b"PING\r\nPING\r\n")
     client.socket.shutdown(socket.SHUT_WR)
     assert until_closed(client) == b"+PONG\r\n+PONG\r\n"
@@ -434,8 +441,8 @@ def test_asyncio_poller_serves_clients() -> None:
     loop.close()
 
 
-def test_many_concurrent_clients_are_served(node: Node) -> None:
-    clients = [node.client() for _ in range(200)]
+def test_many_concurrent_clients_are_served(shared_node: Node) -> None:
+    clients = [shared_node.client() for _ in range(200)]
     with selectors.DefaultSelector() as selector:
         for number, client in enumerate(clients):
             client.socket.sendall(
@@ -446,7 +453,7 @@ def test_many_concurrent_clients_are_served(node: Node) -> None:
         replies = [client.read() for _ in range(51)]
         assert replies[-1] == b"%d" % number
         assert replies[:-1] == sorted(replies[:-1])
-    assert node.client()("GET", "n") == b"10000"
+    assert shared_node.client()("GET", "n") == b"10000"
 
 
 def test_no_reply_is_sent_before_the_aof_is_written() -> None:
@@ -494,10 +501,10 @@ def test_any_error_while_loading_stops_the_server(
     assert "ready" not in logged
 
 
-def test_a_killed_client_is_closed_before_the_reply_to_client_kill(node: Node) -> None:
-    killer = node.client()
+def test_a_killed_client_is_closed_before_the_reply_to_client_kill(shared_node: Node) -> None:
+    killer = shared_node.client()
     for _ in range(50):
-        victim = node.client()
+        victim = shared_node.client()
         assert killer("CLIENT", "KILL", "ID", victim("CLIENT", "ID")) == 1
         victim.socket.setblocking(False)
         assert victim.socket.recv(1) == b""
