@@ -3,7 +3,8 @@
 ``make test`` runs the tests that are not marked ``slow``. It needs nothing but Python and must
 finish within four minutes on two cores. A test is slow if
 
-- it is marked ``slow``, because it takes more than about a second;
+- it is marked ``slow``, because it takes more than about a second, or is one of many simulations
+  of its kind and takes more than a quarter of one;
 - it needs another program, declared by ``needs("redis-cli")`` or by using the ``redis_server`` or
   ``reference_server`` fixture, directly or through another fixture;
 - it is a case of a parametrized test marked ``sample(n)`` and not one of the n sampled cases.

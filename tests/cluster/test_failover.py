@@ -213,6 +213,7 @@ def test_a_manual_failover_times_out_when_the_primary_does_not_answer() -> None:
     assert world.run(100, lambda: replica.is_primary)
 
 
+@pytest.mark.slow
 def test_one_spare_replica_migrates_to_an_orphaned_primary() -> None:
     world = World(primaries=3, replicas=2)
     world.form()
@@ -224,6 +225,7 @@ def test_one_spare_replica_migrates_to_an_orphaned_primary() -> None:
     assert len(shard(world, orphan)) == 1, "only one replica migrates"
 
 
+@pytest.mark.slow
 def test_no_replica_moves_if_that_is_forbidden() -> None:
     world = formed(replicas=2, cluster_allow_replica_migration=False)
     orphan = world.members[0]
@@ -251,6 +253,7 @@ def test_a_loading_replica_is_not_elected() -> None:
     assert world.run(20_000, world.is_served)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("extensions", [frozenset(), frozenset({"best-copy"})])
 def test_a_replica_with_stale_data_is_elected_only_after_the_wait_of_best_copy(
     extensions: frozenset[str],
@@ -287,6 +290,7 @@ def rivals(seed: int) -> World:
     return world
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(5))
 def test_one_of_two_competing_replicas_wins(seed: int) -> None:
     world = rivals(seed)
@@ -336,6 +340,7 @@ def test_a_node_that_crashes_right_after_joining_is_still_a_member() -> None:
     assert world.run(5000, world.is_known)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_duplicated_old_packets_undo_no_failover(seed: int) -> None:
     world = formed(seed=seed)

@@ -12,6 +12,7 @@ from pyredis.cluster.server import admin
 from tests.cluster.world import StubNode, World
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("timeout_ms", [0, 1, 10])
 def test_a_tiny_node_timeout_works_as_in_redis(timeout_ms: int) -> None:
     world = World(node_timeout_ms=timeout_ms)

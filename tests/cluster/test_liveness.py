@@ -52,6 +52,7 @@ def test_repair_cannot_hide_a_slot_that_its_owner_has_dropped() -> None:
     assert found.endswith("(the bound is 4.100 s): no node claims the slots 0")
 
 
+@pytest.mark.slow
 def test_delslots_exempts_its_own_slots_only() -> None:
     found = failure("at 3s a1: CLUSTER DELSLOTS 1 2\n", a1=give_slot_0_to_b1)
     assert found.endswith("no node claims the slots 0")
@@ -71,6 +72,7 @@ def test_two_nodes_that_name_different_owners_are_found() -> None:
     assert failure("", c2=freeze_a_wrong_view).endswith("a1 and c2 disagree about slots 0")
 
 
+@pytest.mark.slow
 def test_an_ask_circle_is_a_violation_unless_the_operator_made_it() -> None:
     opened = "at 3s reshard 0 to b1 steps 2\n"
     found = failure(opened, b1=lambda cluster: cluster.importing.clear())

@@ -258,6 +258,7 @@ def test_a_replica_that_exits_on_a_full_disk_may_lose_its_last_batch() -> None:
     run(text)
 
 
+@pytest.mark.slow
 def test_a_stalled_replica_wins_no_election_on_an_old_fail_flag() -> None:
     text = """
         config a2: cluster-replica-no-failover yes

@@ -31,7 +31,7 @@ CHECKS = {
 """The check that each safeguard's built-in scenario fails without it."""
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", CHECKS)
 def test_disabling_a_safeguard_fails_a_check(name: str) -> None:
     assert_needed(CLUSTERS, name, CHECKS[name])

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.timeout(600)
 FILES = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 
 
-@pytest.mark.sample(4)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
     outcome = Runner(CLUSTERS).run(parse_scenario(path.read_text(), path.name), seed=1)

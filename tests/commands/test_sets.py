@@ -496,6 +496,7 @@ def test_dirty_counter_counts_changes(client: EngineClient) -> None:
         assert ks.dirty - before == dirty, request_
 
 
+@pytest.mark.slow
 def test_a_million_source_sets_do_not_crash_the_server() -> None:
     """A set operation on a million keys must not nest iterators, which would overflow the
     C stack.

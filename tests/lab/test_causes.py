@@ -117,6 +117,7 @@ def test_write_on_no_replica_is_not_replicated() -> None:
     assert causes(run(text)) == {Cause.NOT_REPLICATED}
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("obstacle", ["config c: replica-priority 0", "at 5500ms pause c"])
 def test_write_only_on_an_ineligible_replica_is_not_replicated(obstacle: str) -> None:
     assert causes(run(f"{GROUP}{B_IS_BEHIND}{obstacle}")) == {Cause.NOT_REPLICATED}
@@ -278,6 +279,7 @@ def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:
 # priority
 
 
+@pytest.mark.sample(1)
 @pytest.mark.usefixtures("b_is_selected")
 @pytest.mark.parametrize(
     "lines",
@@ -409,6 +411,7 @@ def test_the_result_says_why_there_was_no_failover(text: str, message: str) -> N
 # Verdicts that must not be violations
 
 
+@pytest.mark.slow
 def test_a_reset_replica_does_not_succeed_its_old_primary() -> None:
     text = """cluster {a1} {b1,b2} {c1,c2}
 config *: cluster-node-timeout 1000

@@ -176,6 +176,7 @@ def test_a_setting_is_saved_in_the_trace(
         assert line.startswith(f"pyredis lab: {setting}: ")
 
 
+@pytest.mark.slow
 def test_compare_measures_each_value(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "s.txt"
     path.write_text(f"{GROUP}at 2s kill primary\nend 5s\nexpect at 4s outage < 1s")

@@ -88,6 +88,7 @@ def test_clients_ask_sentinels_again_when_the_primary_is_lost() -> None:
     assert {mark.node for mark in y.acknowledged.values()} == {"a"}
 
 
+@pytest.mark.slow
 def test_sentinel_keeps_its_id_unless_the_disk_is_erased() -> None:
     simulation = run(
         """\

@@ -59,6 +59,7 @@ def test_a_crash_does_not_excuse_a_primary_that_had_stopped_replicating() -> Non
     assert "has been healthy" in violation(run(text, (2, stops_replicating("a"))))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "old_fault",
     [

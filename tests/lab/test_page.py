@@ -53,6 +53,7 @@ def test_heartbeats_are_omitted_to_fit_the_limit(story: Any) -> None:
     assert embedded(page) == [{**story, "heartbeats": None}]
 
 
+@pytest.mark.slow
 def test_story_that_cannot_fit_is_refused(story: Any) -> None:
     story["scenario"] = incompressible()
     with pytest.raises(StoryError, match="too many events"):

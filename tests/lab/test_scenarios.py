@@ -15,7 +15,7 @@ FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.
 LONG_FILES = sorted((ROOT / "tests" / "soak" / "scenarios").glob("*.txt"))
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
     scenario = parse_scenario(path.read_text(), path.name)

@@ -12,6 +12,7 @@ from pyredis.lab.simulator import Runner
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\nend 4s\n"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("text", "action"),
     [

@@ -172,6 +172,7 @@ def test_an_outage_names_a_missing_permission() -> None:
     assert "w got NOPERM from a" in story["outages"][0]["phases"][0]["text"]
 
 
+@pytest.mark.slow
 def test_an_outage_names_what_keeps_a_cluster_replica_from_failing_over() -> None:
     setting = "cluster-replica-no-failover"
     story = story_of(f"{CLUSTER}config a2: {setting} yes\nat 2500ms kill a1\nend 4s")
@@ -253,6 +254,7 @@ def test_the_summary_lists_the_commands_of_a_reshard() -> None:
     assert places == sorted(places)
 
 
+@pytest.mark.slow
 def test_a_cluster_election_is_decoded() -> None:
     story = story_of(f"{CLUSTER}at 3s kill a1\nend 4s")
     assert list(phases(story)) == ["detect", "agree", "elect", "reconnect"]
@@ -285,6 +287,7 @@ end 6s"""
     assert outage["phases"][0]["text"] == "w got NOREPLICAS from a; w writes only to a"
 
 
+@pytest.mark.slow
 def test_the_summary_gives_the_time_of_a_much_later_suspicion() -> None:
     (line,) = (each for each in story_of(TILT)["summary"] if "u marked a" in each and "so" in each)
     assert re.search(r"so did s and t \(the last at 32\.\d+ s\)$", line)
@@ -343,6 +346,7 @@ def test_a_damaged_story_is_rejected(damage: Callable[[Any], object], message: s
     assert str(error.value).endswith(message)
 
 
+@pytest.mark.slow
 def test_a_story_is_saved_and_explained(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     scenario, story = tmp_path / "s.txt", tmp_path / "s.json"
     scenario.write_text(PROMOTION)

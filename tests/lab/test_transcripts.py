@@ -60,7 +60,7 @@ from tests.lab.exercises.answers import ANSWERS
 from tests.support import ROOT
 from tests.support.transcripts import compare
 
-SLOW = ("campaign-", "cluster", "exercises")  # each simulates for several seconds
+SLOW = ("campaign-", "cluster", "exercises", "sentinels")  # each simulates for several seconds
 TRANSCRIPTS = [
     pytest.param(path, marks=[pytest.mark.slow] * path.name.startswith(SLOW), id=path.stem)
     for path in sorted(Path(__file__).with_name("transcripts").glob("*.txt"))

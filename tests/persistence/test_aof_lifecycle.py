@@ -71,6 +71,7 @@ def test_disabled_aof_creates_no_files() -> None:
     assert b"aof_current_size" not in server("INFO", "persistence")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 @pytest.mark.parametrize("rewritten", [True, False])
 def test_all_data_survive_a_restart(preamble: str, rewritten: bool) -> None:

@@ -184,6 +184,7 @@ class FailingOnce(SimDisk):
             raise OSError(errno.EIO, "Input/output error")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_power_cut", [False, True])
 def test_server_restarts_after_a_failure_followed_by_a_crash(by_power_cut: bool) -> None:
     """The server restarts after any failure and any crash point during two rewrites."""

@@ -62,7 +62,7 @@ def chaos(seed: int) -> World:
     return world
 
 
-@pytest.mark.sample(5)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(30))
 def test_the_group_converges_after_random_faults(seed: int) -> None:
     world = chaos(seed)

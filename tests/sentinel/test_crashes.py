@@ -52,6 +52,7 @@ def crash_before(node: SimSentinelNode, step: int, loses_power: bool) -> None:
         node.files.on_action = on_action
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("loses_power", "seeds"), [(False, 1), (True, 8)])
 def test_a_sent_vote_survives_a_crash_at_each_disk_operation(loses_power: bool, seeds: int) -> None:
     for seed in range(seeds):

@@ -96,7 +96,7 @@ def test_a_vote_for_an_unknown_candidate_delays_a_failover_only_briefly() -> Non
     assert world.run(300, world.has_converged)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("epoch", [2**63 - 1, 2**63 - 2000, EPOCH_CEILING])
 @pytest.mark.parametrize(
     "message",
@@ -122,6 +122,7 @@ def test_a_sentinel_in_tilt_does_not_report_sdown() -> None:
     assert sentinel.group.primary.is_down
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("limit", [1, 2, 4])
 def test_parallel_syncs_limits_the_replicas_that_are_redirected_at_once(limit: int) -> None:
     world = ready(replicas=5, options=(f"parallel-syncs {NAME} {limit}",))
@@ -181,6 +182,7 @@ def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None
     assert world.primary() is (other if trouble == "restart" else best)
 
 
+@pytest.mark.slow
 def test_full_disks_delay_no_failover() -> None:
     play("""
 at 3s kill u

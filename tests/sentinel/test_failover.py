@@ -30,6 +30,7 @@ def leader(world: World) -> SentinelHost:
     return next(sentinel for sentinel in world.sentinels if "+elected-leader" in names(sentinel))
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(10))
 def test_a_dead_primary_is_replaced_right_after_down_after(seed: int) -> None:
     world = ready(seed=seed)
@@ -42,6 +43,7 @@ def test_a_dead_primary_is_replaced_right_after_down_after(seed: int) -> None:
     assert {sentinel.group.config_epoch for sentinel in world.sentinels} == {1}
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(5))
 def test_a_primary_that_restarts_within_down_after_stays(seed: int) -> None:
     world = ready(seed=seed)
@@ -270,6 +272,7 @@ def test_a_stalled_sentinel_marks_no_server_as_down() -> None:
     assert names(one)[-1] == "-tilt"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("hours", [-1, 1])
 def test_a_wall_clock_jump_causes_no_failover(hours: int) -> None:
     world = ready()
@@ -371,6 +374,7 @@ def test_a_forced_failover_loses_almost_no_writes() -> None:
     assert not old.is_paused
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("sentinels", [2, 3, 5])
 def test_two_forced_failovers_at_once_make_one_primary(sentinels: int) -> None:
     for seed in range(5):

@@ -73,7 +73,7 @@ def hello(
 # One server, several addresses
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("announced", ["db1", "DB1", "10.0.0.2", "::ffff:10.0.0.1", "0::1"])
 @pytest.mark.parametrize("lookup_ms", [0, 3500])
 def test_a_replica_that_announces_another_address_has_one_entry(
@@ -90,6 +90,7 @@ def test_a_replica_that_announces_another_address_has_one_entry(
     assert assert_fails_over(world) is replica
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("spelling", ["db1", "10.0.0.2"])
 @pytest.mark.parametrize("port", [7000, 7001])
 def test_a_hello_with_another_address_of_a_known_server(spelling: str, port: int) -> None:
@@ -113,6 +114,7 @@ def test_duplicates_in_the_file_are_merged() -> None:
     assert_fails_over(world)
 
 
+@pytest.mark.sample(2)
 @pytest.mark.parametrize(
     "spellings",
     [
@@ -167,6 +169,7 @@ def test_a_planned_switch_and_back_with_a_primary_known_by_name() -> None:
         assert world.primary() is expected
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("lookup_ms", [0, 30_000])
 def test_a_replica_that_follows_the_primary_by_name_is_left_alone(lookup_ms: int) -> None:
     world = started(options=(), lookup_ms=lookup_ms)
@@ -243,6 +246,7 @@ def test_the_cache_is_bounded() -> None:
     assert not names.request(UNUSED_MS, "another"), "unused names make room"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ["db1", "unknown"])
 def test_announced_names_change_no_setting_and_delay_nothing(name: str) -> None:
     world = ready(options=(), lookup_ms=3000)

@@ -68,6 +68,7 @@ def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted(
     assert replica.is_at(unrelated.primary)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("by_name", [True, False])
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_command(
@@ -164,6 +165,7 @@ def deny_myid(sentinel: SentinelHost) -> None:
     sentinel.answer = restricted  # type: ignore[method-assign]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("allows_myid", [True, False])
 def test_a_sentinel_that_lost_its_file_learns_the_group_from_its_peers(allows_myid: bool) -> None:
     world = ready(options=())
@@ -182,6 +184,7 @@ def test_a_sentinel_that_lost_its_file_learns_the_group_from_its_peers(allows_my
     assert_fails_over(world)
 
 
+@pytest.mark.slow
 def test_a_sentinel_that_moves_to_the_address_of_another_votes_once_without_myid() -> None:
     world = World(sentinels=5)
     world.run(5000)

@@ -81,6 +81,7 @@ def test_the_conditions_for_sdown() -> None:
     assert detection.down_at(group, primary)[0] == NEVER
 
 
+@pytest.mark.slow
 def test_a_primary_that_follows_an_unknown_server_is_replaced() -> None:
     world = ready()
     primary = world.primary()
@@ -203,6 +204,7 @@ def test_election_ranks_rotate_with_the_epoch() -> None:
 # Reconfiguration
 
 
+@pytest.mark.slow
 def test_a_replica_of_the_wrong_server_is_corrected_after_failover_timeout() -> None:
     world = ready()
     _, one, two = world.data

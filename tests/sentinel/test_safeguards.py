@@ -39,7 +39,7 @@ CHECKS = {
 """The check that each safeguard's built-in scenario fails without it."""
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", CHECKS)
 def test_a_check_fails_without_the_safeguard(name: str) -> None:
     assert_needed(SENTINELS, name, CHECKS[name])

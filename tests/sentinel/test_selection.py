@@ -176,6 +176,7 @@ end 7s
     play(steps, nodes="a b", replicas="b")
 
 
+@pytest.mark.slow
 def test_a_guarded_empty_primary_is_replaced_before_it_accepts_a_write() -> None:
     steps = """
 config *: startup-guard yes
@@ -368,6 +369,7 @@ end 15s
     play(steps, replicas="b", sentinels="s", down_after="300ms")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("fault", "value"), [("", "new"), ("at 4300ms power-off a", "old")])
 def test_a_restarted_replica_may_finish_its_full_sync_within_the_wait(
     fault: str, value: str

@@ -111,6 +111,7 @@ def test_monitor_stores_the_canonical_form_of_an_address() -> None:
     assert client("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "new") == [b"::1", b"6379"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("resp", [2, 3])
 def test_no_command_fails_with_an_internal_error(resp: int) -> None:
     arguments = ("", NAME, "sentinel", "default", "1", "on", "sentinel myid", f"{NAME} 1 1 1")

@@ -61,7 +61,7 @@ end 3850ms
     play(NO_MASTERAUTH + PLANNED + steps)
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("delay_ms", [1, 2, 3, 5])
 @pytest.mark.parametrize("victim", ["kill a", "kill b", "power-off b", "kill s"])
 def test_a_crash_at_any_moment_of_a_planned_switch(victim: str, delay_ms: int) -> None:

@@ -31,6 +31,7 @@ def test_a_new_cluster_serves_all_slots(cluster: Cluster) -> None:
         assert other.get("key7") == b"7"
 
 
+@pytest.mark.slow
 def test_a_failover_happens_after_the_timeout_and_not_before(cluster: Cluster) -> None:
     client, old = cluster.client(), cluster.primary_of("key")
     (replica,) = cluster.replicas_of(old)
@@ -92,6 +93,7 @@ def test_a_shard_without_a_replica_cannot_recover() -> None:
         assert cluster.primaries[0].client().set("b", 1)
 
 
+@pytest.mark.slow
 def test_a_planned_switch_loses_no_write(cluster: Cluster) -> None:
     client, old = cluster.client(), cluster.primary_of("key")
     (replica,) = cluster.replicas_of(old)
@@ -101,6 +103,7 @@ def test_a_planned_switch_loses_no_write(cluster: Cluster) -> None:
     assert (old.role, client.append("key", "!")) == ("replica", 6)
 
 
+@pytest.mark.slow
 def test_a_half_moved_slot_redirects_with_ask_and_tryagain(cluster: Cluster) -> None:
     client = cluster.client()
     client.mset({"{user}a": 1, "{user}b": 2})
@@ -118,6 +121,7 @@ def test_a_half_moved_slot_redirects_with_ask_and_tryagain(cluster: Cluster) -> 
     assert client.mget("{user}a", "{user}b") == [b"1", b"2"]
 
 
+@pytest.mark.slow
 @pytest.mark.pure
 def test_a_slot_with_many_keys_moves_completely(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
@@ -140,6 +144,7 @@ def test_days_pass_without_a_false_alarm(cluster: Cluster) -> None:
     assert not [word for word in ("failing", "timeout", "BUG") if word in log]
 
 
+@pytest.mark.slow
 def test_reset_restores_data_slots_and_roles(cluster: Cluster) -> None:
     client = cluster.client()
     client.set("key", "value")
@@ -150,6 +155,7 @@ def test_reset_restores_data_slots_and_roles(cluster: Cluster) -> None:
     assert client.get("key") is None
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("options", [{"password": "s3 cret"}, {"tls": True}])
 def test_resharding_and_failovers_work_with_any_settings(options: dict) -> None:
     with Cluster(cluster_node_timeout=2000, **options) as cluster:
@@ -160,6 +166,7 @@ def test_resharding_and_failovers_work_with_any_settings(options: dict) -> None:
         assert client.get("key") == "value"
 
 
+@pytest.mark.slow
 def test_a_single_node_is_a_cluster() -> None:
     with Cluster(shards=1, replicas=0) as cluster:
         assert cluster.client().set("key", "value")

@@ -33,6 +33,7 @@ def check_sentence(call: Callable[[], object], start: str) -> None:
     assert "\n" not in text
 
 
+@pytest.mark.sample(1)
 @both
 def test_no_thread_port_or_file_is_left(make: Any) -> None:
     gc.collect()
@@ -114,6 +115,7 @@ def test_a_stall_of_the_test_or_a_patched_clock_causes_no_failover(make: Any) ->
         assert not [line for node in group.nodes for line in node.log if "tilt" in line]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("make", [partial(Server, tls=True), SentinelGroup, Cluster])
 def test_async_clients_close_their_sockets_with_each_event_loop(make: Any) -> None:
     gc.collect()

@@ -96,6 +96,7 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
     assert " 1 passed in " in run_pytest(source).stdout
 
 
+@pytest.mark.slow
 def test_failures_show_the_last_commands_and_bad_options_one_sentence(
     run_pytest_here: RunPytest,
 ) -> None:
@@ -314,6 +315,7 @@ def test_a_missed_fault_fails_its_test_and_a_failure_reports_the_seed(
     assert re.findall(r"order \w{16}", output)[0] in run_pytest(source, option).stdout
 
 
+@pytest.mark.slow
 def test_the_seed_repeats_the_order_of_an_older_server(run_pytest_here: RunPytest) -> None:
     source = """
         import pytest

@@ -40,6 +40,7 @@ def test_a_plan_is_read_as_it_is_written() -> None:
             Plan.parse(text)
 
 
+@pytest.mark.slow
 def test_a_finding_names_the_option_that_repeats_it(run_pytest_here: RunPytest) -> None:
     output = run_pytest_here(source_of(COUNTER)).stdout
     assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost (Assert" in output

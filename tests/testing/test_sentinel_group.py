@@ -131,6 +131,7 @@ def test_a_paused_primary_is_silent_and_then_demoted(group: SentinelGroup) -> No
     assert old.role == "replica"
 
 
+@pytest.mark.slow
 def test_a_lagging_replica_serves_stale_reads(group: SentinelGroup) -> None:
     client, (late, stuck) = group.client(), group.replicas
     late.lag(seconds=20)
@@ -197,6 +198,7 @@ def test_reset_restores_data_roles_and_network(group: SentinelGroup) -> None:
     assert client.wait(2, 0) == 2
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "options",
     [

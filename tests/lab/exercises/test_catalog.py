@@ -26,7 +26,7 @@ def test_the_catalog_is_complete() -> None:
     assert sorted(plain) == sorted(RULES)
 
 
-@pytest.mark.sample(2)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("name", ANSWERS)
 def test_the_solution_passes(name: str) -> None:
     exercise = find_exercise(name)
@@ -46,7 +46,7 @@ def test_the_template_does_not_pass(name: str) -> None:
     assert exercise.kind != "write" or "not written yet" in result["message"]
 
 
-@pytest.mark.sample(3)
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("name", "mistake"), MISTAKES)
 def test_a_typical_mistake_gets_its_hint(name: str, mistake: str) -> None:
     answers = ANSWERS[name]

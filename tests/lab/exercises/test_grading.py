@@ -40,6 +40,7 @@ def test_least_data_wins_fails_in_the_first_run() -> None:
     assert not reference["losses"]
 
 
+@pytest.mark.slow
 def test_a_failure_is_shrunk_and_recorded_beside_the_reference() -> None:
     steps = "at 1s n1: SET k v\nat 1200ms pause n2\nat 1300ms resume n2\nat 2s cut n1 n3\nend 9s"
     built_in = History.why_no_partial_resync
@@ -55,6 +56,7 @@ def test_a_failure_is_shrunk_and_recorded_beside_the_reference() -> None:
     json.dumps(result)
 
 
+@pytest.mark.slow
 def test_the_secret_changes_only_the_random_seeds() -> None:
     exercise = resync_with(replace(CUT, name="random", random=2), CUT)
 

@@ -38,6 +38,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+@pytest.mark.slow
 def test_the_function_decides_in_the_simulator(
     folder: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

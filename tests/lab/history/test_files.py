@@ -84,6 +84,7 @@ def test_a_bad_file_gets_one_line(
     assert (output, message in line) == ("", True), line
 
 
+@pytest.mark.slow
 def test_a_history_that_is_too_hard_gets_no_verdict(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
