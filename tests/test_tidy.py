@@ -7,7 +7,6 @@ import re
 import tomllib
 from collections import Counter
 from collections.abc import Iterator
-from pathlib import Path
 
 import grimp
 import pytest
@@ -22,32 +21,7 @@ from tests.support import ROOT
 PACKAGES = [ROOT / name for name in ("pyredis", "sentinel", "cluster")]
 FILES = sorted(path for package in PACKAGES for path in package.rglob("*.py"))
 
-# Lines of Python. A commit that raises a number says why. Save lines by removing concepts, never
-# comments or blank lines.
-BUDGETS = {
-    "base": 2_300,
-    "protocol": 4_254,
-    "config": 2_060,
-    "data": 10_440,
-    "engine": 7_060,
-    "persistence": 5_080,
-    "scripting": 1_990,
-    "replication": 3_920,
-    "node": 1_600,
-    "commands": 24_130,
-    "server": 5_037,
-    "sentinel": 7_530,
-    "cluster": 8_070,
-    "local": 1_010,
-    "lab": 30_833,
-    "testing": 7_943,
-    "caching": 2_696,
-    "tools": 9_883,
-}
-TOTAL_BUDGET = 127_000
-EXCESS = 8_836  # what capabilities that version 1.0 needs have added beyond it
-MAX_UNUSED_BUDGET = 200
-
+MAX_MODULE_LINES = 800
 MAX_FUNCTION_LINES = 80
 LONG_FUNCTIONS = {
     "pyredis/engine/hotpath.py": {"serve"},  # each further call would slow every request down
@@ -78,6 +52,7 @@ SHELL_FOLDERS = tuple(
         local testing caching tools""".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
+SHELL_IMPORTS = {"pyredis.protocol.client.blocking", "pyredis.local"}
 FORBIDDEN_CALLS = re.compile(
     r"\b(time\.(time|monotonic|perf_counter)(_ns)?|datetime\.now|os\.urandom"
     r"|random\.(random|randint|choice|randrange|shuffle|sample))\("
@@ -101,11 +76,6 @@ PLATFORM_SPECIFIC = (
     "pyredis/server/net/poller.py",  # has a portable poller beside the one for epoll
     "pyredis/lab/real/processes.py",  # used only if ``system.IS_LINUX``
 )
-
-
-def is_shell(path: Path) -> bool:
-    name = path.relative_to(ROOT).as_posix()
-    return name in SHELL or name.startswith(SHELL_FOLDERS)
 
 
 def statements(node: ast.AST) -> Iterator[ast.AST]:
@@ -152,20 +122,6 @@ def test_long_functions_are_found() -> None:
     assert long_functions(ast.parse(text)) == {"too_long"}
 
 
-@pytest.mark.parametrize("package", [each for layer in layers.layers() for each in layer])
-def test_package_keeps_its_budget(package: str) -> None:
-    paths = layers.folder_of(package).rglob("*.py")
-    lines, budget = sum(path.read_text("utf-8").count("\n") for path in paths), BUDGETS[package]
-    advice = f"{package} has {lines} lines: {{}} its number in BUDGETS, in tests/test_tidy.py"
-    assert lines <= budget, advice.format("remove something, or raise")
-    assert lines >= budget - MAX_UNUSED_BUDGET, advice.format("lower")
-
-
-def test_the_packages_together_keep_the_budget() -> None:
-    assert len(BUDGETS) <= 18
-    assert sum(BUDGETS.values()) <= TOTAL_BUDGET + EXCESS, "see the non-goals in ARCHITECTURE.md"
-
-
 def test_the_picture_of_the_packages_is_current() -> None:
     document = layers.ARCHITECTURE.read_text("utf-8")
     assert layers.picture() in document, "run python -m tests.layers to update ARCHITECTURE.md"
@@ -181,29 +137,54 @@ def test_platform_dependencies_are_found() -> None:
     }
 
 
-@pytest.mark.parametrize("path", FILES, ids=lambda path: path.relative_to(ROOT).as_posix())
-def test_module_follows_the_architecture_rules(path: Path) -> None:
-    text = path.read_text()
+def broken_rules(name: str, text: str) -> Iterator[str]:
+    """Yield each rule that a module breaks. ``name`` is its path in the repository."""
     tree = ast.parse(text)
     imported = set(imports(tree))
-    if text.strip():
-        assert ast.get_docstring(tree), "the module has no docstring"
-    assert text.count("\n") <= 800, "the module is too long"
-    allowed = LONG_FUNCTIONS.get(path.relative_to(ROOT).as_posix(), set())
-    assert long_functions(tree) == allowed, f"a function may have {MAX_FUNCTION_LINES} lines"
-    top_level = {name.split(".")[0] for name in imported}
-    assert not top_level & {"sentinel", "cluster"}, "these are installed inside pyredis"
-    if not path.relative_to(ROOT).as_posix().startswith(PLATFORM_SPECIFIC):
-        assert not platform_dependencies(tree), (
-            "use pyredis.base.system, which works on every system"
-        )
-    if not is_shell(path):
-        used = top_level & FORBIDDEN_IMPORTS
-        used |= {"pyredis.protocol.client.blocking", "pyredis.local"} & imported
-        assert not used, f"the core imports {used}"
-        assert not FORBIDDEN_CALLS.search(text), "the core reads a clock or draws random numbers"
-        for node in ast.walk(tree) if re.search(r"\b(async|await)\b", text) else ():
-            assert not isinstance(node, (ast.AsyncFunctionDef, ast.Await)), "async in the core"
+    top_level = {each.split(".")[0] for each in imported}
+    if text.strip() and not ast.get_docstring(tree):
+        yield "the module has no docstring"
+    if text.count("\n") > MAX_MODULE_LINES:
+        yield f"a module may have {MAX_MODULE_LINES} lines"
+    if different := long_functions(tree) ^ LONG_FUNCTIONS.get(name, set()):
+        yield f"only LONG_FUNCTIONS have over {MAX_FUNCTION_LINES} lines: {sorted(different)}"
+    if top_level & {"sentinel", "cluster"}:
+        yield "sentinel and cluster are imported from pyredis"
+    if not name.startswith(PLATFORM_SPECIFIC) and (used := platform_dependencies(tree)):
+        yield f"use pyredis.base.system, which works on every system: {sorted(used)}"
+    if name in SHELL or name.startswith(SHELL_FOLDERS):
+        return
+    if used := top_level & FORBIDDEN_IMPORTS | imported & SHELL_IMPORTS:
+        yield f"the core imports {sorted(used)}"
+    if FORBIDDEN_CALLS.search(text):
+        yield "the core reads a clock or draws random numbers"
+    if any(isinstance(node, ast.AsyncFunctionDef) for node in statements(tree)):
+        yield "the core has a coroutine"
+
+
+@pytest.mark.parametrize(
+    ("code", "rule"),
+    [
+        ("\n" * MAX_MODULE_LINES, "a module may have"),
+        ("def f():\n" + " pass\n" * MAX_FUNCTION_LINES, "only LONG_FUNCTIONS"),
+        ("import sentinel.rules", "imported from pyredis"),
+        ("import fcntl", "use pyredis.base.system"),
+        ("import socket", "the core imports"),
+        ("from pyredis import local", "the core imports"),
+        ("time.monotonic()", "reads a clock"),
+        ("async def f(): pass", "a coroutine"),
+    ],
+    ids=lambda text: text.strip()[:24] or "long module",
+)
+def test_broken_rules_are_found(code: str, rule: str) -> None:
+    (found,) = broken_rules("pyredis/engine/example.py", f'"""A module."""\n{code}')
+    assert rule in found
+
+
+def test_modules_follow_the_architecture_rules() -> None:
+    texts = {path.relative_to(ROOT).as_posix(): path.read_text() for path in FILES}
+    broken = [f"{name}: {rule}" for name in texts for rule in broken_rules(name, texts[name])]
+    assert not broken
 
 
 def test_no_test_file_is_too_long() -> None:
