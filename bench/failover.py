@@ -27,7 +27,7 @@ from statistics import median, quantiles
 from bench import report
 from bench.report import Bound, Line, Table
 from pyredis import local
-from pyredis.local import GROUP_NAME, Member, Program, SentinelGroup, State
+from pyredis.local import GROUP_NAME, Member, Program, RealSentinelGroup, State
 from pyredis.protocol.client.blocking import Client, ClientError, Target
 
 POLL_S = 0.002
@@ -69,7 +69,7 @@ CASES = (
 )
 
 
-def trial(group: SentinelGroup, old: Member, fault: Callable[[Member], None]) -> float:
+def trial(group: RealSentinelGroup, old: Member, fault: Callable[[Member], None]) -> float:
     """Return the ms from a primary's failure to the first write that a new primary acknowledges."""
     sentinels = [each.connect() for each in group.sentinels]
     try:
@@ -95,7 +95,7 @@ def is_written(address: tuple[str, int]) -> bool:
     return False
 
 
-def rejoin(group: SentinelGroup, old: Member) -> None:
+def rejoin(group: RealSentinelGroup, old: Member) -> None:
     """Restart or resume the old primary and make it a replica, without waiting for the sync.
 
     REPLICAOF is sent directly, because Redis Sentinel takes ten seconds to send it.
@@ -116,9 +116,9 @@ def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
     kinds = (
         {}
         if condition in known
-        else {REDIS: partial(SentinelGroup, [local.REDIS] * 3, [REDIS] * 3)}
+        else {REDIS: partial(RealSentinelGroup, [local.REDIS] * 3, [REDIS] * 3)}
     )
-    kinds[OURS] = partial(SentinelGroup, [local.PYREDIS] * 3, case.sentinels)
+    kinds[OURS] = partial(RealSentinelGroup, [local.PYREDIS] * 3, case.sentinels)
     times_ms: dict[Program, list[float]] = {kind: [] for kind in kinds}
     with contextlib.ExitStack() as stack:
         groups = {

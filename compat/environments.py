@@ -40,9 +40,9 @@ def reference_command() -> tuple[str, ...]:
     return (path,)
 
 
-def new_server(program: local.Program, *options: str) -> local.Server:
+def new_server(program: local.Program, *options: str) -> local.RealServer:
     """Return a server without snapshots, in the UTC time zone; it is not started yet."""
-    return local.Server("--save", "", *options, program=program, env={"TZ": "UTC"})
+    return local.RealServer("--save", "", *options, program=program, env={"TZ": "UTC"})
 
 
 def cache() -> Path:

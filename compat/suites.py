@@ -140,7 +140,7 @@ def serving(kind: str, program: local.Program) -> Iterator[str]:
     """Start a fresh server or cluster of ``program``, and yield its URL."""
     if kind.startswith("cluster"):
         shards, debug = [(program, program)] * 3, ["enable-debug-command yes"]
-        with local.Cluster(shards, node_timeout_ms=15_000, directives=debug) as cluster:
+        with local.RealCluster(shards, node_timeout_ms=15_000, directives=debug) as cluster:
             yield f"redis://localhost:{cluster.servers[0].port}/0"
     else:
         with new_server(program, "--enable-debug-command", "yes") as server:

@@ -174,13 +174,13 @@ def application(name: str, python: Path, group: local.Group, deployment: str) ->
 def new_group(deployment: str, on_redis: bool) -> local.Group:
     server = (redis_server(),) if on_redis else local.PYREDIS
     if deployment == "server":
-        return local.ReplicationGroup([server], ["appendonly yes"])
+        return local.RealReplicationGroup([server], ["appendonly yes"])
     if deployment == "cluster":
-        return local.Cluster([(server, server)] * 3)
+        return local.RealCluster([(server, server)] * 3)
     sentinel = local.PYREDIS_SENTINEL
     if on_redis:
         sentinel = (str(Path(redis_server()).with_name("redis-sentinel")),)
-    return local.SentinelGroup([server] * 3, [sentinel] * 3, down_after_ms=1500)
+    return local.RealSentinelGroup([server] * 3, [sentinel] * 3, down_after_ms=1500)
 
 
 def begin(fault: str, group: local.Group) -> Callable[[], None]:

@@ -21,7 +21,8 @@ from pyredis.sentinel.configuration import DIRECTIVES
 from pyredis.tools import cli
 from pyredis.tools.redis_cli.prompt import all_specs
 
-_INHERITING = ("caching.cache.Cache", "local.process.Server")  # their bases have the main methods
+# The bases of these classes have the main methods.
+_INHERITING = ("caching.cache.Cache", "local.process.RealServer")
 
 
 def _text(text):

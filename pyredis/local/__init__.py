@@ -2,15 +2,15 @@
 
     from pyredis import local
 
-    with local.Server("--maxmemory", "100mb") as server:
+    with local.RealServer("--maxmemory", "100mb") as server:
         server.call("SET", "greeting", "hello")
 
-    with local.SentinelGroup() as group:      # a primary, two replicas and three Sentinels
+    with local.RealSentinelGroup() as group:  # a primary, two replicas and three Sentinels
         old = group.primary()
         old.kill()
         new = group.wait_for_failover(old)
 
-    with local.Cluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:    # replicas run Redis
+    with local.RealCluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:  # replicas run Redis
         cluster.shards[0].fail_over()
 
 Every server gets a free port and its own directory. Leaving the ``with`` block kills the processes
@@ -24,8 +24,8 @@ and removes their files. Any server can be pyredis, Redis or another compatible 
     cluster.py    running clusters
 """
 
-from pyredis.local.cluster import Cluster, Shard
-from pyredis.local.groups import Group, ReplicationGroup, SentinelGroup
+from pyredis.local.cluster import RealCluster, Shard
+from pyredis.local.groups import Group, RealReplicationGroup, RealSentinelGroup
 from pyredis.local.layout import (
     GROUP_NAME,
     PYREDIS,
@@ -36,7 +36,7 @@ from pyredis.local.layout import (
     Program,
 )
 from pyredis.local.ports import HOST, free_cluster_port, free_port
-from pyredis.local.process import Member, Process, Server, StartError, State
+from pyredis.local.process import Member, Process, RealServer, StartError, State
 from pyredis.local.waiting import WaitTimeoutError, wait_until
 
 __all__ = [
@@ -46,15 +46,15 @@ __all__ = [
     "PYREDIS_SENTINEL",
     "REDIS",
     "REDIS_SENTINEL",
-    "Cluster",
     "Group",
     "Member",
     "Node",
     "Process",
     "Program",
-    "ReplicationGroup",
-    "SentinelGroup",
-    "Server",
+    "RealCluster",
+    "RealReplicationGroup",
+    "RealSentinelGroup",
+    "RealServer",
     "Shard",
     "StartError",
     "State",

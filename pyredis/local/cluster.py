@@ -71,7 +71,7 @@ class Shard:
         )
 
 
-class Cluster(Group):
+class RealCluster(Group):
     """A cluster whose slots are divided evenly among its shards."""
 
     def __init__(

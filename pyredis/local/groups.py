@@ -80,7 +80,7 @@ class Group:
             shutil.rmtree(self.folder, ignore_errors=True)
 
 
-class ReplicationGroup(Group):
+class RealReplicationGroup(Group):
     """A primary and its replicas, without automatic failover."""
 
     def __init__(
@@ -102,7 +102,7 @@ class ReplicationGroup(Group):
         return any(_is_followed(each, servers) for each in servers)
 
 
-class SentinelGroup(Group):
+class RealSentinelGroup(Group):
     """A primary, its replicas, and the Sentinels that monitor them as ``mymaster``."""
 
     def __init__(
@@ -120,7 +120,7 @@ class SentinelGroup(Group):
     ) -> None:
         """Prepare one process per program. The default quorum is a majority of the Sentinels.
 
-        ``directives`` are for the servers, as in ``ReplicationGroup``. For ``options`` and
+        ``directives`` are for the servers, as in ``RealReplicationGroup``. For ``options`` and
         ``hostname`` see ``layout.monitoring``.
         """
         data = layout.replicated(_placed(servers), directives)

@@ -1,7 +1,7 @@
 """One server process, across restarts: start it, send it commands, pause it, kill it.
 
-``Process`` runs any command line. ``Server`` builds the command line from options, and ``Member``
-writes a configuration file, which the server may rewrite and reads again at each restart.
+``Process`` runs any command line. ``RealServer`` builds the command line from options, and
+``Member`` writes a configuration file, which the server may rewrite and reads at each restart.
 """
 
 from __future__ import annotations
@@ -309,7 +309,7 @@ class Process:
             self._client = None
 
 
-class Server(Process):
+class RealServer(Process):
     """A single server on a free port of 127.0.0.1, configured on its command line."""
 
     def __init__(

@@ -35,7 +35,7 @@ class _Group(local.Group):
     member_type = Process
 
 
-class _Cluster(local.Cluster):
+class _Cluster(local.RealCluster):
     member_type = Process
 
 

@@ -234,7 +234,9 @@ def test_no_client_is_served_before_the_data_is_loaded() -> None:
             return [client.request("DBSIZE")]
         return None
 
-    with local.Server("--appendonly", "yes", "--metrics-port", str(local.free_port())) as server:
+    with local.RealServer(
+        "--appendonly", "yes", "--metrics-port", str(local.free_port())
+    ) as server:
         server.call("SET", "key", "value")
         server.kill()
         server.launch()

@@ -86,7 +86,7 @@ def redis_sentinel(path: Path, port: int, server: str = "") -> Iterator[WireClie
         yield client
 
 
-class Group(local.SentinelGroup):
+class Group(local.RealSentinelGroup):
     """A Sentinel group whose servers accept DEBUG."""
 
     member_type = Process

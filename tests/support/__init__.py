@@ -118,7 +118,7 @@ class ServerProcess:
     def __init__(self, program: local.Program, *options: str, **popen_options: Any) -> None:
         files = 1 if options and not options[0].startswith("-") else 0
         options = (*options[:files], "--enable-debug-command", "yes", *options[files:])
-        self.server = local.Server(*options, program=program, **popen_options)
+        self.server = local.RealServer(*options, program=program, **popen_options)
         self.port, self.folder = self.server.port, str(self.server.folder)
         self.server.launch()
         self.process = self.server.popen

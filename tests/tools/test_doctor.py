@@ -239,7 +239,10 @@ def doctor(capsys: pytest.CaptureFixture[str]) -> Doctor:
 
 @pytest.mark.slow
 def test_single_server(programs: tuple[local.Program, ...], doctor: Doctor) -> None:
-    with local.Server("--maxmemory", "50mb", program=programs[0]) as server, ExitStack() as stack:
+    with (
+        local.RealServer("--maxmemory", "50mb", program=programs[0]) as server,
+        ExitStack() as stack,
+    ):
         before = server.call("CONFIG", "GET", "*"), server.info()["rdb_changes_since_last_save"]
         assert doctor(server) == set()
         assert (server.call("CONFIG", "GET", "*"), "0") == before
@@ -279,7 +282,7 @@ def test_sentinel_group_is_found_from_any_member(
         directives, login = (f"requirepass {password}",), Target(password=password)
         return local.Node(program, local.free_port(), directives=directives, login=login)
 
-    with local.SentinelGroup(
+    with local.RealSentinelGroup(
         [secured(programs[0], "one") for _ in range(2)],
         [secured(programs[1], "two") for _ in range(2)],
         down_after_ms=5000,
@@ -304,7 +307,7 @@ def test_sentinel_group_is_found_from_any_member(
             assert ("too-few-sentinels" in found) == (servers == 4)
 
         options = "--masterauth", "one", "--repl-diskless-sync-delay", "0", "--replicaof"
-        with local.Server(
+        with local.RealServer(
             *options, *map(str, group.servers[1].address), program=programs[0]
         ) as chained:
             assert doctor(chained, *login, servers=5) >= expected
@@ -317,7 +320,7 @@ def test_sentinel_group_is_found_from_any_member(
 def test_sentinel_that_cannot_log_in(
     programs: tuple[local.Program, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with local.Server("--requirepass", "one", program=programs[0]) as server:
+    with local.RealServer("--requirepass", "one", program=programs[0]) as server:
         lines = (
             f"sentinel monitor g {server.host} {server.port} 1",
             "sentinel down-after-milliseconds g 100",
@@ -330,7 +333,9 @@ def test_sentinel_that_cannot_log_in(
 
 @pytest.mark.slow
 def test_cluster(programs: tuple[local.Program, ...], doctor: Doctor) -> None:
-    with local.Cluster([programs[:1]] * 2, directives=["maxmemory 50mb", "save 60 1"]) as cluster:
+    with local.RealCluster(
+        [programs[:1]] * 2, directives=["maxmemory 50mb", "save 60 1"]
+    ) as cluster:
         first, second = cluster.members
         assert doctor(first, servers=2) == {"lost-majority", "shared-host"}
         first.call("CLUSTER", "SETSLOT", 0, "MIGRATING", second.node.run_id)
@@ -339,7 +344,7 @@ def test_cluster(programs: tuple[local.Program, ...], doctor: Doctor) -> None:
 
 @pytest.mark.slow
 def test_report_and_errors(capsys: pytest.CaptureFixture[str]) -> None:
-    with local.Server("--rename-command", "CONFIG", "") as server:
+    with local.RealServer("--rename-command", "CONFIG", "") as server:
         assert main(["doctor", server.target.name]) == 1
         out = capsys.readouterr().out
         assert "See:  pyredis lab pitfall maxmemory\n" in out

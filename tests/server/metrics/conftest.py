@@ -71,7 +71,7 @@ def scrape(member: local.Member) -> Scrape:
     return Scrape(metrics_port(member))
 
 
-def sentinel_group(*directives: str) -> local.SentinelGroup:
+def sentinel_group(*directives: str) -> local.RealSentinelGroup:
     servers = [metered(local.PYREDIS) for _ in range(3)]
     sentinels = [metered(local.PYREDIS_SENTINEL) for _ in range(3)]
-    return local.SentinelGroup(servers, sentinels, down_after_ms=1000, directives=directives)
+    return local.RealSentinelGroup(servers, sentinels, down_after_ms=1000, directives=directives)
