@@ -19,15 +19,11 @@ SOURCES := $(wildcard pyredis sentinel cluster tests bench compat docs examples 
 # If pytest finds its plugins itself, it recompiles their whole packages, and so all of pyredis.
 PLUGINS := xdist.plugin pytest_timeout hypothesispytest pyredis.testing.plugin
 PYTEST := -m pytest --disable-plugin-autoload $(addprefix -p ,$(PLUGINS)) -n 2
-COMPILED := build/compiled
-TESTS_OF_COMPILED := $(addprefix tests/,protocol data engine commands server/net)
-IN_COMPILED := cd $(COMPILED) && PYTHONPATH="$$PWD" ../../$(BIN)/python
 
 .DEFAULT_GOAL := help
 .PHONY: help run up shop docs site test test-all test-versions rewrite style style-js check dist \
     wheels bench bench-results bench-failover bench-cluster profile compat suites programs today \
-    deploy-check wine soak campaign command-matrix coverage mutation compiled test-compiled \
-    test-compiled-all bench-compiled clean
+    deploy-check wine soak campaign command-matrix coverage mutation clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -198,26 +194,6 @@ coverage: $(VENV)/.dev  ## measure which lines the quick tests run, in build/cov
 
 mutation: $(VENV)/.dev  ## count the planted faults that the quick tests catch: ARGS=--help
 	$(BIN)/python -m tests.soak mutation --jobs 2 $(ARGS)
-
-compiled: $(VENV)/.dev  ## copy the checkout with compiled modules, in build/compiled
-	rm -rf build
-	PYREDIS_COMPILE=1 $(BIN)/python -m pip install --quiet --disable-pip-version-check \
-	    --no-deps --target $(COMPILED) .
-	rm -r $(COMPILED)/pyredis/sentinel $(COMPILED)/pyredis/cluster # the links replace them
-	cp -R $(SOURCES) *.md LICENSE Makefile pyproject.toml setup.py $(COMPILED)
-	$(IN_COMPILED) -m pyredis --version | grep build=compiled
-
-test-compiled: compiled  ## compare the simulator's traces of both builds, and test those modules
-	$(BIN)/python -m tests.traces > build/traces.txt
-	$(IN_COMPILED) -m tests.traces | diff ../traces.txt -
-	$(IN_COMPILED) $(PYTEST) -m "not slow" $(TESTS_OF_COMPILED) tests/compat/test_recording.py
-
-test-compiled-all: test-compiled  ## also run all other quick tests there, and the slow ones of those modules
-	$(IN_COMPILED) $(PYTEST) -m "not slow" $(addprefix --ignore ,$(TESTS_OF_COMPILED))
-	$(IN_COMPILED) $(PYTEST) -m slow $(TESTS_OF_COMPILED)
-
-bench-compiled: compiled  ## measure the speed of the compiled build beside redis-server
-	$(IN_COMPILED) -m bench $(ARGS)
 
 clean:  ## delete the virtual environment, caches, and the data of all nodes
 	rm -rf $(VENV) data build dist *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

@@ -11,7 +11,6 @@ from bench import report
 from bench.cpu import measure, replay, sweep
 from bench.sections import aof, datasets, eviction, idle, long_commands, pauses, startup, throughput
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
-from pyredis.base.compiling import build_name
 from pyredis.protocol.client.blocking import ResponseError
 
 SECTIONS = (
@@ -90,7 +89,8 @@ def main() -> int:
     facts = report.machine()
     core, load_core = cores()
     facts |= {target.name: version(target, core) for target in targets}
-    facts["build"] = options.ours or build_name()
+    if options.ours:
+        facts["ours started by"] = options.ours
     facts["cores used"] = f"servers {core}, load {load_core}"
     facts["run"] = f"{options.rounds} rounds{', quick' if options.quick else ''}"
     for name, value in facts.items():

@@ -29,7 +29,6 @@ import pytest
 from hypothesis import settings
 
 from compat import environments
-from pyredis.base.compiling import is_compiled
 from pyredis.base.system.usage import raise_descriptor_limit
 from pyredis.lab.simulator import reduced_gc
 from tests.support import ROOT, EngineClient, Node, RealRedis, Twin, new_client
@@ -120,8 +119,6 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     for marker in item.iter_markers("needs"):
         for program in marker.args:
             _require(program)
-    if item.get_closest_marker("pure") and is_compiled():
-        pytest.skip("compiled code cannot be replaced or traced")
 
 
 @pytest.fixture

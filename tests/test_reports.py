@@ -27,7 +27,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.base.compiling import portable_sizes
+from pyredis.base.sizes import portable_sizes
 from pyredis.base.version import VERSION
 from pyredis.cluster.server.metrics import ClusterMetrics
 from pyredis.lab.run.simulation import Simulation

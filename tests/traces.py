@@ -1,6 +1,6 @@
 """``python -m tests.traces``: print the trace hashes of the shipped and some random scenarios.
 
-The output must be identical for both builds, and before and after a refactoring.
+The output must be identical before and after a refactoring.
 """
 
 from __future__ import annotations

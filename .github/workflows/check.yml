@@ -107,6 +107,5 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/run
-      - run: make test-compiled-all
       - run: make campaign
       - run: make mutation ARGS="--seed ${{ github.run_number }}"

@@ -18,7 +18,6 @@ from bench.cpu.settings import SETTINGS, Setting, deployed
 from bench.cpu.workloads import OTHERS, WORKLOADS, Workload
 from bench.report import Bound, Line, Table
 from bench.servers import Server, Target, pinned
-from pyredis.base.compiling import is_compiled
 from pyredis.protocol.client.blocking import Target as Address
 
 Case = tuple[str, str]
@@ -196,7 +195,7 @@ def penalty_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
 
 def typical_table(plan: Plan) -> Table:
     """Measure the typical requests, and return their table."""
-    mean_ceiling = Bound("<=", 2.6 if is_compiled() else 3.6)
+    mean_ceiling = Bound("<=", 3.6)
     return ratio_table(measure_cases(plan, TYPICAL), TYPICAL, mean_ceiling)
 
 

@@ -6,8 +6,6 @@ from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from mypy_extensions import mypyc_attr
-
 from pyredis.data.keyspace.access import TOUCH_NONE
 from pyredis.engine.sessions.description import client_line
 from pyredis.protocol.resp import Reply, Wire, encode
@@ -21,7 +19,6 @@ if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class Context:
     """The first argument of every handler. Each server has one, which the engine points at the
     current session.

@@ -40,9 +40,7 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any, Final, TypeAlias
 
-from mypy_extensions import mypyc_attr
-
-from pyredis.base.compiling import size_of
+from pyredis.base.sizes import size_of
 from pyredis.protocol.doubles import format_double
 from pyredis.protocol.quoting import split_args
 
@@ -95,35 +93,30 @@ class Error(Exception):
         return self.text.split(b" ", 1)[0].decode("latin-1")
 
 
-@mypyc_attr(native_class=False)
 class SetReply(list[Any]):
     """An unordered collection: a RESP3 set, a RESP2 array."""
 
     __slots__ = ()
 
 
-@mypyc_attr(native_class=False)
 class PushReply(list[Any]):
     """Out-of-band data: a RESP3 push, a RESP2 array."""
 
     __slots__ = ()
 
 
-@mypyc_attr(native_class=False)
 class Replies(list[Any]):
     """Several top-level replies to one command."""
 
     __slots__ = ()
 
 
-@mypyc_attr(native_class=False)
 class Wire(list[bytes]):
     """An already encoded reply, as a list of chunks. EXEC encodes each result as it goes."""
 
     __slots__ = ()
 
 
-@mypyc_attr(native_class=False)
 class Pushes(list[bytes]):
     """Already encoded push messages, such as the confirmations of SUBSCRIBE."""
 
@@ -147,7 +140,6 @@ class Scored:
         return flat
 
 
-@mypyc_attr(native_class=False)
 class Records(list[tuple[bytes, tuple[bytes, ...]]]):
     """Stream entries as (ID, fields and values). Their known shape makes encoding them faster."""
 

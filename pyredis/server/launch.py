@@ -10,7 +10,6 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 
-from pyredis.base.compiling import build_name
 from pyredis.base.system import NAME, UNAVAILABLE_DIRECTIVES, processes
 from pyredis.base.system.files import with_slashes
 from pyredis.base.version import REDIS_VERSION, VERSION
@@ -83,7 +82,7 @@ def version_line() -> str:
     bits = 64 if sys.maxsize > 2**32 else 32
     return (
         f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=libc bits={bits} "
-        f"build={build_name()} pyredis={VERSION}"
+        f"build=0 pyredis={VERSION}"
     )
 
 

@@ -166,7 +166,6 @@ def test_the_fast_path_and_the_full_check_give_the_same_replies_and_data(
 
 
 @pytest.mark.parametrize("is_replica", [False, True])
-@pytest.mark.pure
 def test_served_requests_skip_the_full_check(
     is_replica: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -405,7 +405,6 @@ def observed(client: EngineClient) -> tuple[list[Any], list[Any]]:
     return events, commands
 
 
-@pytest.mark.pure
 def test_list_commands_emit_events_and_count_changes(client: EngineClient) -> None:
     events, _ = observed(client)
     for args, expected, dirty in (
@@ -433,7 +432,6 @@ def test_list_commands_emit_events_and_count_changes(client: EngineClient) -> No
         assert client.engine.ks.dirty - before == dirty, args
 
 
-@pytest.mark.pure
 def test_list_commands_are_propagated(client: EngineClient) -> None:
     _, commands = observed(client)
     for args, expected in (

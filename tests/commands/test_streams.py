@@ -179,7 +179,6 @@ def test_xadd_argument_parsing_matches_redis(twin: Twin) -> None:
 # Nodes and trimming
 
 
-@pytest.mark.pure
 def test_an_entry_larger_than_any_node_changes_nothing(
     client: EngineClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -236,7 +236,6 @@ def test_feed_added_by_a_command_receives_the_following_commands() -> None:
     assert history.offset > before
 
 
-@pytest.mark.pure
 @pytest.mark.parametrize(
     "setup", ["ACL SETUSER default resetkeys ~k*", "CLIENT TRACKING ON", "MULTI", "WATCH other"]
 )
@@ -283,7 +282,6 @@ def test_pipeline_propagates_replacements_and_requests_in_order(
     assert hot.count(b"\r\nSET\r\n") == 3
 
 
-@pytest.mark.pure
 def test_work_between_pipelined_requests_is_not_attributed_to_them(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -223,7 +223,6 @@ def test_commands_of_one_connection_share_its_state(lab: Lab) -> None:
     assert replies == ["OK", "OK", b"v", None]
 
 
-@pytest.mark.pure
 def test_a_defect_of_the_engine_is_reported_and_may_end_the_process() -> None:
     lab = Lab()
 

@@ -142,7 +142,7 @@ def test_trace_does_not_depend_on_the_sizes_of_objects(monkeypatch: pytest.Monke
     text = "nodes a\nload w to a until 2s\nat 2s a: INFO memory\nat 2s a: CLIENT LIST\nend 3s"
     hashes = set()
     for size in (40, 80):
-        monkeypatch.setattr("pyredis.base.compiling._measure", lambda obj, size=size: size)
+        monkeypatch.setattr("pyredis.base.sizes._measure", lambda obj, size=size: size)
         hashes.add(Simulation(parse_scenario(text), 1).run().trace_hash)
     assert len(hashes) == 1
 

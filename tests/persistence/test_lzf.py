@@ -9,7 +9,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pyredis.base.compiling import portable_sizes
+from pyredis.base.sizes import portable_sizes
 from pyredis.data.codec.lzf import compress, decompress, python_compress, python_decompress
 
 texts = st.one_of(

@@ -122,7 +122,6 @@ def test_a_half_moved_slot_redirects_with_ask_and_tryagain(cluster: Cluster) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.pure
 def test_a_slot_with_many_keys_moves_completely(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,8 +24,6 @@ def test_a_server_is_freed_without_the_garbage_collector() -> None:
     server = FakeServer()
     client = FakeRedis(server=server)
     assert client.eval("return redis.call('incr', 'n')", 0) == 1
-    if not hasattr(server.started_node().engine, "__dict__"):
-        pytest.skip("the compiled build relies on the garbage collector")
     engine = weakref.ref(server.started_node().engine)
     client.connection_pool.disconnect()
     del server

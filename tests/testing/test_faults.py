@@ -165,7 +165,6 @@ def is_connected(channel: Channel) -> bool:
     return (own := channel.proxy) is not None and not own.closes
 
 
-@pytest.mark.pure
 @pytest.mark.parametrize(("limit", "timeout"), [("_STUCK_TICKS", None), ("_ABANDONED_TICKS", 0.01)])
 def test_an_action_that_waits_for_its_client_fails_the_test(
     server: Server, monkeypatch: pytest.MonkeyPatch, limit: str, timeout: float | None

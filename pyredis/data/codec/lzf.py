@@ -26,7 +26,7 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Any, Final
 
-from pyredis.base.compiling import is_portable
+from pyredis.base.sizes import is_portable
 
 _REACH: Final = 8192
 _MATCH_MAX: Final = 264

@@ -49,13 +49,10 @@ from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
 from random import Random
 
-from mypy_extensions import mypyc_attr
-
 SLACK = 64
 SWEEP = 4
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class KeyIndex:
     """An index for scanning and sampling a collection's keys.
 

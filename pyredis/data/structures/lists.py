@@ -28,8 +28,6 @@ from itertools import islice
 from operator import indexOf
 from typing import TYPE_CHECKING, Final
 
-from mypy_extensions import mypyc_attr
-
 from pyredis.data.structures.weight import weights
 
 if TYPE_CHECKING:
@@ -110,7 +108,6 @@ def entries_bytes(values: Sequence[bytes]) -> int:
     return sum(map(measure(len(values)), values))
 
 
-@mypyc_attr(native_class=False)
 class _Sizes(dict[bytes, int]):
     """A cache of ``entry_bytes`` results by value."""
 

@@ -9,10 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mypy_extensions import mypyc_attr
 
-
-@mypyc_attr(native_class=False)
 class RawInteger(bytes):
     """A string that looks like an integer but does not have the ``int`` encoding."""
 

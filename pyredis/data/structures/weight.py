@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Any, Final
 
-from pyredis.base.compiling import instance_size, size_of
+from pyredis.base.sizes import instance_size, size_of
 
 UNIT_BYTES: Final = 16
 OBJECT_BYTES: Final = 56

@@ -217,10 +217,7 @@ class Evictor:
         if engine.lazyfree.pending:
             engine.lazyfree.run(0)
             return True
-        for db in engine.ks.dbs:  # noqa: SIM110 - when compiled, any() would visit them all
-            if db.data and db.packer.pack_some(db):
-                return True
-        return False
+        return any(db.packer.pack_some(db) for db in engine.ks.dbs if db.data)
 
     def _is_allowed(self) -> bool:
         """Return whether eviction may run now.

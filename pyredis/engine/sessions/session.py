@@ -13,10 +13,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
 
-from mypy_extensions import mypyc_attr
-
-from pyredis.base.compiling import instance_size
 from pyredis.base.interfaces.machine import Address
+from pyredis.base.sizes import instance_size
 from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
 from pyredis.protocol.resp import RequestReader
 
@@ -101,7 +99,6 @@ class ReplicaState(Protocol):
         ...
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class Session:
     """State of one client. Created and owned by the engine."""
 

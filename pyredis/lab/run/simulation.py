@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, Protocol
 
-from pyredis.base.compiling import portable_sizes
+from pyredis.base.sizes import portable_sizes
 from pyredis.data.keyspace.digest import data_digest
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.loss_checker import VIOLATION

@@ -36,7 +36,7 @@ _PYODIDE_FILES: Final = (
     *("pyodide.mjs", "pyodide.asm.mjs", "pyodide.asm.wasm", "python_stdlib.zip"),
     *("pyodide-lock.json", "package.json"),  # the latter names the license and the source
 )
-_LIBRARIES: Final = ("msgpack", "mypy_extensions", "sortedcontainers")  # all work as pure Python
+_LIBRARIES: Final = ("msgpack", "sortedcontainers")  # both work as pure Python
 _PACKAGES: Final = ("pyredis", "pyredis.sentinel", "pyredis.cluster")
 _OMITTED: Final = ("sentinel", "cluster", "caching", "testing", "tools", "lab/web/static")
 _OWN_COURSE: Final = ("lessons/*.md", "pitfalls/*.md", "exercises/*.toml", "exercises/*.json")

@@ -24,9 +24,6 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any, Final, TypeVar
 
-from mypy_extensions import mypyc_attr
-
-from pyredis.base.compiling import docstring
 from pyredis.base.starting import importing
 from pyredis.protocol.specs.families import Family, wire_name
 from pyredis.protocol.specs.keys import KeyPosition, key_position, keys_at
@@ -106,7 +103,7 @@ class Spec:
     @property
     def summary(self) -> str:
         """What the command does: the first paragraph of its handler's docstring."""
-        return " ".join(docstring(self.handler).split("\n\n")[0].split())
+        return " ".join((self.handler.__doc__ or "").split("\n\n")[0].split())
 
     @property
     def wire_name(self) -> str:
@@ -133,7 +130,6 @@ def _categories(flags: frozenset[str], given: str) -> frozenset[str]:
     return frozenset(names)
 
 
-@mypyc_attr(allow_interpreted_subclasses=True)
 class CommandGroup:
     """The ``@command`` decorator of one module, with its default group and ACL categories.
 

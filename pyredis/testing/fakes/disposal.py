@@ -4,8 +4,7 @@ A node is some 500 objects that refer to each other. A suite that makes one for 
 spend more time on collecting them than on building them, and would hold each dataset and Lua state
 until the next full collection. With the cycles broken, reference counting frees them at once.
 
-This is only an optimization. The collector still frees whatever remains, for example the instances
-of compiled classes, which have no ``__dict__`` to clear.
+This is only an optimization. The collector still frees whatever remains.
 """
 
 from __future__ import annotations

@@ -132,7 +132,6 @@ def entries() -> list[Entry]:
 
 @pytest.mark.sample(50)
 @pytest.mark.parametrize("entry", [pytest.param(each, id=each.name) for each in entries()])
-@pytest.mark.pure
 def test_command_accesses_only_its_declared_keys(entry: Entry) -> None:
     rng = random.Random(entry.name)
     client = new_client()

@@ -124,7 +124,7 @@ def start(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> It
 
 
 with_both_pollers = pytest.mark.parametrize(
-    "start", ["best poller", pytest.param("portable poller", marks=pytest.mark.pure)], indirect=True
+    "start", ["best poller", "portable poller"], indirect=True
 )
 
 

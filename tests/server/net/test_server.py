@@ -375,7 +375,6 @@ def test_port_in_use_stops_the_server() -> None:
             second.close()
 
 
-@pytest.mark.pure
 def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     """Protected mode rejects a client on another machine, which a socket pair simulates."""
     import asyncio
@@ -511,7 +510,6 @@ def test_a_killed_client_is_closed_before_the_reply_to_client_kill(shared_node: 
         victim.close()
 
 
-@pytest.mark.pure
 def test_accept_failures_are_logged_once_a_minute() -> None:
     server, listener = MagicMock(_log_again_s=0.0), MagicMock(tls=False)
     server.config.max_new_connections_per_cycle = 10
