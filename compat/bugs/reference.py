@@ -15,7 +15,7 @@ from typing import Any, Final
 from compat.bugs.program import Site
 from compat.environments import new_server, redis_server
 from pyredis import local
-from pyredis.protocol.resp import RequestReader
+from pyredis.protocol.requests import RequestReader
 
 _READ_BYTES: Final = 1 << 16
 

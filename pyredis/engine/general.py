@@ -41,7 +41,8 @@ from pyredis.engine.sessions.session import (
     Block,
     Session,
 )
-from pyredis.protocol.resp import NO_REPLY, Error, ProtocolError, encode_into
+from pyredis.protocol.requests import ProtocolError
+from pyredis.protocol.resp import NO_REPLY, Error, encode_into
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine

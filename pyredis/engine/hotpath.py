@@ -29,17 +29,9 @@ from pyredis.engine.context import without_touch
 from pyredis.engine.gates import MULTI_GATES
 from pyredis.engine.limits import TIME_SLICE_NS, check_output, put_reply
 from pyredis.engine.sessions.session import Block, Session
+from pyredis.protocol.fast_replies import BULK_FRAMES, INTEGERS, SMALL
 from pyredis.protocol.pipelines import LONG_BYTES, Requests, parse, parse_short
-from pyredis.protocol.resp import (
-    BULK_FRAMES,
-    CRLF,
-    INTEGERS,
-    QUEUED,
-    SMALL,
-    Error,
-    Simple,
-    encode_command,
-)
+from pyredis.protocol.resp import CRLF, QUEUED, Error, Simple, encode_command
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

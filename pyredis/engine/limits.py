@@ -5,15 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine.client_memory import LARGE_REQUEST_BYTES
-from pyredis.protocol.resp import (
-    ARRAY_HEADS,
-    NULL_RESP2,
-    NULL_RESP3,
-    SMALL,
-    Error,
-    encode_into,
-    encode_items,
-)
+from pyredis.protocol.resp import Error, encode_into
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -41,16 +33,7 @@ PROTECTED_MODE: Final = (
 
 def put_reply(engine: Engine, session: Session, reply: Any) -> None:
     """Append a reply to the output, and close the client if that exceeds its output limit."""
-    if reply is None:
-        session.out.append(NULL_RESP3 if session.resp3 else NULL_RESP2)
-        return
-    if type(reply) is list and len(reply) < SMALL:
-        session.out.append(ARRAY_HEADS[len(reply)])
-        if not reply:
-            return
-        encode_items(session.out, reply, session.resp3)
-    else:
-        encode_into(session.out, reply, session.resp3)
+    encode_into(session.out, reply, session.resp3)
     if (  # testing ``session.kind`` would cost as much as a short reply
         engine.limits_normal_output
         or session.channels

@@ -1,8 +1,10 @@
 """The wire protocol (RESP), for servers and clients, and command metadata.
 
-    resp.py    parses requests and encodes replies
-    client/    parses replies; a blocking client
-    specs/     the arity, flags, keys and documentation of commands, for each announced release
+    resp.py       reply values and their encoding
+    requests.py   parses requests
+    client/       parses replies; a blocking client
+    specs/        the arity, flags, keys and documentation of commands, for each announced release
 
+``pipelines.py`` and ``fast_replies.py`` are faster forms of the first two, for the common cases.
 The other modules handle quoting, glob patterns, numbers, hash slots and the lines of CLUSTER NODES.
 """

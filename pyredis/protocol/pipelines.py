@@ -21,7 +21,8 @@ import re
 from io import BytesIO
 from typing import Final
 
-from pyredis.protocol.resp import BULK_HEADS, CRLF, SMALL
+from pyredis.protocol.fast_replies import BULK_HEADS, SMALL
+from pyredis.protocol.resp import CRLF
 
 Requests = list[list[bytes]]
 

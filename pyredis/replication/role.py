@@ -37,7 +37,8 @@ from pyredis.engine.gates import (
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.persistence.aof.position import ID_CHARS, Position
-from pyredis.protocol.resp import Error, RequestReader, encode_command
+from pyredis.protocol.requests import RequestReader
+from pyredis.protocol.resp import Error, encode_command
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
 from pyredis.replication.failover import Failover

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyredis.node.node import DataNode
-from pyredis.protocol.resp import Error, ProtocolError, RequestReader
+from pyredis.protocol.requests import ProtocolError, RequestReader
+from pyredis.protocol.resp import Error
 from pyredis.protocol.specs.registry import NOT_QUEUED
 from pyredis.protocol.specs.secrets import redacted
 from pyredis.testing import rivals

@@ -5,7 +5,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyredis.protocol.pipelines import parse
-from pyredis.protocol.resp import RequestReader, encode_command
+from pyredis.protocol.requests import RequestReader
+from pyredis.protocol.resp import encode_command
 
 WORDS = st.sampled_from(
     [

@@ -9,13 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyredis.protocol.requests import INLINE_MAX_BYTES, ProtocolError, RequestReader
 from pyredis.protocol.resp import (
-    INLINE_MAX_BYTES,
     BigNumber,
     Error,
-    ProtocolError,
     Records,
-    RequestReader,
     Scored,
     SetReply,
     Verbatim,
@@ -345,6 +343,12 @@ def test_one_different_item_among_strings_is_encoded_as_itself(odd: object, at: 
     items: list[object] = [b"same"] * 10
     items[at] = odd
     assert encode(items) == b"*10\r\n" + b"".join(map(encode, items))
+
+
+@given(st.lists(_words | st.sampled_from([b"z" * 4096, None, 7]), min_size=1), st.integers(1, 9))
+def test_a_run_of_strings_is_encoded_like_its_items(items: list[object], repeats: int) -> None:
+    items *= repeats
+    assert encode(items) == b"*%d\r\n" % len(items) + b"".join(map(encode, items))
 
 
 @given(st.lists(st.tuples(_words, _scores), max_size=5), st.sampled_from([1, 1, 50]))

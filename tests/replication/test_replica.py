@@ -22,7 +22,7 @@ from pyredis.base.interfaces.machine import (
     Send,
     Tick,
 )
-from pyredis.protocol.resp import RequestReader
+from pyredis.protocol.requests import RequestReader
 from pyredis.replication.outcomes import (
     Continue,
     Failed,

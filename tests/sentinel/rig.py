@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from pyredis.base.interfaces.machine import Decision
-from pyredis.protocol.resp import RequestReader
+from pyredis.protocol.requests import RequestReader
 from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.group import Group

@@ -6,7 +6,7 @@ import itertools
 from typing import Any
 
 from pyredis.base.interfaces.machine import Address, Close, Connect, Send
-from pyredis.protocol.resp import RequestReader
+from pyredis.protocol.requests import RequestReader
 from pyredis.sentinel.model.actions import Outbox
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, Link
 from pyredis.sentinel.model.names import Names

@@ -33,7 +33,8 @@ from pyredis.base.interfaces.machine import (
 from pyredis.config import ha_extensions
 from pyredis.config.config import SentinelLine
 from pyredis.protocol.quoting import split_args
-from pyredis.protocol.resp import Error, RequestReader, Simple, encode
+from pyredis.protocol.requests import RequestReader
+from pyredis.protocol.resp import Error, Simple, encode
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Exit, Publish, Resolve, Resolved
 from pyredis.sentinel.model.failover import Mode

@@ -32,7 +32,8 @@ from pyredis.node.node import DataNode
 from pyredis.node.node import Node as AnyNode
 from pyredis.protocol.client.blocking import is_listening
 from pyredis.protocol.client.blocking import to_argv as to_argv
-from pyredis.protocol.resp import RequestReader, encode_command
+from pyredis.protocol.requests import RequestReader
+from pyredis.protocol.resp import encode_command
 
 REDIS_SERVER = shutil.which("redis-server")
 ROOT = Path(__file__).resolve().parents[2]

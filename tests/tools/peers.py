@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from pyredis.protocol.client.blocking import Target
-from pyredis.protocol.resp import RequestReader
+from pyredis.protocol.requests import RequestReader
 
 
 class Peers:

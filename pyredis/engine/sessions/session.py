@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
 from pyredis.base.interfaces.machine import Address
 from pyredis.base.sizes import instance_size
 from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
-from pyredis.protocol.resp import RequestReader
+from pyredis.protocol.requests import RequestReader
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database

@@ -26,7 +26,7 @@ import msgpack
 from pyredis.protocol.client.replies import Reply, show
 from pyredis.protocol.client.replies import text as reply_text
 from pyredis.protocol.quoting import quote
-from pyredis.protocol.resp import ProtocolError, RequestReader
+from pyredis.protocol.requests import ProtocolError, RequestReader
 
 VERSION: Final = 1
 _PART: Final = 1024

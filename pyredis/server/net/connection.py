@@ -22,8 +22,8 @@ from typing import Any
 
 from pyredis.base.system.sockets import io_handle, receive, send_pieces, transmit
 from pyredis.engine.sessions.session import Session
+from pyredis.protocol.fast_replies import SMALL
 from pyredis.protocol.pipelines import has_long_value
-from pyredis.protocol.resp import SMALL
 
 READ_BYTES = 16384
 READ_MAX_BYTES = 1 << 20

@@ -8,7 +8,7 @@ from typing import BinaryIO, Final
 
 from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.client.replies import Failure, Reply
-from pyredis.protocol.resp import ProtocolError, RequestReader
+from pyredis.protocol.requests import ProtocolError, RequestReader
 from pyredis.tools.console import ToolError, chunks
 
 _WITHOUT_ONE_REPLY: Final = frozenset(

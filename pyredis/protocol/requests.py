@@ -1,0 +1,290 @@
+r"""The full parser of requests: it accepts input split at any byte, and detects protocol errors.
+
+A request is an array of bulk strings, or an *inline* request: one line of words, as a person types
+it. These two are the same request:
+
+    *2\r\n$3\r\nGET\r\n$1\r\nk\r\n
+    GET k\r\n
+
+The fast parser (``pipelines.py``) reads the common case, and leaves all other input to this one.
+
+Source: redis.io, "Redis serialization protocol specification". The limits and the error texts are
+those of Redis.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from pyredis.base.sizes import size_of
+from pyredis.protocol.fast_replies import SMALL
+from pyredis.protocol.quoting import split_args
+
+
+class ProtocolError(Exception):
+    """Malformed input. The client receives ``text`` as an error and is disconnected."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(text)
+        self.text = text
+
+
+INLINE_MAX_BYTES: Final = 64 * 1024
+"""Longest inline request and longest count line."""
+MULTIBULK_MAX: Final = 2**31 - 1
+AUTH_MULTIBULK_MAX: Final = 10
+AUTH_BULK_MAX_BYTES: Final = 16384
+"""The maximum size of an argument from an unauthenticated client."""
+_KEEP_BYTES: Final = 65536
+_MANY: Final = 16  # with this many arguments remaining, splitting the input is faster
+_SHORT_HEADS: Final = tuple(b"$%d" % n for n in range(SMALL))
+
+_INTEGER: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z")
+
+
+def _parse_length(text: bytes) -> int | None:
+    """Parse a canonical decimal (no "+", spaces or leading zeros) as Redis does; else None."""
+    return int(text) if _INTEGER.match(text) else None
+
+
+class RequestReader:
+    """An incremental request parser, which accepts input split at any byte.
+
+    ``receive`` adds bytes. ``next`` returns one argument list, or None if more bytes are needed,
+    and raises :class:`ProtocolError` on malformed input. An empty request (an empty line, ``*0``)
+    is skipped.
+
+    The parser keeps its position between calls, so a request of a million arguments that arrives in
+    small pieces is scanned once, and a 512 MB value is copied once. A run of short arguments is
+    parsed with a single split, as in the hot path.
+    """
+
+    __slots__ = (
+        "_argv",
+        "_argv_bytes",
+        "_buffer",
+        "_bulk",
+        "_dropped",
+        "_left",
+        "_pos",
+        "_start",
+        "accepts_inline",
+    )
+
+    def __init__(self) -> None:
+        self.accepts_inline = True  # whether inline commands are accepted
+        self._buffer = bytearray()
+        self._pos = 0
+        self._start = 0  # where the request being read begins, -1 once that was dropped
+        self._dropped = 0  # how many of its bytes were dropped
+        self._left = 0  # arguments still to come, 0 between requests
+        self._bulk = -1  # length of the argument being read, -1 before its header
+        self._argv: list[bytes] = []
+        self._argv_bytes = 0
+
+    @property
+    def busy(self) -> bool:
+        """Whether there is buffered input that has not been returned as a request yet."""
+        return self._pos < len(self._buffer) or self._left > 0
+
+    @property
+    def held_bytes(self) -> int:
+        """Size of the query buffer: bytes held, arguments already read included."""
+        return len(self._buffer) - self._pos + self._argv_bytes
+
+    @property
+    def unfinished_bytes(self) -> int:
+        """The number of bytes received after the last request that ``next`` returned."""
+        return len(self._buffer) - max(self._start, 0) + self._dropped
+
+    @property
+    def free_bytes(self) -> int:
+        """The allocated but unused space in the query buffer, in bytes."""
+        buffer = self._buffer
+        if not buffer:
+            return 0  # emptying a bytearray frees its memory
+        room = size_of(buffer) - size_of(bytearray())
+        return max(0, room - 1 - len(buffer) + self._pos)  # one byte is the terminating NUL
+
+    def memory_bytes(self, argument_bytes: int) -> int:
+        """Return the memory used by buffered input, given the overhead of a parsed argument."""
+        if not self._buffer and not self._argv:
+            return 0
+        return self.held_bytes + self.free_bytes + argument_bytes * len(self._argv)
+
+    @property
+    def wanted_bytes(self) -> int:
+        """The number of bytes still missing from the current argument, or 0 if unknown."""
+        if self._bulk < 0:
+            return 0
+        return max(0, self._bulk + 2 - (len(self._buffer) - self._pos))
+
+    def receive(self, data: bytes) -> None:
+        """Add bytes from the connection."""
+        if self._pos > _KEEP_BYTES:
+            # A long request: what was read of it is in _argv, so let go of the raw bytes.
+            if self._start == self._pos:
+                self._start = 0
+            else:
+                self._dropped += self._pos - max(self._start, 0)
+                self._start = -1
+            del self._buffer[: self._pos]
+            self._pos = 0
+        self._buffer += data
+
+    def take_unparsed(self, limit_bytes: int) -> bytes | None:
+        """Remove and return all bytes received after the last request, leaving the parser empty.
+
+        Returns None and changes nothing if they exceed ``limit_bytes`` or were partly discarded.
+        """
+        if self._start < 0 or len(self._buffer) - self._start > limit_bytes:
+            return None
+        raw = bytes(self._buffer[self._start :])
+        self._buffer.clear()
+        self._pos = self._start = self._left = self._argv_bytes = 0
+        self._bulk = -1
+        self._argv = []
+        return raw
+
+    def next(
+        self,
+        bulk_max_bytes: int = 512 * 1024 * 1024,
+        authenticated: bool = True,
+    ) -> list[bytes] | None:
+        """Return the next request, or None if it is incomplete. Raises ProtocolError."""
+        while True:
+            if self._left == 0:
+                if self._pos >= len(self._buffer):
+                    self._forget()
+                    return None
+                if self._buffer[self._pos] != 0x2A:  # "*"
+                    line = self._inline()
+                    if line is None:
+                        return None
+                    if line:
+                        return line
+                    continue
+                count = self._count(authenticated)
+                if count is None:
+                    return None
+                if count <= 0:
+                    self._forget()
+                    continue
+                self._left = count
+            if not self._arguments(bulk_max_bytes, authenticated):
+                return None
+            argv, self._argv = self._argv, []
+            self._argv_bytes = 0
+            self._forget()
+            return argv
+
+    def _forget(self) -> None:
+        """Mark everything before the current position as consumed."""
+        if self._pos >= len(self._buffer):
+            self._buffer.clear()
+            self._pos = 0
+        elif self._pos > _KEEP_BYTES:
+            del self._buffer[: self._pos]
+            self._pos = 0
+        self._start = self._pos
+        self._dropped = 0
+
+    def _line_end(self, mark: bytes, what: str) -> int:
+        """Return the index of the line's end, or -1 if incomplete. Raises ProtocolError if too
+        long.
+        """
+        end = self._buffer.find(mark, self._pos)
+        if mark == b"\n" and end >= 0 and self._buffer.find(0, self._pos, end) >= 0:
+            end = -1  # as in Redis, a NUL byte hides the end of an inline request
+        if (end if end >= 0 else len(self._buffer)) - self._pos > INLINE_MAX_BYTES:
+            raise ProtocolError(f"too big {what}")
+        return end
+
+    def _inline(self) -> list[bytes] | None:
+        end = self._line_end(b"\n", "inline request")
+        if end < 0:
+            return None
+        line = bytes(self._buffer[self._pos : end])
+        self._pos = end + 1
+        if line.endswith(b"\r"):
+            line = line[:-1]
+        self._forget()
+        if line and not self.accepts_inline:
+            raise ProtocolError("Master using the inline protocol. Desync?")
+        try:
+            return split_args(line)
+        except ValueError:
+            raise ProtocolError("unbalanced quotes in request") from None
+
+    def _count(self, authenticated: bool) -> int | None:
+        end = self._line_end(b"\r", "mbulk count string")
+        if end < 0 or end + 1 >= len(self._buffer):
+            return None
+        count = _parse_length(bytes(self._buffer[self._pos + 1 : end]))
+        if count is None or count > MULTIBULK_MAX:
+            raise ProtocolError("invalid multibulk length")
+        if count > AUTH_MULTIBULK_MAX and not authenticated:
+            raise ProtocolError("unauthenticated multibulk length")
+        self._pos = end + 2
+        return count
+
+    def _arguments(self, bulk_max_bytes: int, authenticated: bool) -> bool:
+        """Read arguments until the request is complete; return False if more input is needed."""
+        buffer = self._buffer
+        may_split = authenticated and bulk_max_bytes >= SMALL  # once, so that it stays one pass
+        while self._left:
+            if self._bulk < 0:
+                if may_split and self._left >= _MANY:
+                    may_split = False
+                    self._short_arguments()
+                    continue
+                end = self._line_end(b"\r", "bulk count string")
+                if end < 0 or end + 1 >= len(buffer):
+                    return False
+                if buffer[self._pos] != 0x24:  # "$"
+                    raise ProtocolError(f"expected '$', got '{buffer[self._pos]:c}'")
+                size = _parse_length(bytes(buffer[self._pos + 1 : end]))
+                if size is None or size < 0 or size > bulk_max_bytes:
+                    raise ProtocolError("invalid bulk length")
+                if size > AUTH_BULK_MAX_BYTES and not authenticated:
+                    raise ProtocolError("unauthenticated bulk length")
+                self._pos = end + 2
+                self._bulk = size
+            start = self._pos
+            end = start + self._bulk
+            if len(buffer) < end + 2:
+                return False
+            with memoryview(buffer) as view:
+                self._argv.append(bytes(view[start:end]))
+            # Redis skips the two bytes after a value without looking at them.
+            self._argv_bytes += self._bulk
+            self._pos = end + 2
+            self._bulk = -1
+            self._left -= 1
+        return True
+
+    def _short_arguments(self) -> None:
+        """Parse the next arguments in bulk, up to the first long, unusual or incomplete one.
+
+        After a split at CRLF, headers and arguments alternate. An argument is unambiguous if its
+        header matches its actual length; the rest is left to the general loop.
+        """
+        with memoryview(self._buffer) as view:
+            parts = bytes(view[self._pos :]).split(b"\r\n", 2 * self._left)
+        end = len(parts) - 1  # the index of the data after the last CRLF
+        args = parts[1:end:2]
+        sizes = [len(arg) for arg in args]
+        taken = len(args)
+        heads = _SHORT_HEADS
+        if taken and (max(sizes) >= SMALL or parts[0 : end - 1 : 2] != [heads[n] for n in sizes]):
+            taken = 0
+            for head, size in zip(parts[::2], sizes, strict=False):
+                if size >= SMALL or head != heads[size]:
+                    break
+                taken += 1
+        argv_bytes = sum(sizes[:taken])
+        self._argv += args[:taken]
+        self._argv_bytes += argv_bytes
+        self._pos += argv_bytes + sum(map(len, parts[0 : 2 * taken : 2])) + 4 * taken
+        self._left -= taken
