@@ -217,13 +217,19 @@ def test_causes_stay_within_their_group() -> None:
 @pytest.mark.parametrize(
     ("kind", "names"), [("sentinels", [*Requirement]), ("cluster", [*Ineligibility, *Wait])]
 )
-def test_each_condition_points_at_a_line_that_checks_it(kind: str, names: list[Enum]) -> None:
+def test_each_condition_points_at_its_rule_or_at_the_branch_of_its_reason_code(
+    kind: str, names: list[Enum]
+) -> None:
     conditions, sources = failover_conditions(kind)
     assert [each["name"] for each in conditions] == [each.name for each in names]
     for each in conditions:
         source = sources[f"{each['file']}:{each['function']}"]
-        line = source["text"].splitlines()[each["line"] - source["line"]]
-        assert line.split()[0] in ("if", "is_odown"), each
+        first, *rest = source["text"].splitlines()[each["line"] - source["line"] :]
+        if each["name"] in Ineligibility.__members__:
+            assert first.split()[0] == "if", each
+            assert next(line for line in rest if "return" in line).endswith(each["name"]), each
+        else:
+            assert first.lstrip().startswith(f"def {each['function']}("), each
 
 
 def test_explain_names_the_first_unmet_condition() -> None:

@@ -117,15 +117,15 @@ def test_why_not_and_beliefs_before_the_failure_is_detected(show: Open) -> None:
     assert "down" in card(page, "n1").get_attribute("class")
 
 
-def test_why_not_marks_the_first_unmet_condition_and_its_line(show: Open) -> None:
+def test_why_not_marks_the_first_unmet_condition_and_its_rule(show: Open) -> None:
     page = show(story("first-failover"))
     page.locator(".event", has_text="(SDOWN)").first.click()
     page.keyboard.press("n")
     assert page.locator(".met").count() == 2
     assert "a quorum agrees" in page.locator(".unmet > strong").inner_text()
-    assert ">= quorum" in page.locator(".unmet > .listing mark").inner_text()
+    assert "def check_odown(" in page.locator(".unmet > .listing mark").inner_text()
     page.locator(".unmet .rule").click()
-    assert "def check_odown(" in page.locator(".source").inner_text()
+    assert "MarkedOdown" in page.locator(".source").inner_text()
 
 
 def test_slow_and_held_links_are_drawn_however_many_they_are(show: Open) -> None:

@@ -245,7 +245,7 @@ class Source(TypedDict):
 
 
 class Condition(TypedDict):
-    """A condition of a failover, and the line of the rule that checks it."""
+    """A condition of a failover, and the place of the rule that checks it."""
 
     name: str
     text: str  # a sentence about the deciding node, which holds if the condition is met
