@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
 from pyredis.config.kinds import quoted
-from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.instances import Instance, node_name
 from pyredis.sentinel.model.names import canonical_ip, is_ip
 from pyredis.sentinel.model.settings import PORT_MAX, GroupSettings, Periods
+from pyredis.sentinel.rules import epochs
 
 if TYPE_CHECKING:
     from pyredis.sentinel.machine import Sentinel

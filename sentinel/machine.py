@@ -16,7 +16,7 @@ from pyredis.base.interfaces.system import Clock, Rng
 from pyredis.base.timers import NEVER
 from pyredis.config.config import SentinelLine
 from pyredis.sentinel import configuration, extensions
-from pyredis.sentinel.model import epochs, identity
+from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.actions import Action, Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import MonitoringStarted
 from pyredis.sentinel.model.group import Group
@@ -26,7 +26,7 @@ from pyredis.sentinel.model.names import RETRY_MS
 from pyredis.sentinel.model.settings import GroupSettings, Settings
 from pyredis.sentinel.model.shared import Environment, Shared
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Vote
-from pyredis.sentinel.rules import election
+from pyredis.sentinel.rules import election, epochs
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.scheduler import Scheduler, receive_hello
 

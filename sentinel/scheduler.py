@@ -10,12 +10,12 @@ from bisect import bisect_left
 from typing import Final
 
 from pyredis.base.timers import NEVER
-from pyredis.sentinel.model import epochs, identity
+from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Node
 from pyredis.sentinel.model.messages import Hello
 from pyredis.sentinel.model.shared import Shared
-from pyredis.sentinel.rules import detection, hello, monitoring, timer
+from pyredis.sentinel.rules import detection, epochs, hello, monitoring, timer
 
 _ROUNDS_MAX: Final = 100
 _SLEEP_MAX_MS: Final = 1000

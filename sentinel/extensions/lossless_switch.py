@@ -15,14 +15,13 @@ from typing import Final
 from pyredis.protocol.client.replies import Reply
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.coordinated import PlannedSwitch
-from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.attachment import Hold
 from pyredis.sentinel.model.events import AbortReason, ReconfigurationReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.info import read
 from pyredis.sentinel.model.instances import Node
-from pyredis.sentinel.rules import election, node_commands, selection
+from pyredis.sentinel.rules import election, epochs, node_commands, selection
 
 VOTE_WAIT_MS: Final = 200  # how long a forced failover waits for votes before it proceeds without
 RIVAL_WAIT_MS: Final = 1000  # how long it waits for a candidate with a smaller ID to finish

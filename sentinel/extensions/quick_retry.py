@@ -21,13 +21,12 @@ from typing import Any, Final
 from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.attachment import Extension, Hold
 from pyredis.sentinel.model.events import AbortReason, ElectionLost, Ineligibility
 from pyredis.sentinel.model.failover import Mode, Selection, State, Transition
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import DUE_NOW, Node
-from pyredis.sentinel.rules import election, selection
+from pyredis.sentinel.rules import election, epochs, selection
 
 SPLITS_MAX: Final = 5  # doublings of the random delay after split votes
 FAILURES_MAX: Final = 20  # doublings of the backoff after failed promotions

@@ -11,11 +11,12 @@ from functools import partial
 from typing import Any
 
 from pyredis.base.quorum import majority
-from pyredis.sentinel.model import epochs, events
+from pyredis.sentinel.model import events
 from pyredis.sentinel.model.failover import Mode, Transition
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Node, Peer
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, is_down_reply
+from pyredis.sentinel.rules import epochs
 
 DESYNC_MS = 1000  # random addition to the waits, so that Sentinels do not retry together
 

@@ -10,12 +10,12 @@ The failover commits when the target reports the primary role; only a later elec
 The old primary takes no part. If it is alive, it accepts writes until ``reconfigure.py`` finds it.
 """
 
-from pyredis.sentinel.model import epochs, events
+from pyredis.sentinel.model import events
 from pyredis.sentinel.model.events import AbortReason, ReconfigurationReason, SwitchReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Node, Reconf
-from pyredis.sentinel.rules import election, hello, node_commands, selection
+from pyredis.sentinel.rules import election, epochs, hello, node_commands, selection
 
 
 def step(group: Group, now_ms: int) -> None:

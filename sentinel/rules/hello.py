@@ -6,12 +6,13 @@ Every two seconds, each Sentinel publishes its address, its ID and its view of t
 has at most one leader, so all Sentinels converge, in whatever order the messages arrive.
 """
 
-from pyredis.sentinel.model import epochs, events, identity
+from pyredis.sentinel.model import events, identity
 from pyredis.sentinel.model.events import SwitchReason
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Instance, Node
 from pyredis.sentinel.model.links import HELLO_CHANNEL, OnReply
 from pyredis.sentinel.model.messages import Hello
+from pyredis.sentinel.rules import epochs
 
 
 def send(group: Group, now_ms: int, member: Instance, on_reply: OnReply | None = None) -> None:

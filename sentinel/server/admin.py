@@ -20,13 +20,12 @@ from pyredis.protocol.glob import compile_glob, compile_search
 from pyredis.protocol.resp import Error
 from pyredis.sentinel import extensions
 from pyredis.sentinel.machine import Sentinel
-from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.events import MonitoringStarted
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.names import RETRY_MS, is_ip
 from pyredis.sentinel.model.settings import PERIODS, PORT_MAX
-from pyredis.sentinel.rules import election, monitoring, selection
+from pyredis.sentinel.rules import election, epochs, monitoring, selection
 from pyredis.sentinel.rules.failover import end as end_failover
 
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,18}")

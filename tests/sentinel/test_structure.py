@@ -37,9 +37,9 @@ def writers(attribute: str) -> set[str]:
 @pytest.mark.parametrize(
     ("attribute", "module"),
     [
-        ("current_epoch", "model/epochs.py"),
-        ("config_epoch", "model/epochs.py"),
-        ("vote", "model/epochs.py"),
+        ("current_epoch", "rules/epochs.py"),
+        ("config_epoch", "rules/epochs.py"),
+        ("vote", "rules/epochs.py"),
         ("epoch", "rules/election.py"),  # of a failover attempt
         ("state", "model/group.py"),
         ("primary", "model/group.py"),

@@ -15,11 +15,10 @@ from pyredis.base.quorum import majority
 from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
 from pyredis.sentinel import configuration, toolkit
 from pyredis.sentinel.extensions import best_copy, fast_failover, quick_retry
-from pyredis.sentinel.model import epochs
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
 from pyredis.sentinel.model.votes import Refusal, Vote
-from pyredis.sentinel.rules import detection, election, hello, reconfigure, selection
+from pyredis.sentinel.rules import detection, election, epochs, hello, reconfigure, selection
 from pyredis.sentinel.rules.tilt import Tilt
 
 if TYPE_CHECKING:
