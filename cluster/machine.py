@@ -44,11 +44,11 @@ from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, Se
 from pyredis.cluster.rules import availability, cron, dispatch, epochs, heartbeats, manual_failover
 
 if TYPE_CHECKING:
+    from pyredis.cluster.model.attachment import Extension
     from pyredis.cluster.model.bus import Link
-    from pyredis.cluster.model.hooks import Hooks
     from pyredis.config.config import Config
 
-EXTENSIONS: Final[dict[str, type[Hooks]]] = {
+EXTENSIONS: Final[dict[str, type[Extension]]] = {
     "addresses": Addresses,
     "full-disk": FullDisk,
     "keep-keys": KeepKeys,
@@ -58,7 +58,7 @@ EXTENSIONS: Final[dict[str, type[Hooks]]] = {
     "fast-election": FastElection,
     "fencing": Fencing,
 }
-"""The extensions by name, in the order in which their hooks are called."""
+"""The extensions by name, in the order in which they are called."""
 
 _ROUNDS_MAX: Final = 100
 
@@ -80,11 +80,11 @@ class Machine:
     def select_extensions(self) -> None:
         """Apply ``ha-extensions``. Those that stay selected keep their state."""
         cluster, names = self.cluster, self.cluster.settings.ha_extensions
-        old = {type(hook): hook for hook in cluster.hooks}
+        old = {type(extension): extension for extension in cluster.extensions}
         kinds = [kind for name, kind in EXTENSIONS.items() if name in names]
-        cluster.hooks = [old.pop(kind) if kind in old else kind(cluster) for kind in kinds]
-        for hook in old.values():
-            hook.stop()
+        cluster.extensions = [old.pop(kind) if kind in old else kind(cluster) for kind in kinds]
+        for extension in old.values():
+            extension.stop()
 
     def start(self, now_ms: int) -> list[Action]:
         """Start the node, and return the first actions, such as connecting to known nodes."""
@@ -117,8 +117,8 @@ class Machine:
         cluster = self.cluster
         idle_ms, cluster.now_ms = now_ms - cluster.now_ms, now_ms
         if idle_ms > cron.PERIOD_MS and self._cron_ms != NEVER:
-            for hook in cluster.hooks:
-                hook.on_resume(idle_ms)
+            for extension in cluster.extensions:
+                extension.on_resume(idle_ms)
         return cluster
 
     def deadline(self) -> int | None:
@@ -149,7 +149,7 @@ class Machine:
             if not cluster.rules_are_due:
                 return
             cluster.rules_are_due = False
-            due_ms = min([hook.advance() for hook in cluster.hooks], default=NEVER)
+            due_ms = min([extension.advance() for extension in cluster.extensions], default=NEVER)
             cron.after_change(cluster)
             # The replication offset changes without an event, so it is polled.
             if cluster.manual_failover.state is ManualState.CATCHING_UP:
@@ -198,8 +198,8 @@ class Machine:
             epochs.adopt(cluster, limit)  # so that we catch up with peers that are really ahead
             return
         sender = None if node_id == myself.id else cluster.nodes.get(node_id)
-        for hook in cluster.hooks:
-            if hook.intercept(link, sender, message):
+        for extension in cluster.extensions:
+            if extension.intercept(link, sender, message):
                 return
         dispatch.receive(cluster, link, sender, message)
         # Our primary is shutting down, and asks us to take over (``shutdown_failover.py``).

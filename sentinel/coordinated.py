@@ -15,7 +15,7 @@ from typing import ClassVar, Final
 from pyredis.base.timers import NEVER
 from pyredis.protocol.client.replies import Reply
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.model.attachment import Extension, Hold
+from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, Ineligibility
 from pyredis.sentinel.model.failover import Mode, Selection, State, Transition
 from pyredis.sentinel.model.group import Group
@@ -67,7 +67,7 @@ class PlannedSwitch(Extension):
             toolkit.poll(group, now_ms, n, max(since_ms, n.commanded_ms)) for n in group.nodes()
         )
 
-    def hold(self, now_ms: int) -> Hold | None:
+    def delay(self, now_ms: int) -> Delay | None:
         if self.is_running and self.group.failover.state is State.SELECT_SLAVE:
             return toolkit.await_offsets(self.group, now_ms, self.group.failover.state_ms)
         return None
@@ -125,10 +125,10 @@ class CoordinatedFailover(PlannedSwitch):
         elif state is State.WAIT_PROMOTION:
             self._watch_handover(now_ms)
 
-    def hold(self, now_ms: int) -> Hold | None:
+    def delay(self, now_ms: int) -> Delay | None:
         # No client waits yet, so there is time to learn a priority that the operator has just set.
-        hold = super().hold(now_ms)
-        return hold and hold._replace(end_ms=self.group.failover.state_ms + self._timeout_ms)
+        delay = super().delay(now_ms)
+        return delay and delay._replace(end_ms=self.group.failover.state_ms + self._timeout_ms)
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         if selection.mode is self.mode:  # a primary hands over only to a replica that it feeds

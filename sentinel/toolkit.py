@@ -4,7 +4,7 @@ from typing import Final
 
 from pyredis.base.quorum import is_split
 from pyredis.base.timers import NEVER, next_retry_ms
-from pyredis.sentinel.model.attachment import Hold
+from pyredis.sentinel.model.attachment import Delay
 from pyredis.sentinel.model.events import SwitchReason
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Node, Peer
@@ -41,14 +41,14 @@ def failure_ms(group: Group) -> int:
     return group.primary.down_since_ms or group.failover.started_ms
 
 
-def await_offsets(group: Group, now_ms: int, from_ms: int) -> Hold | None:
-    """Hold, from ``from_ms``, until each responsive replica has sent an INFO since the failure.
+def await_offsets(group: Group, now_ms: int, from_ms: int) -> Delay | None:
+    """Delay, from ``from_ms``, until each responsive replica has sent an INFO since the failure.
 
     Older offsets do not show which replica has the most data.
     """
     for node in group.replicas.values():
         if group.is_responsive(now_ms, node) and not node.has_reported(failure_ms(group)):
-            return Hold(from_ms + INFO_WAIT_MS, f"waiting for the INFO of {node.name}")
+            return Delay(from_ms + INFO_WAIT_MS, f"waiting for the INFO of {node.name}")
     return None
 
 

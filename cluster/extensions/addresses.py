@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model.actions import AWAIT_ADDRESS
-from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import gossip, health
 
@@ -29,7 +29,7 @@ PONG_WAIT_MS: Final = 1000  # a primary whose PONG takes longer may have lost it
 LOOKUP_PERIOD_MS: Final = 1000
 
 
-class Addresses(Hooks):
+class Addresses(Extension):
     """Treats a node without an address as failing, and tries host names."""
 
     def __init__(self, cluster: Cluster) -> None:

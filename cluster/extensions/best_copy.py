@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.base.quorum import majority
-from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import election, health
 from pyredis.replication import copies
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
 
 
-class BestCopy(Hooks):
+class BestCopy(Extension):
     """Postpones the election of a replica that has not been following its primary."""
 
     def revise_offset(self, offset: int) -> int:

@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.timers import NEVER, next_retry_ms
-from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import health, heartbeats
 
@@ -30,7 +30,7 @@ BYSTANDER_DELAY_MS: Final = 100  # for nodes that are neither voters nor that no
 BACKOFF_PER_NODE_MS: Final = 10  # per node, so that a witness' load is independent of cluster size
 
 
-class FastDetection(Hooks):
+class FastDetection(Extension):
     """Starts the node timeout early, and collects failure reports instead of awaiting them."""
 
     def __init__(self, cluster: Cluster) -> None:

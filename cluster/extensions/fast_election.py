@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.quorum import majority
 from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.cluster.model import events, messages
-from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import dispatch, election, epochs, health, heartbeats, manual_failover
 
@@ -38,7 +38,7 @@ NO_DATA_MS: Final = 500
 TIMEOUT_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
 
 
-class FastElection(Hooks):
+class FastElection(Extension):
     """Moves the start of the plain election, and schedules another when it is not won."""
 
     def __init__(self, cluster: Cluster) -> None:

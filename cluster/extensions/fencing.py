@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.quorum import majority
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model.actions import DeferWrites
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.model.events import DownReason
-from pyredis.cluster.model.hooks import Hooks
 from pyredis.cluster.model.messages import Failure, Message
 from pyredis.cluster.rules import availability, health
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 STALL_MIN_MS: Final = 200  # two runs of the cron; a shorter silence is none
 
 
-class Fencing(Hooks):
+class Fencing(Extension):
     """Prolongs the delay after the start, and holds back writes after a stall."""
 
     def __init__(self, cluster: Cluster) -> None:

@@ -14,8 +14,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model import slots
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.model.events import RoleReason
-from pyredis.cluster.model.hooks import Hooks
 from pyredis.cluster.rules import roles
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
 
 
-class FullDisk(Hooks):
+class FullDisk(Extension):
     """Repairs the view of a node that has started from an outdated file."""
 
     def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model import events, slots
-from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.rules import epochs, heartbeats
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 QUIET_MS: Final = 1000
 
 
-class KeepKeys(Hooks):
+class KeepKeys(Extension):
     """Stands between the loss of a slot and the deletion of its keys."""
 
     def __init__(self, cluster: Cluster) -> None:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model import messages, slots
-from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.rules import claims, heartbeats
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ _ENTRIES_MAX: Final = 100  # tools migrate one slot at a time
 DELETION_MS: Final = 2000  # by then a primary that lost a slot has noticed, and deleted its keys
 
 
-class OpenSlots(Hooks):
+class OpenSlots(Extension):
     """Passes the marks of a migration on to the replicas, and follows the other end's failover."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -79,7 +79,7 @@ class OpenSlots(Hooks):
 
     def _announced_by(self, node: KnownNode) -> Iterator[tuple[int, bool, KnownNode]]:
         """Yield ``(slot, is_migrating, peer)`` for the open slots in a node's last heartbeat."""
-        for extension in node.extensions:
+        for extension in node.ping_extensions:
             if extension.type == messages.OPEN_SLOTS:
                 size = len(extension.data) // _ENTRY.size * _ENTRY.size
                 for slot, is_migrating, raw_id in _ENTRY.iter_unpack(extension.data[:size]):

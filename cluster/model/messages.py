@@ -101,7 +101,7 @@ make_gossip: Final[Callable[[tuple[object, ...]], Gossip]] = partial(tuple.__new
 """A faster ``Gossip._make``, which runs no Python code."""
 
 
-class Extension(NamedTuple):
+class PingExtension(NamedTuple):
     """A ping extension: optional data about the sender, padded to a multiple of 8 bytes."""
 
     type: int
@@ -117,7 +117,7 @@ class Heartbeat(NamedTuple):
     """The body of a PING, PONG or MEET message."""
 
     gossip: tuple[Gossip, ...] = ()
-    extensions: tuple[Extension, ...] = ()
+    extensions: tuple[PingExtension, ...] = ()
 
 
 class Failure(NamedTuple):
@@ -155,17 +155,17 @@ class Message(NamedTuple):
     body: Body = None
 
 
-def extension(kind: int, data: bytes) -> Extension:
+def extension(kind: int, data: bytes) -> PingExtension:
     """Build a ping extension, padding ``data`` with zeros to a multiple of 8 bytes."""
-    return Extension(kind, data + bytes(-len(data) % 8))
+    return PingExtension(kind, data + bytes(-len(data) % 8))
 
 
-def text_extension(kind: int, text: str) -> Extension:
+def text_extension(kind: int, text: str) -> PingExtension:
     """Build a ping extension that holds a NUL-terminated string."""
     return extension(kind, text.encode("latin-1") + b"\0")
 
 
-def is_internal_secret(found: Extension) -> bool:
+def is_internal_secret(found: PingExtension) -> bool:
     """Return whether this is Redis' secret. Valkey uses its type for a shorter IPv4 address."""
     return found.type == INTERNAL_SECRET and len(found.data) == 40
 

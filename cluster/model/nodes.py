@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pyredis.cluster.model.bus import Link
-    from pyredis.cluster.model.messages import Extension, Header
+    from pyredis.cluster.model.messages import Header, PingExtension
 
 T = TypeVar("T")
 
@@ -93,7 +93,7 @@ class KnownNode(Peer):
         self.checked_version: int | None = None  # the version of our view that it agreed with
         self.offset = 0  # its replication offset
         self.supports_extensions = False
-        self.extensions: tuple[Extension, ...] = ()
+        self.ping_extensions: tuple[PingExtension, ...] = ()
         self.is_pyredis = False  # according to its last message
         self.pong_ms: int | None = None  # its last PONG, to us or according to gossip
         self.last_message_ms: int | None = None  # its last message of any type

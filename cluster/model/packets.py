@@ -42,11 +42,11 @@ from pyredis.cluster.model.messages import (
     PUBLISHSHARD,
     UPDATE,
     Body,
-    Extension,
     Failure,
     Header,
     Heartbeat,
     Message,
+    PingExtension,
     Publication,
     Update,
     is_id,
@@ -185,7 +185,7 @@ def _heartbeat(data: bytes, count: int, extensions: int) -> Heartbeat:
         length, kind = _EXTENSION.unpack_from(data, position)
         if length % 8 or not _EXTENSION.size <= length <= len(data) - position:
             raise PacketError("invalid extension length")
-        found.append(Extension(kind, data[position + _EXTENSION.size : position + length]))
+        found.append(PingExtension(kind, data[position + _EXTENSION.size : position + length]))
         position += length
     if position != len(data):
         raise PacketError("trailing bytes")

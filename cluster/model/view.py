@@ -46,7 +46,7 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Send
-    from pyredis.cluster.model.hooks import Hooks
+    from pyredis.cluster.model.attachment import Extension
     from pyredis.config.config import Config
     from pyredis.replication.copies import Holding
 
@@ -106,7 +106,7 @@ class Cluster:
         self.now_ms = 0  # the time of the current step, on the monotonic clock
         self.actions: list[Action] = []
         self.bus = Bus(self.actions)
-        self.hooks: list[Hooks] = []  # the selected extensions
+        self.extensions: list[Extension] = []  # the selected extensions
 
         # Membership (members.py)
         self.myself = KnownNode(self.new_id())
@@ -274,8 +274,8 @@ class Cluster:
                 self.log("warning", decision.describe())
         elif isinstance(decision, ElectionWon):
             self.last_win = self._describe_win(self.nodes[decision.primary_id], decision.epoch)
-        for hook in self.hooks:
-            hook.on_decision(decision)
+        for extension in self.extensions:
+            extension.on_decision(decision)
 
     def _describe_win(self, old: KnownNode, epoch: int) -> str:
         since_ms, since = self.manual_failover.since_ms, "the operator's command"
@@ -298,8 +298,8 @@ class Cluster:
         else:
             self.bus.close(link)
         if isinstance(link.peer, KnownNode):
-            for hook in self.hooks:
-                hook.on_link_lost(link, link.peer)
+            for extension in self.extensions:
+                extension.on_link_lost(link, link.peer)
 
     def message(self, kind: int, body: Body = None, message_flags: int = 0) -> Message:
         """Build a bus message of type ``kind`` with our header and the flags ``message_flags``."""
@@ -309,8 +309,8 @@ class Cluster:
     def offset(self) -> int:
         """Return the replication offset that this node announces, and is ranked by."""
         offset = self.server.offset()
-        for hook in self.hooks:
-            offset = hook.revise_offset(offset)
+        for extension in self.extensions:
+            offset = extension.revise_offset(offset)
         return offset
 
     def send(

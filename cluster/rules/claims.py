@@ -72,14 +72,14 @@ def accept(
     if epoch == claimant.config_epoch and claimant.released != claimant.slots & ~claimed:
         claimant.released = claimant.slots & ~claimed
         cluster.changed()
-    for hook in cluster.hooks:
-        hook.before_claim(claimant, epoch, claimed)
+    for extension in cluster.extensions:
+        extension.before_claim(claimant, epoch, claimed)
     # A slot that we are importing is left to the operator, who ends that with SETSLOT.
     wanted = claimed & ~claimant.slots & ~slots.of(cluster.importing)
     won = winning_slots(cluster, claimant, epoch, wanted) if wanted else 0
     lost = won & cluster.myself.shard.slots
-    for hook in cluster.hooks:
-        lost = hook.on_loss(claimant, lost, is_first_hand)
+    for extension in cluster.extensions:
+        lost = extension.on_loss(claimant, lost, is_first_hand)
     cluster.assign(won, claimant)
     if lost:
         give_up(cluster, claimant, lost)
@@ -100,7 +100,7 @@ def give_up(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
 
 def may_follow(cluster: Cluster, primary: KnownNode) -> bool:
     """Return whether our shard has no slots, so that this node can follow ``primary``."""
-    return not cluster.myself.shard.slots and all(h.may_follow(primary) for h in cluster.hooks)
+    return not cluster.myself.shard.slots and all(h.may_follow(primary) for h in cluster.extensions)
 
 
 def send_update(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed: int) -> bool:

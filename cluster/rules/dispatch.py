@@ -90,7 +90,7 @@ def _on_heartbeat(
     # Only a PONG on our outbound link answers a ping: it proves that both directions work.
     if peer is not None and message.type == messages.PONG:
         health.on_pong(cluster, sender)
-    before, sender.extensions = sender.extensions, body.extensions
+    before, sender.ping_extensions = sender.ping_extensions, body.extensions
     apply_header(cluster, sender, message)
     gossip.on_gossip(cluster, sender, body.gossip)
     if body.extensions != before:

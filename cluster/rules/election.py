@@ -84,9 +84,11 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         if cluster.settings.cluster_replica_no_failover:
             return Ineligibility.NO_FAILOVER
         # Every write since the last contact would be lost. The operator prefers an outage to that.
-        if is_data_too_old(cluster) and not any(hook.waives_data_age() for hook in cluster.hooks):
+        if is_data_too_old(cluster) and not any(
+            extension.waives_data_age() for extension in cluster.extensions
+        ):
             return Ineligibility.DATA_TOO_OLD
-    if any(hook.why_postponed() for hook in cluster.hooks):
+    if any(extension.why_postponed() for extension in cluster.extensions):
         return Ineligibility.POSTPONED
     return None
 

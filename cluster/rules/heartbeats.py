@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.messages import Extension, Heartbeat
+from pyredis.cluster.model.messages import Heartbeat, PingExtension
 from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
 from pyredis.cluster.rules import gossip
 
@@ -48,12 +48,12 @@ def send(cluster: Cluster, link: Link, receiver: KnownNode | None, kind: int) ->
     if receiver is not None:
         if receiver.supports_extensions:
             body = Heartbeat(body.gossip, _ping_extensions(cluster, receiver))
-        for hook in cluster.hooks:
-            body = hook.extend_heartbeat(receiver, body)
+        for extension in cluster.extensions:
+            body = extension.extend_heartbeat(receiver, body)
     cluster.bus.send([link], cluster.message(kind, body))
 
 
-def _ping_extensions(cluster: Cluster, receiver: KnownNode) -> tuple[Extension, ...]:
+def _ping_extensions(cluster: Cluster, receiver: KnownNode) -> tuple[PingExtension, ...]:
     settings, found = cluster.settings, []
     if name := settings.cluster_announce_hostname:
         found.append(messages.text_extension(messages.HOSTNAME, name))
@@ -65,6 +65,6 @@ def _ping_extensions(cluster: Cluster, receiver: KnownNode) -> tuple[Extension, 
             found.append(messages.extension(messages.FORGOTTEN, data))
     found.append(messages.extension(messages.SHARD_ID, cluster.myself.shard_id.encode()))
     # Valkey would take the secret for an address.
-    if receiver.is_pyredis or any(map(messages.is_internal_secret, receiver.extensions)):
+    if receiver.is_pyredis or any(map(messages.is_internal_secret, receiver.ping_extensions)):
         found.append(messages.extension(messages.INTERNAL_SECRET, cluster.internal_secret))
     return tuple(found)

@@ -28,7 +28,7 @@ from pyredis.cluster.rules import epochs
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.bus import Link
-    from pyredis.cluster.model.messages import Extension, Header, Message
+    from pyredis.cluster.model.messages import Header, Message, PingExtension
     from pyredis.cluster.model.view import Cluster
 
 HANDSHAKE_MIN_MS: Final = 1000
@@ -103,19 +103,19 @@ def on_wrong_id(cluster: Cluster, link: Link, peer: Peer) -> None:
 
 
 def apply_ping_extensions(
-    cluster: Cluster, sender: KnownNode, before: tuple[Extension, ...]
+    cluster: Cluster, sender: KnownNode, before: tuple[PingExtension, ...]
 ) -> None:
     """Apply a node's ping extensions, which differ from its previous ones, ``before``."""
-    texts = {each.type: each.text for each in sender.extensions if messages.is_word(each.text)}
+    texts = {each.type: each.text for each in sender.ping_extensions if messages.is_word(each.text)}
     # A restarted node sends none until it knows that we support them. Only Redis 7.0, which has no
     # shard IDs, removes its host name by sending none.
-    if sender.extensions or all(each.type != messages.SHARD_ID for each in before):
+    if sender.ping_extensions or all(each.type != messages.SHARD_ID for each in before):
         sender.hostname = texts.get(messages.HOSTNAME, "")
         sender.human_name = texts.get(messages.HUMAN_NAME, "")
     sender.shard_id = texts.get(messages.SHARD_ID, sender.shard_id)
     if sender is cluster.myself.primary:  # it may not have been known when we began to follow
         cluster.myself.shard_id = sender.shard_id or cluster.myself.shard_id
-    for each in sender.extensions:
+    for each in sender.ping_extensions:
         if messages.is_internal_secret(each):
             cluster.internal_secret = min(cluster.internal_secret, each.data)
         elif each.type == messages.FORGOTTEN and len(each.data) == 48:  # an ID, then seconds left

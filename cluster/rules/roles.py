@@ -43,8 +43,8 @@ def replace_primary(cluster: Cluster, config_epoch: int, reason: RoleReason) -> 
     """Take over our primary's slots (``clusterFailoverReplaceYourMaster``)."""
     old = cluster.myself.shard
     become_primary(cluster, old.slots, config_epoch, reason)
-    for hook in cluster.hooks:
-        hook.on_promotion(old)
+    for extension in cluster.extensions:
+        extension.on_promotion(old)
     cluster.drop_transit_keys()
 
 

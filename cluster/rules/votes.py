@@ -60,7 +60,9 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn.
     if primary.voted_ms is not None:
         wait_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
-        if wait_ms > 0 and not any(hook.waives_vote_interval(candidate) for hook in cluster.hooks):
+        if wait_ms > 0 and not any(
+            extension.waives_vote_interval(candidate) for extension in cluster.extensions
+        ):
             return refuse(Refusal.VOTED_FOR_SIBLING, wait_ms=wait_ms)
     # Rule 5. The winner gets the largest config epoch. With an outdated slot set, it would take
     # slots back from their newer owner.

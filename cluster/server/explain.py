@@ -82,8 +82,8 @@ def seconds(duration_ms: int) -> str:
 
 
 def _state(cluster: Cluster) -> str:
-    for hook in cluster.hooks:
-        if isinstance(hook, Fencing) and (wait := hook.describe()):
+    for extension in cluster.extensions:
+        if isinstance(extension, Fencing) and (wait := extension.describe()):
             return f"{'ok, but' if cluster.is_ok else 'fail:'} {wait}"
     if cluster.is_ok:
         return "ok: this node serves clients"
@@ -108,7 +108,7 @@ def _no_majority(cluster: Cluster) -> str:
 
 def _ineligible(cluster: Cluster, reason: Ineligibility) -> str:
     if reason is Ineligibility.POSTPONED:
-        return "".join(hook.why_postponed() for hook in cluster.hooks)
+        return "".join(extension.why_postponed() for extension in cluster.extensions)
     if reason is Ineligibility.DATA_TOO_OLD:
         if (age_ms := cluster.server.silence_ms()) is None:
             return "it has not synchronized with its primary"

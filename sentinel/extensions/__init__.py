@@ -25,7 +25,7 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     QuickRetry,
     LosslessSwitch,
     EarlyDemotion,
-    FastFailover,  # last: its election delay begins when no other hold is left
+    FastFailover,  # last: its election delay begins when no other wait is left
 )
 
 

@@ -20,7 +20,7 @@ from pyredis.base.timers import NEVER
 from pyredis.replication import copies
 from pyredis.replication.copies import Copy, Holding
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.model.attachment import Extension, Hold
+from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReason
 from pyredis.sentinel.model.failover import Mode, Selection, State
 from pyredis.sentinel.model.group import Group
@@ -58,14 +58,14 @@ class BestCopy(Extension):
         is_new = now_ms - group.primary.link.commands.since_ms < info_ms
         return toolkit.poll(group, now_ms, group.primary, 0, info_ms) if is_new else NEVER
 
-    def hold(self, now_ms: int) -> Hold | None:
+    def delay(self, now_ms: int) -> Delay | None:
         group = self.group
         if not toolkit.may_start(group, now_ms):
             return None
         if wait := self._wait(now_ms):
             reason = f"{wait.best.name} {wait.best.defect}, and {wait.holder} may come back with "
             way_out = f"SENTINEL FAILOVER {group.name} promotes now"
-            return Hold(wait.until_ms, f"{reason}the data (ha-data-wait); {way_out}")
+            return Delay(wait.until_ms, f"{reason}the data (ha-data-wait); {way_out}")
         return toolkit.await_offsets(group, now_ms, toolkit.failure_ms(group))
 
     def revise(self, now_ms: int, selection: Selection) -> None:

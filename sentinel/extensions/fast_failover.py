@@ -23,7 +23,7 @@ from typing import Final
 
 from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.model.attachment import Extension, Hold
+from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import ElectionScheduled
 from pyredis.sentinel.model.failover import State, Transition
 from pyredis.sentinel.model.instances import Node
@@ -63,11 +63,11 @@ class FastFailover(Extension):
                 times.append(self._poll(now_ms, member))
         return min(times)
 
-    def hold(self, now_ms: int) -> Hold | None:
+    def delay(self, now_ms: int) -> Delay | None:
         if self.group.failover.state is State.SELECT_SLAVE:
             return toolkit.await_offsets(self.group, now_ms, self.group.failover.state_ms)
         if self.start_ms is not None and not self.group.failover.is_active:
-            return Hold(self.start_ms, "other Sentinels have their turn first")
+            return Delay(self.start_ms, "other Sentinels have their turn first")
         return None
 
     def on_transition(self, now_ms: int, transition: Transition) -> None:
@@ -90,8 +90,8 @@ class FastFailover(Extension):
     def _take_turn(self, now_ms: int) -> None:
         """Set our election delay as soon as nothing else stands in the way of an election."""
         group = self.group
-        holds = (each.hold(now_ms) for each in group.extensions.active if each is not self)
-        if not toolkit.may_start(group, now_ms) or any(h and h.end_ms > now_ms for h in holds):
+        delays = (each.delay(now_ms) for each in group.extensions.active if each is not self)
+        if not toolkit.may_start(group, now_ms) or any(d and d.end_ms > now_ms for d in delays):
             self.start_ms = None
         elif self.start_ms is None:
             rank = toolkit.rank(group, now_ms)

@@ -15,7 +15,7 @@ from typing import Final
 from pyredis.protocol.client.replies import Reply
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.coordinated import PlannedSwitch
-from pyredis.sentinel.model.attachment import Hold
+from pyredis.sentinel.model.attachment import Delay
 from pyredis.sentinel.model.events import AbortReason, ReconfigurationReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.group import Group
@@ -43,25 +43,25 @@ class LosslessSwitch(PlannedSwitch):
             return
         election.cast_own_vote(group, now_ms)
         toolkit.request_votes(group, now_ms)
-        winner, hold = election.tally(group).winner, self.hold(now_ms)
+        winner, delay = election.tally(group).winner, self.delay(now_ms)
         if winner not in (None, group.my_id):
             group.abort(now_ms, AbortReason.NOT_ELECTED, f"{winner} leads a failover instead")
-        elif winner is None and (hold is None or hold.end_ms <= now_ms):
+        elif winner is None and (delay is None or delay.end_ms <= now_ms):
             self._wants_votes = False
             epochs.advance(group, forced_epoch(group))  # the attempt follows the current epoch
 
-    def hold(self, now_ms: int) -> Hold | None:
+    def delay(self, now_ms: int) -> Delay | None:
         group, attempt = self.group, self.group.failover
         if self._wants_votes:
             tally = election.tally(group)
             if tally.winner is None and any(each < group.my_id for each in tally.votes):
-                return Hold(attempt.started_ms + RIVAL_WAIT_MS, "another candidate goes first")
+                return Delay(attempt.started_ms + RIVAL_WAIT_MS, "another candidate goes first")
             if toolkit.is_election_open(group, now_ms):
-                return Hold(attempt.started_ms + VOTE_WAIT_MS, "waiting for votes")
+                return Delay(attempt.started_ms + VOTE_WAIT_MS, "waiting for votes")
         elif self.is_running and attempt.state is State.SELECT_SLAVE and self._lags(now_ms):
             end_ms = attempt.state_ms + toolkit.INFO_WAIT_MS
-            return Hold(end_ms, "the best replica is catching up with the paused primary")
-        return super().hold(now_ms)
+            return Delay(end_ms, "the best replica is catching up with the paused primary")
+        return super().delay(now_ms)
 
     def on_transition(self, now_ms: int, transition: Transition) -> None:
         super().on_transition(now_ms, transition)

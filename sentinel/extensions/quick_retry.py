@@ -21,7 +21,7 @@ from typing import Any, Final
 from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.model.attachment import Extension, Hold
+from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, ElectionLost, Ineligibility
 from pyredis.sentinel.model.failover import Mode, Selection, State, Transition
 from pyredis.sentinel.model.group import Group
@@ -70,7 +70,7 @@ class QuickRetry(Extension):
             group.abort(now_ms, AbortReason.ALL_TARGETS_FAILED, causes)
         return self._watch_leader(now_ms)
 
-    def hold(self, now_ms: int) -> Hold | None:
+    def delay(self, now_ms: int) -> Delay | None:
         group = self.group
         if not toolkit.may_start(group, now_ms):
             return None
@@ -80,10 +80,10 @@ class QuickRetry(Extension):
         voters = 1 + len(toolkit.responsive_peers(group, now_ms))
         if voters < (needed := election.votes_needed(group)):
             count = f"{voters} of {len(group.peers) + 1}"
-            return Hold(end_ms, f"{count} Sentinels can vote; {needed} votes are needed")
+            return Delay(end_ms, f"{count} Sentinels can vote; {needed} votes are needed")
         if self.lacks_replica and not self._has_replica(now_ms):
-            return Hold(end_ms, "another attempt would fail like the last")
-        return Hold(self.retry_ms, group.failover.outcome or "the last leader has stopped")
+            return Delay(end_ms, "another attempt would fail like the last")
+        return Delay(self.retry_ms, group.failover.outcome or "the last leader has stopped")
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         for node, cause in self.failed.items():

@@ -3,7 +3,7 @@
 Each group has its own instance of each selected ``Extension``. The rules know only
 ``group.extensions``, which passes their calls on; without an extension, every point is neutral.
 An extension decides with the rules' own functions, and can delay a failover only through a
-``Hold``, which has an end.
+``Delay``, which has an end.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.messages import Hello
 
 
-class Hold(NamedTuple):
+class Delay(NamedTuple):
     """A delay of the failover's next step, or of its start."""
 
     end_ms: int
@@ -49,7 +49,7 @@ class Extension:
         """Do what is due, after failure detection. Return when to be called next, or ``NEVER``."""
         return NEVER
 
-    def hold(self, now_ms: int) -> Hold | None:
+    def delay(self, now_ms: int) -> Delay | None:
         """Return how long the failover must not advance. Must change nothing: WHY calls it too."""
         return None
 
@@ -78,7 +78,7 @@ class Extensions:
 
     def __init__(self) -> None:
         self.active: list[Extension] = []
-        self.due_ms = NEVER  # the earliest time that ``act`` or ``hold`` has named
+        self.due_ms = NEVER  # the earliest time that ``act`` or ``delay`` has named
 
     @property
     def is_eager(self) -> bool:
@@ -93,10 +93,10 @@ class Extensions:
         """Let each extension do what is due."""
         self.due_ms = min([each.act(now_ms) for each in self.active], default=NEVER)
 
-    def hold(self, now_ms: int) -> Hold | None:
-        """Return the longest hold that has not ended, or None."""
-        holds = [hold for each in self.active if (hold := each.hold(now_ms))]
-        longest = max(holds, default=None)
+    def delay(self, now_ms: int) -> Delay | None:
+        """Return the longest delay that has not ended, or None."""
+        delays = [delay for each in self.active if (delay := each.delay(now_ms))]
+        longest = max(delays, default=None)
         if longest is None or longest.end_ms <= now_ms:
             return None
         self.due_ms = min(self.due_ms, longest.end_ms)

@@ -29,7 +29,7 @@ def tick(group: Group, now_ms: int) -> None:
         detection.check_sdown(group, now_ms)
         detection.check_odown(group, now_ms)
         group.extensions.act(now_ms)
-        if not group.extensions.hold(now_ms):
+        if not group.extensions.delay(now_ms):
             election.start_if_needed(group, now_ms)
             failover.step(group, now_ms)
         election.ask_peers(group, now_ms)

@@ -30,7 +30,7 @@ class Requirement(Enum):
     SDOWN = auto()
     QUORUM = auto()
     TURN = auto()  # no attempt was made or voted for in twice failover-timeout
-    NO_HOLD = auto()  # no extension delays the start
+    NO_DELAY = auto()  # no extension delays the start
     VOTES = auto()
     SELECTION = auto()
     PROMOTION = auto()
@@ -131,12 +131,12 @@ def _start(group: Group, now_ms: int) -> tuple[Requirement, str]:
         cause = group.failover.outcome if is_own else f"it has voted for {group.vote.leader}"
         text = f"no attempt for up to {seconds(wait_ms)} (twice failover-timeout): {cause}"
         return Requirement.TURN, f"{text}; {way_out}"
-    hold = group.extensions.hold(now_ms)
-    if hold is None:
-        return Requirement.NO_HOLD, "this Sentinel starts an election at its next tick"
-    text = f"waiting for up to {seconds(hold.end_ms - now_ms)}: {hold.reason}"
+    delay = group.extensions.delay(now_ms)
+    if delay is None:
+        return Requirement.NO_DELAY, "this Sentinel starts an election at its next tick"
+    text = f"waiting for up to {seconds(delay.end_ms - now_ms)}: {delay.reason}"
     is_stated = has_replica and "SENTINEL FAILOVER" in text
-    return Requirement.NO_HOLD, text if is_stated else f"{text}; {way_out}"
+    return Requirement.NO_DELAY, text if is_stated else f"{text}; {way_out}"
 
 
 def _progress(group: Group, now_ms: int) -> tuple[Requirement, str]:
@@ -154,8 +154,8 @@ def _progress(group: Group, now_ms: int) -> tuple[Requirement, str]:
         text = f"{state}: these replicas are not reconfigured yet: {', '.join(remaining)}"
         return Requirement.RECONFIGURATION, text
     if failover.target is None:
-        hold = group.extensions.hold(now_ms)
-        return Requirement.SELECTION, f"{state}: {hold.reason}" if hold else state
+        delay = group.extensions.delay(now_ms)
+        return Requirement.SELECTION, f"{state}: {delay.reason}" if delay else state
     return Requirement.PROMOTION, f"{state}: {failover.target.name} is being promoted"
 
 

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from pyredis.base.interfaces.machine import Send
 from pyredis.base.timers import NEVER
-from pyredis.cluster.model.hooks import Hooks
+from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.model.messages import MEET, Body, Header, Heartbeat, Message
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
@@ -20,7 +20,7 @@ from tests.cluster.world import World
 
 A, B = span(0, 99), span(100, 199)
 C = ALL & ~A & ~B
-H = TypeVar("H", bound=Hooks)
+E = TypeVar("E", bound=Extension)
 
 
 class Rig:
@@ -70,9 +70,9 @@ class Rig:
         cluster.rules_are_due = cluster.must_sync = False
         cluster.save_at_ms = NEVER
 
-    def hook(self, kind: type[H]) -> H:
+    def extension(self, kind: type[E]) -> E:
         """Return the extension of this class."""
-        return next(each for each in self.cluster.hooks if isinstance(each, kind))
+        return next(each for each in self.cluster.extensions if isinstance(each, kind))
 
     def wait(self, duration_ms: int) -> None:
         self.now = self.cluster.now_ms = self.now + duration_ms

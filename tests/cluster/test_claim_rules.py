@@ -22,7 +22,7 @@ from pyredis.cluster.model.messages import (
     PING,
     PONG,
     UPDATE,
-    Extension,
+    PingExtension,
     Update,
 )
 from pyredis.cluster.model.nodes import Health
@@ -92,9 +92,9 @@ def test_only_a_current_header_of_the_claimant_confirms_a_loss() -> None:
     rig.receive(rig.c, UPDATE, Update(rig.b.id, 4, B | 1))
     assert rig.sent_to(PING) == "b"
     rig.receive(rig.b, PONG, config_epoch=2, slots=B)
-    assert (rig.hook(KeepKeys).unconfirmed, rig.actions_of(DropKeys)) == (1, [])
+    assert (rig.extension(KeepKeys).unconfirmed, rig.actions_of(DropKeys)) == (1, [])
     rig.receive(rig.b, PONG)
-    assert (rig.hook(KeepKeys).unconfirmed, rig.actions_of(DropKeys)) == (0, [DropKeys(1)])
+    assert (rig.extension(KeepKeys).unconfirmed, rig.actions_of(DropKeys)) == (0, [DropKeys(1)])
 
 
 @pytest.mark.parametrize(("me", "epoch", "returns"), [("a", 1, 1), ("a", 3, 0), ("r", 0, 0)])
@@ -119,7 +119,7 @@ def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary() -> None:
         rig.wait(duration_ms)
         rig.receive(rig.a, PONG)
         rig.server.written = offset
-        rig.hook(OpenSlots).advance()
+        rig.extension(OpenSlots).advance()
         assert rig.cluster.transit_slots == left, "until the deletions have arrived"
 
 
@@ -156,7 +156,7 @@ def test_an_open_slot_changes_its_peer_only_in_a_failover(letter: str, slots: in
     rig.cluster.migrating = {0: rig.b, 1: rig.c}
     node = rig.cluster.nodes[letter * 40]
     rig.receive(node, PONG, primary_id="", config_epoch=4, slots=node.slots | slots)
-    rig.hook(OpenSlots).advance()
+    rig.extension(OpenSlots).advance()
     assert rig.cluster.migrating == {0: rig.t if letter == "t" else rig.b, 1: rig.c}
 
 
@@ -198,10 +198,13 @@ def test_a_successor_inherits_only_valid_open_slots() -> None:
     entries = [(1, True, rig.b.raw_id), (2, True, b"f" * 40), (16384, False, rig.b.raw_id)]
     data = b"".join(struct.pack(">H?x40s", *each) for each in entries)
     other = struct.pack(">H?x40s", 3, True, rig.b.raw_id)
-    rig.a.extensions = (Extension(messages.OPEN_SLOTS, data), Extension(messages.HOSTNAME, other))
+    rig.a.ping_extensions = (
+        PingExtension(messages.OPEN_SLOTS, data),
+        PingExtension(messages.HOSTNAME, other),
+    )
     roles.become_primary(rig.cluster, A, 4, RoleReason.ELECTED)
     rig.clear()
-    rig.hook(OpenSlots).on_promotion(rig.a)
+    rig.extension(OpenSlots).on_promotion(rig.a)
     assert (rig.cluster.migrating, rig.cluster.importing) == ({1: rig.b}, {})
     assert rig.actions_of(RoutesChanged)
 
@@ -338,7 +341,7 @@ def test_open_slots_are_saved_announced_to_replicas_and_closed() -> None:
     rig = Rig("a", "open-slots")
     cluster, rig.server.keys = rig.cluster, 1
     admin.setslot(cluster, b"1", b"MIGRATING", rig.b.raw_id)
-    rig.hook(OpenSlots).advance()
+    rig.extension(OpenSlots).advance()
     assert (cluster.save_at_ms, cluster.must_sync, rig.sent_to(PONG)) == (rig.now, False, "rs")
     admin.setslot(cluster, b"0", b"MIGRATING", rig.b.raw_id)
     assert cluster.must_sync, "keys may leave now"

@@ -50,7 +50,7 @@ def test_each_extension_has_a_name_and_a_module() -> None:
 def test_the_plain_rules_know_no_extension() -> None:
     for path in ROOT.glob("rules/*.py"):
         text = path.read_text()
-        for word in ("ha_extensions", "cluster.extensions", "Differs from Redis"):
+        for word in ("ha_extensions", "pyredis.cluster.extensions", "Differs from Redis"):
             assert word not in text, path.name
         assert not [name for name in EXTENSIONS if f"``{name}``" in text], path.name
 
@@ -85,12 +85,12 @@ def test_a_lost_link_counts_as_an_unanswered_ping() -> None:
 def test_healthy_voters_are_pinged_when_a_voter_is_flagged_pfail(me: str, delay_ms: int) -> None:
     rig = Rig(me, "fast-detection")
     fail(rig, rig.e, how=Health.PFAIL)
-    assert rig.hook(FastDetection).advance() == NEVER
+    assert rig.extension(FastDetection).advance() == NEVER
     fail(rig, rig.a, how=Health.PFAIL)
-    rig.hook(FastDetection).advance()
+    rig.extension(FastDetection).advance()
     assert bool(rig.sent_to(PING)) == (delay_ms == 0)
     rig.wait(delay_ms)
-    rig.hook(FastDetection).advance()
+    rig.extension(FastDetection).advance()
     assert rig.sent_to(PING) == "bc".replace(me, "")
 
 
@@ -99,7 +99,7 @@ def test_healthy_voters_are_pinged_when_a_voter_is_flagged_pfail(me: str, delay_
 
 def delay_ms(rig: Rig) -> int:
     """Let the extension act, and return the time until it requests votes."""
-    rig.hook(FastElection).advance()
+    rig.extension(FastElection).advance()
     assert rig.cluster.election is not None
     return rig.cluster.election.start_ms - rig.now
 
@@ -293,7 +293,7 @@ def test_a_starting_primary_waits_for_a_majority_or_two_node_timeouts(is_answere
     rig = Rig("a", "fencing")
     rig.wait(1)
     rig.cluster.is_ok, rig.cluster.started_ms, rig.cluster.cron_runs = False, rig.now, 0
-    rig.cluster.hooks = [fencing := Fencing(rig.cluster)]
+    rig.cluster.extensions = [fencing := Fencing(rig.cluster)]
     while not rig.cluster.is_ok:
         if is_answered and rig.now == rig.cluster.started_ms + 3000:
             assert "for 1.0 more seconds" in fencing.describe()
@@ -314,12 +314,12 @@ def test_after_a_stall_writes_wait_for_a_majority(me: str, news: str, serves: bo
     assert not rig.cluster.actions
     rig.machine.at(rig.now + 3999).current_epoch += news == "epoch"
     assert len(rig.actions_of(Connect)) == 6, "a PONG on an old link proves nothing"
-    rig.hook(Fencing).advance()
+    rig.extension(Fencing).advance()
     assert rig.actions_of(DeferWrites) == [DeferWrites(True)]
     if news == "FAIL":
         rig.receive(rig.b, FAIL, Failure(me * 40))
     rig.b.pong_ms = rig.machine.at(rig.now + 5999).now_ms  # a second stall keeps that evidence
-    rig.hook(Fencing).advance()
+    rig.extension(Fencing).advance()
     assert (rig.actions_of(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)
 
 
@@ -337,8 +337,8 @@ def test_deferred_writes_do_not_wait_without_end(end: str) -> None:
     else:
         rig.cluster.settings.ha_extensions = frozenset()
         rig.machine.select_extensions()
-    for hook in rig.cluster.hooks:
-        hook.advance()
+    for extension in rig.cluster.extensions:
+        extension.advance()
     assert rig.actions_of(DeferWrites) == [DeferWrites(False)]
 
 
@@ -366,8 +366,8 @@ def test_another_node_at_a_known_address_is_not_followed(hostname: str) -> None:
     assert rig.actions_of(ReplicateFrom) == [AWAIT_ADDRESS] * (not hostname)
     for duration_ms in (0, 2000):
         rig.wait(duration_ms)
-        rig.hook(Addresses).advance()
-    reported = rig.hook(Addresses).extend_heartbeat(rig.b, Heartbeat()).gossip
+        rig.extension(Addresses).advance()
+    reported = rig.extension(Addresses).extend_heartbeat(rig.b, Heartbeat()).gossip
     assert [each.raw_id for each in reported] == [rig.a.raw_id] * (not hostname)
 
 

@@ -62,7 +62,7 @@ def test_all_nodes_collect_failure_reports_if_the_voters_do_not() -> None:
     world = formed(node_timeout_ms=15_000)
     victim = world.members[0]
     for member in world.members[1:4]:  # they notice in time, but ask nobody
-        detection: Any = next(h for h in member.cluster.hooks if isinstance(h, FastDetection))
+        detection: Any = next(h for h in member.cluster.extensions if isinstance(h, FastDetection))
         detection._poll_ms = lambda node: NEVER
     world.kill(victim)
     assert world.run(15_000 + 200, world.is_served)

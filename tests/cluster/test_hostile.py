@@ -65,10 +65,10 @@ def test_names_from_the_bus_cannot_corrupt_nodes_conf() -> None:
     world.form()
     member, other = world.members[0].cluster, world.members[1].cluster
     node = member.nodes[other.myself.id]
-    node.extensions = (text_extension(HOSTNAME, "a b\nc"), text_extension(HUMAN_NAME, "d,e"))
+    node.ping_extensions = (text_extension(HOSTNAME, "a b\nc"), text_extension(HUMAN_NAME, "d,e"))
     members.apply_ping_extensions(member, node, ())
     assert (node.hostname, node.human_name) == ("", "")
-    node.extensions = (text_extension(HOSTNAME, "tls-port=x"),)
+    node.ping_extensions = (text_extension(HOSTNAME, "tls-port=x"),)
     members.apply_ping_extensions(member, node, ())
     gossip.on_gossip(member, node, (Gossip(b"x y" * 13 + b"z", 0, 0, b"::1", 1, 2, 1),))
     gossip.on_gossip(member, node, (Gossip(b"a" * 40, 0, 0, b"1 2", 1, 2, 1),))

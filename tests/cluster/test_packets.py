@@ -16,10 +16,10 @@ import pytest
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import (
-    Extension,
     Failure,
     Heartbeat,
     Message,
+    PingExtension,
     Publication,
     Update,
 )
@@ -59,7 +59,7 @@ def test_decoded_fields_of_captured_packets() -> None:
     assert by_type[messages.PUBLISH].body == Publication(b"chan", b"hello")
     assert by_type[messages.PUBLISHSHARD].body == Publication(b"chan", b"shello")
     meet = by_type[messages.MEET]
-    assert meet.body == Heartbeat((), (Extension(messages.HOSTNAME, b"host0.example\0\0\0"),))
+    assert meet.body == Heartbeat((), (PingExtension(messages.HOSTNAME, b"host0.example\0\0\0"),))
     assert (meet.current_epoch, meet.header.config_epoch, meet.header.slots) == (
         1,
         1,
@@ -145,7 +145,10 @@ def test_a_short_header_is_skipped() -> None:
 
 def test_unknown_extensions_keep_their_length() -> None:
     packet = decode(split(CAPTURES["redis-8.6"])[0])
-    extensions = (Extension(999, bytes(16)), messages.text_extension(messages.HOSTNAME, "a" * 8))
+    extensions = (
+        PingExtension(999, bytes(16)),
+        messages.text_extension(messages.HOSTNAME, "a" * 8),
+    )
     data = encode(packet._replace(body=Heartbeat((), extensions)))
     body = decode(data).body
     assert isinstance(body, Heartbeat)

@@ -78,7 +78,7 @@ def test_a_promoted_replica_inherits_the_open_slots() -> None:
     replica = add(cluster, "c", 0, 0)
     replica.primary = cluster.myself
     replica.is_pyredis = replica.supports_extensions = True
-    primary.extensions = OpenSlots(cluster).extend_heartbeat(replica, Heartbeat()).extensions
+    primary.ping_extensions = OpenSlots(cluster).extend_heartbeat(replica, Heartbeat()).extensions
     cluster.migrating, cluster.importing = {}, {}
     assert OpenSlots(cluster).extend_heartbeat(replica, Heartbeat()) == Heartbeat()
     roles.become_replica(cluster, primary)

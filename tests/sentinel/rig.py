@@ -57,7 +57,7 @@ class Rig:
     def step(self, later_ms: int = 0) -> None:
         """Run the extensions and one state of the failover, as a tick does."""
         self.group.extensions.act(self.now + later_ms)
-        if not self.group.extensions.hold(self.now + later_ms):
+        if not self.group.extensions.delay(self.now + later_ms):
             failover.step(self.group, self.now + later_ms)
 
     def stand(self, mode: Mode = Mode.AUTOMATIC) -> None:

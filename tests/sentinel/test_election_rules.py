@@ -265,10 +265,10 @@ def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_w
     rig.fail_primary()
     rig.p.link.commands.is_open = False
     rig.q.link.ping_pending_since_ms = rig.now - 501
-    assert rig.group.extensions.hold(rig.now + 39_999)
-    assert not rig.group.extensions.hold(rig.now + 40_000)
+    assert rig.group.extensions.delay(rig.now + 39_999)
+    assert not rig.group.extensions.delay(rig.now + 40_000)
     rig.q.link.ping_pending_since_ms = None
-    assert not rig.group.extensions.hold(rig.now)
+    assert not rig.group.extensions.delay(rig.now)
 
 
 def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:

@@ -152,19 +152,19 @@ def test_an_outdated_replica_is_promoted_only_after_the_wait_for_the_primary(rig
     rig.a.link.close()
     assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.LINK_DOWN_TOO_LONG
     assert candidates(rig) == [rig.b]
-    hold = rig.group.extensions.hold(rig.now)
-    assert hold is not None
-    assert (hold.end_ms, "may come back" in hold.reason) == (rig.now + 10_000, True)
+    delay = rig.group.extensions.delay(rig.now)
+    assert delay is not None
+    assert (delay.end_ms, "may come back" in delay.reason) == (rig.now + 10_000, True)
 
 
 def test_offsets_are_awaited_from_each_replica_that_can_answer(rig: Rig) -> None:
     rig.fail_primary()
-    assert not rig.group.extensions.hold(rig.now)
+    assert not rig.group.extensions.delay(rig.now)
     rig.b.link.commands.since_ms = rig.now + 1  # its INFO may be that of another process
-    assert rig.group.extensions.hold(rig.now + 199)
-    assert not rig.group.extensions.hold(rig.now + 200)
+    assert rig.group.extensions.delay(rig.now + 199)
+    assert not rig.group.extensions.delay(rig.now + 200)
     rig.b.link.commands.is_open = False
-    assert not rig.group.extensions.hold(rig.now)
+    assert not rig.group.extensions.delay(rig.now)
 
 
 def test_a_handover_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
@@ -545,9 +545,9 @@ def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) ->
     assert rig.events[-1] == "-failover-abort-no-good-slave"
     reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]
     assert reasons == ["its priority is 0", "it has not answered PING recently"]
-    assert rig.group.extensions.hold(rig.now)
+    assert rig.group.extensions.delay(rig.now)
     rig.report(rig.b, priority=1)
-    assert not rig.group.extensions.hold(rig.now)
+    assert not rig.group.extensions.delay(rig.now)
     assert election.next_attempt_ms(rig.group) == 0
 
 

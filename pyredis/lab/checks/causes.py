@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.checks.copies import Copies, Term, TermStart, Writes
+from pyredis.lab.checks.copies import Copies, Tenure, TenureStart, Writes
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
 
 if TYPE_CHECKING:
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
 
 _NEVER_US: Final = 1 << 62
-_ELECTED: Final = (TermStart.PROMOTION, TermStart.REELECTION)
+_ELECTED: Final = (TenureStart.PROMOTION, TenureStart.REELECTION)
 
 
 class _End(NamedTuple):
     """The last primary that inherited a write through failovers, and when and why it lost it."""
 
-    time_us: int  # _NEVER_US if the last term still has the write
-    term: Term
+    time_us: int  # _NEVER_US if the last tenure still has the write
+    tenure: Tenure
     verdict: Verdict | None
 
 
@@ -49,18 +49,18 @@ class LossAnalysis:
         self._write = client.name, number
         self._trail = copies.trails.get(self._write, [])
 
-    def missing_on(self, primary: Term) -> Verdict | None:
+    def missing_on(self, primary: Tenure) -> Verdict | None:
         """Return the cause for which a primary that serves the client lacks the write.
 
         Return None if that is no loss, because the primary has not replaced one that had the write.
         """
         if not self._trail:
             return self._never_executed()
-        since: list[Term] = []  # the terms after the last one that had it, oldest first
-        for term in primary.lineage():
-            if self._is_in(term.held):
-                return self._after(term, since) or self._by_other_primary(since)
-            since.insert(0, term)
+        since: list[Tenure] = []  # the tenures after the last one that had it, oldest first
+        for tenure in primary.lineage():
+            if self._is_in(tenure.held):
+                return self._after(tenure, since) or self._by_other_primary(since)
+            since.insert(0, tenure)
         return self._by_other_primary(since)
 
     def deleted(self) -> Verdict | None:
@@ -68,7 +68,7 @@ class LossAnalysis:
         if not self._trail:
             return None
         end = self._last_end()
-        return end.verdict if self._write in end.term.deleted else None
+        return end.verdict if self._write in end.tenure.deleted else None
 
     def missing_everywhere(self) -> Verdict:
         """Return the cause of the loss of a write that no server has.
@@ -81,10 +81,10 @@ class LossAnalysis:
         if end.verdict is not None:
             return end.verdict
         for copy in self._copies.of.values():
-            if copy.term is not None and (verdict := self.missing_on(copy.term)):
+            if copy.tenure is not None and (verdict := self.missing_on(copy.tenure)):
                 return verdict
-        node = self._copies.of[end.term.node].node
-        if node.ended_us < end.term.start_us or not node.ended_us:
+        node = self._copies.of[end.tenure.node].node
+        if node.ended_us < end.tenure.start_us or not node.ended_us:
             return Verdict(None, f"{node.name} has not exited, but no server has the writes")
         return Verdict(
             Cause.NOT_PERSISTED,
@@ -103,67 +103,69 @@ class LossAnalysis:
 
     # The write was in the lineage of the primary
 
-    def _after(self, holder: Term, since: list[Term]) -> Verdict | None:
+    def _after(self, holder: Tenure, since: list[Tenure]) -> Verdict | None:
         """Return the cause of a loss from what happened after the write's last primary had it."""
         deletion = holder.deleted.get(self._write)
         if deletion is not None and (not since or deletion.time_us <= since[0].start_us):
             return self._by_move() if self._failover_model.moves_keys else self._deletion(holder)
         if not since:
             return None
-        if since[0].start is TermStart.RESTART:
+        if since[0].start is TenureStart.RESTART:
             # A failover may have replaced the restarted server, and a second one chosen it again.
-            again = (self._promotion(each) for each in since if each.start is TermStart.REELECTION)
+            again = (
+                self._promotion(each) for each in since if each.start is TenureStart.REELECTION
+            )
             return next((each for each in again if not each.cause), None) or self._restart(since[0])
         elected = next((each for each in since if each.start in _ELECTED), None)
         return None if elected is None else self._promotion(elected)
 
-    def _deletion(self, term: Term) -> Verdict:
-        time_us, excuse = term.deleted[self._write]
+    def _deletion(self, tenure: Tenure) -> Verdict:
+        time_us, excuse = tenure.deleted[self._write]
         return excuse or Verdict(
-            None, f"{term.node} deleted them at {seconds(time_us)} while running as a primary"
+            None, f"{tenure.node} deleted them at {seconds(time_us)} while running as a primary"
         )
 
-    def _restart(self, term: Term) -> Verdict:
-        holders = [name for name, each in term.peers.items() if self._is_in(each.held)]
+    def _restart(self, tenure: Tenure) -> Verdict:
+        holders = [name for name, each in tenure.peers.items() if self._is_in(each.held)]
         if not holders:
-            return Verdict(Cause.NOT_PERSISTED, term.restart)
-        peers = term.peers  # those that have gone on to a later term do not follow it
-        own = [n for n in holders if peers[n].term is term.parent and not peers[n].is_primary]
+            return Verdict(Cause.NOT_PERSISTED, tenure.restart)
+        peers = tenure.peers  # those that have gone on to a later tenure do not follow it
+        own = [n for n in holders if peers[n].tenure is tenure.parent and not peers[n].is_primary]
         role = f"the primary of {' and '.join(own)}" if own else "a primary"
-        why = f"{term.restart}, and came back as {role}"
-        promoted = _before_restarts(term)
+        why = f"{tenure.restart}, and came back as {role}"
+        promoted = _before_restarts(tenure)
         election, old = promoted.election, promoted.parent
         is_unrequested = election is not None and election.is_handover and election.order is None
         if is_unrequested and old is not None and old.node in holders:
             return Verdict(None, f"{why}; {old.node} had handed over without an operator's command")
         return Verdict(Cause.RESTARTED_PRIMARY, why)
 
-    def _promotion(self, term: Term) -> Verdict:
-        election = term.election
+    def _promotion(self, tenure: Tenure) -> Verdict:
+        election = tenure.election
         assert election is not None
-        promoted = f"{term.node} was promoted at {seconds(term.start_us)}"
-        owner = self._owner_before(term)
-        old = term.peers.get(owner.node)
+        promoted = f"{tenure.node} was promoted at {seconds(tenure.start_us)}"
+        owner = self._owner_before(tenure)
+        old = tenure.peers.get(owner.node)
         order = election.order
 
-        passed = [name for name, each in term.peers.items() if self._is_in(each.offered)]
+        passed = [name for name, each in tenure.peers.items() if self._is_in(each.offered)]
         if passed:
             why = f"{promoted}, although {' and '.join(passed)} had them and could be promoted"
             if election.is_named:
                 return Verdict(Cause.ORDERED, f"{order}, although {' and '.join(passed)} had them")
-            is_copy = term.was_synced and term.parent is owner
+            is_copy = tenure.was_synced and tenure.parent is owner
             if election.outranked.issuperset(passed) and (is_copy or election.ignores_data):
                 return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
             return Verdict(None, why)
         if old is None:  # the same server: it lost the write while it was a replica
             return Verdict(Cause.NOT_REPLICATED, f"{promoted} again; no other replica had them")
-        if election.is_handover and term.parent is owner and self._is_in(old.held):
+        if election.is_handover and tenure.parent is owner and self._is_in(old.held):
             return Verdict(None, f"{owner.node} handed over, but {promoted} without them")
         if not old.trouble:
             if order is None and old.demotion is None:
                 return Verdict(None, f"{promoted} without them, although {owner.node} was healthy")
             return Verdict(Cause.ORDERED, f"{order or old.demotion}, and {promoted} without them")
-        if self._client.acknowledged[self._number].time_us > term.start_us:
+        if self._client.acknowledged[self._number].time_us > tenure.start_us:
             why = f"{promoted}, and {owner.node} still accepted writes"
             if order is not None and not election.is_handover:
                 return Verdict(Cause.ORDERED, f"{order}; {why}")
@@ -172,23 +174,23 @@ class LossAnalysis:
             Cause.NOT_REPLICATED, f"{old.trouble}; {promoted}; no eligible replica had them"
         )
 
-    def _owner_before(self, term: Term) -> Term:
-        """Return the period in office (``Term``) of the write's primary that ``term`` replaced."""
-        inherited = next((each for each in term.lineage() if self._is_in(each.held)), None)
+    def _owner_before(self, tenure: Tenure) -> Tenure:
+        """Return the tenure of the write's primary that ``tenure`` replaced."""
+        inherited = next((each for each in tenure.lineage() if self._is_in(each.held)), None)
         if inherited is not None:
             return inherited
         owner = self._trail[-1]
         while successors := [
             each
             for each in owner.children
-            if each.start_us < term.start_us and self._is_in(each.held)
+            if each.start_us < tenure.start_us and self._is_in(each.held)
         ]:
             owner = successors[-1]
         return owner
 
     # The write was never in the lineage of the primary
 
-    def _by_other_primary(self, since: list[Term]) -> Verdict | None:
+    def _by_other_primary(self, since: list[Tenure]) -> Verdict | None:
         """Return why primaries that never had the write replaced one that had it, or None."""
         writer = self._trail[-1]
         winner = next((each for each in since if self._write in each.overwrote), None)
@@ -208,8 +210,8 @@ class LossAnalysis:
                 return Verdict(Cause.ORDERED, f"{why}, as configured by the operator")
             return Verdict(None, f"{why}, which no operator had requested")
         end = self._last_end()
-        copy = self._copies.of[end.term.node]
-        if end.verdict is None and copy.term is end.term and self._is_in(copy.available):
+        copy = self._copies.of[end.tenure.node]
+        if end.verdict is None and copy.tenure is end.tenure and self._is_in(copy.available):
             return None  # only a replica discarded it, and its primary was not replaced
         was_primary = any(each.node == winner.node for each in writer.lineage())
         chosen = _before_restarts(winner)
@@ -223,22 +225,23 @@ class LossAnalysis:
             for each in since
         )
         is_followed = any(
-            each.term is not None and own in each.term.lineage() for each in writer.peers.values()
+            each.tenure is not None and own in each.tenure.lineage()
+            for each in writer.peers.values()
         )
-        is_second = own.start is TermStart.BOOT or is_deposed or not is_followed
+        is_second = own.start is TenureStart.BOOT or is_deposed or not is_followed
         is_successor = is_second and writer.start not in _ELECTED and chosen.start in _ELECTED
         if was_primary or is_older or is_successor:
             return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
         return Verdict(None, f"{why}, which no failover had chosen")
 
-    def _concerns(self, term: Term) -> bool:
+    def _concerns(self, tenure: Tenure) -> bool:
         """Return whether a primary took over by a failover from a primary that had the write."""
-        if term.start not in _ELECTED or term.election is None:
+        if tenure.start not in _ELECTED or tenure.election is None:
             return False
         holders = list(self._trail)
         for holder in holders:  # the list grows by the successors of each
             holders += (each for each in holder.children if self._is_in(each.held))
-        return term.election.replaced in ("", *(each.node for each in holders))
+        return tenure.election.replaced in ("", *(each.node for each in holders))
 
     # Keys that move
 
@@ -247,48 +250,48 @@ class LossAnalysis:
         end = self._last_end()
         if end.verdict is not None:
             return end.verdict
-        copy = self._copies.of[end.term.node]
-        joined = end.term.joined
-        if joined is not None and joined.shard != end.term.shard:
-            return end.term.excuses.get(self._client.name) or Verdict(
-                None, f"{end.term.node} discarded them to follow {joined.node} of another shard"
+        copy = self._copies.of[end.tenure.node]
+        joined = end.tenure.joined
+        if joined is not None and joined.shard != end.tenure.shard:
+            return end.tenure.excuses.get(self._client.name) or Verdict(
+                None, f"{end.tenure.node} discarded them to follow {joined.node} of another shard"
             )
-        if copy.term is not end.term:
-            return Verdict(Cause.TWO_PRIMARIES, f"{end.term.node} was a second primary")
+        if copy.tenure is not end.tenure:
+            return Verdict(Cause.TWO_PRIMARIES, f"{end.tenure.node} was a second primary")
         if not copy.is_primary:
             return None  # a replica that still has the write
         if self._failover_model.serves(copy.node, self._client):
             return None
         return self._failover_model.migration_verdict(self._client, None) or Verdict(
-            None, f"{end.term.node} has them, but another node serves their slot without them"
+            None, f"{end.tenure.node} has them, but another node serves their slot without them"
         )
 
     def _last_end(self) -> _End:
         return max(map(self._end, reversed(self._trail)), key=lambda end: end.time_us)
 
-    def _end(self, term: Term) -> _End:
+    def _end(self, tenure: Tenure) -> _End:
         """Follow the write through a primary's successors; return where and why the chain ends."""
         while True:
-            deletion = term.deleted.get(self._write)
-            successors = [each for each in term.children if each.start is not TermStart.BOOT]
+            deletion = tenure.deleted.get(self._write)
+            successors = [each for each in tenure.children if each.start is not TenureStart.BOOT]
             successor = max(successors, key=_rank, default=None)
             if successor is not None and self._is_in(successor.held):
-                term = successor
+                tenure = successor
             elif successor is not None and (
                 deletion is None or successor.start_us < deletion.time_us
             ):
-                return _End(successor.start_us, successor, self._after(term, [successor]))
+                return _End(successor.start_us, successor, self._after(tenure, [successor]))
             elif deletion is not None:
-                return _End(deletion.time_us, term, self._deletion(term))
+                return _End(deletion.time_us, tenure, self._deletion(tenure))
             else:
-                return _End(_NEVER_US, term, None)
+                return _End(_NEVER_US, tenure, None)
 
 
-def _before_restarts(term: Term) -> Term:
-    """Return the period (``Term``) in which a server became a primary, before any restarts."""
-    return next(each for each in term.lineage() if each.start is not TermStart.RESTART)
+def _before_restarts(tenure: Tenure) -> Tenure:
+    """Return the tenure in which a server became a primary, before any restarts."""
+    return next(each for each in tenure.lineage() if each.start is not TenureStart.RESTART)
 
 
-def _rank(successor: Term) -> tuple[bool, int]:
+def _rank(successor: Tenure) -> tuple[bool, int]:
     """Return the sort key among a primary's successors: a promoted replica beats a restart."""
     return successor.start in _ELECTED, successor.start_us

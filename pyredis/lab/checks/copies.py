@@ -3,10 +3,10 @@
 After each batch of a data server, ``Copies`` compares its ledgers with those before. A set of
 writes is an int, in which bit n stands for write n of one client.
 
-A *term* is the time in which one process is a primary. It begins with a start or a promotion. Its
-*parent* is the term whose data the server had at that moment, so terms form trees. A term records
-what it has held, what it deleted, whose data it overwrote, and the state of all other servers at
-its beginning. This module only records; ``causes.py`` draws the conclusions.
+A *tenure* is the time in which one process is a primary. It begins with a start or a promotion. Its
+*parent* is the tenure whose data the server had at that moment, so tenures form trees. A tenure
+records what it has held, what it deleted, whose data it overwrote, and the state of all other
+servers at its beginning. This module only records; ``causes.py`` draws the conclusions.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ DISCARDING: Final = frozenset(
 )
 
 
-class TermStart(enum.Enum):
+class TenureStart(enum.Enum):
     """The kind of event that made a server a primary, such as a promotion or a restart."""
 
     BOOT = "boot"  # the first start, or a restart of a server that was a replica at its end
-    RESTART = "restart"  # of the primary of the parent term
+    RESTART = "restart"  # of the primary of the parent tenure
     PROMOTION = "promotion"
     REELECTION = "reelection"  # a failover chose a server that was a primary already
 
@@ -56,7 +56,7 @@ class PeerSnapshot(NamedTuple):
 
     held: Writes  # in its memory or, if it is down, possibly in its files
     offered: Writes  # the writes that the election had to consider; empty if not eligible
-    term: Term | None  # the term that its data came from
+    tenure: Tenure | None  # the tenure that its data came from
     is_primary: bool  # running as a primary
     trouble: str  # how it had failed or was cut off; "" if it was healthy
     demotion: OperatorCommand | None  # the command that made it a replica
@@ -79,35 +79,35 @@ class Overwrite(NamedTuple):
 
 
 @dataclass(eq=False, slots=True)
-class Term:
+class Tenure:
     """The period in which one process is a primary, and what happened to writes during it.
 
     Dicts of single writes have (client, number) as the key.
     """
 
     node: str
-    start: TermStart
+    start: TenureStart
     start_us: int
-    parent: Term | None
-    held: Writes  # all writes that it held during the term
+    parent: Tenure | None
+    held: Writes  # all writes that it held during the tenure
     peers: dict[str, PeerSnapshot]
     shard: str = ""
     election: ElectionRecord | None = None
     was_synced: bool = False  # the process had been in sync with its parent's primary
     restart: str = ""  # how the process before it ended, and which files it left
-    joined: Term | None = None  # the term whose data the server loaded after its demotion
+    joined: Tenure | None = None  # the tenure whose data the server loaded after its demotion
     excuses: dict[str, Verdict | None] = field(default_factory=dict)  # at demotion
-    children: list[Term] = field(default_factory=list)
+    children: list[Tenure] = field(default_factory=list)
     dropped: Writes = field(default_factory=dict)  # all writes that it ever deleted
     deleted: dict[tuple[str, int], Deletion] = field(default_factory=dict)  # and not regained
     overwrote: dict[tuple[str, int], Overwrite] = field(default_factory=dict)
 
-    def lineage(self) -> Iterator[Term]:
+    def lineage(self) -> Iterator[Tenure]:
         """Yield this period as primary, then the one whose data it inherited, and so on."""
-        term: Term | None = self
-        while term is not None:
-            yield term
-            term = term.parent
+        tenure: Tenure | None = self
+        while tenure is not None:
+            yield tenure
+            tenure = tenure.parent
 
 
 class DataCopy:
@@ -117,13 +117,13 @@ class DataCopy:
         self.node = node
         self.held: Writes = {}  # in memory; as of the last exit while down or loading
         self.arrived_us: dict[str, dict[int, int]] = {}  # by client and number
-        self.term: Term | None = None  # the term that its data came from
+        self.tenure: Tenure | None = None  # the tenure that its data came from
         self.is_ready = False  # running, and its files are loaded
         self.ready_us = 0  # when it finished loading
         self.is_primary = False
         self.role_us = 0  # when its role last changed
         self.position_us = 0  # when its role, its history or its link last changed
-        self.was_synced = False  # since this boot, with the primary of ``term``
+        self.was_synced = False  # since this boot, with the primary of ``tenure``
         self.order: OperatorCommand | None = None  # the REPLICAOF that set its primary
         self.is_configured = False  # made a replica by its configuration file or a FAILOVER
         self.flushed: Writes = {}  # discarded for a full sync that is still in progress
@@ -151,15 +151,15 @@ class Copies:
         """Start tracking. ``on_write`` is called when a primary has executed a client's write."""
         run = failover_model.run
         self.of = {name: DataCopy(node) for name, node in run.nodes.items()}
-        self.trails: dict[tuple[str, int], list[Term]] = {}
-        """For each write, the term that executed it, and those to which its key was moved."""
+        self.trails: dict[tuple[str, int], list[Tenure]] = {}
+        """For each write, the tenure that executed it, and those to which its key was moved."""
         self.takeovers = 0  # promotions with a choice of replicas, or with a handover
         self._failover_model = failover_model
         self._world = run.world
         self._clients = run.clients
         self._on_write = on_write
         self._on_violation = on_violation
-        self._terms: dict[str, Term] = {}  # by replication ID
+        self._tenures: dict[str, Tenure] = {}  # by replication ID
 
     # Events
 
@@ -177,7 +177,7 @@ class Copies:
     def on_ready(self, node: SimDataNode, ending: str) -> None:
         """Record that a server has loaded its files. ``ending`` says how its last process ended."""
         copy = self.of[node.name]
-        was_primary, before = copy.is_primary, copy.term
+        was_primary, before = copy.is_primary, copy.tenure
         copy.is_ready, copy.was_synced, copy.order = True, False, None
         copy.flushed, copy.position, copy.ending, copy.is_configured = {}, (), ending, True
         for client in self._clients.values():
@@ -185,11 +185,11 @@ class Copies:
         copy.is_primary = node.engine.role == "master"
         copy.ready_us = copy.role_us = self._world.now_us
         if not any(copy.held.values()) and not (was_primary and copy.is_primary):
-            copy.term = None
+            copy.tenure = None
         if copy.is_primary:
-            self._begin_term(copy, TermStart.RESTART if was_primary else TermStart.BOOT, None)
+            self._begin_tenure(copy, TenureStart.RESTART if was_primary else TenureStart.BOOT, None)
             if before is not None:
-                self._failover_model.on_term(node, self.of[before.node].node)
+                self._failover_model.on_tenure(node, self.of[before.node].node)
         self.observe(node)
 
     def on_end(self, node: SimDataNode) -> None:
@@ -251,39 +251,39 @@ class Copies:
         if role != "master":
             if copy.is_primary:
                 copy.role_us = self._world.now_us
-                assert copy.term is not None
+                assert copy.tenure is not None
                 for name, client in self._clients.items():
-                    copy.term.excuses[name] = self._failover_model.migration_verdict(client, None)
-            own, copy.term = copy.term, self._terms.get(replid, copy.term)
-            if own is not None and own is not copy.term and own.node == copy.node.name:
-                own.joined = own.joined or copy.term
+                    copy.tenure.excuses[name] = self._failover_model.migration_verdict(client, None)
+            own, copy.tenure = copy.tenure, self._tenures.get(replid, copy.tenure)
+            if own is not None and own is not copy.tenure and own.node == copy.node.name:
+                own.joined = own.joined or copy.tenure
             copy.was_synced |= link_up or copy.is_primary
         elif copy.is_primary:
-            assert copy.term is not None
-            self._terms[replid] = copy.term
+            assert copy.tenure is not None
+            self._tenures[replid] = copy.tenure
         copy.is_primary = role == "master"
 
     def _note_promotion(self, copy: DataCopy) -> None:
         node = copy.node
-        old = None if copy.term is None else self.of[copy.term.node].node
+        old = None if copy.tenure is None else self.of[copy.tenure.node].node
         election = self._failover_model.election(node, old, copy.role_us)
         copy.flushed, copy.role_us = {}, self._world.now_us
-        self._begin_term(copy, TermStart.PROMOTION, election)
-        self._failover_model.on_term(node, old)
+        self._begin_tenure(copy, TenureStart.PROMOTION, election)
+        self._failover_model.on_tenure(node, old)
         for client in self._clients.values():
             held = numbers(copy.held[client.name])
             new = sum(1 << number for number in held if (client.name, number) not in self.trails)
             self._note_own_change(copy, client, new, 0)
 
-    def _begin_term(
-        self, copy: DataCopy, start: TermStart, election: ElectionRecord | None
+    def _begin_tenure(
+        self, copy: DataCopy, start: TenureStart, election: ElectionRecord | None
     ) -> None:
-        node, parent, shard = copy.node, copy.term, self._failover_model.shard(copy.node)
+        node, parent, shard = copy.node, copy.tenure, self._failover_model.shard(copy.node)
         if election is not None and election.is_detached:
-            start, parent = TermStart.BOOT, None
+            start, parent = TenureStart.BOOT, None
         elif parent is not None and election is not None and parent.shard != shard:
             parent = None  # it has changed its shard, and has not synced since then
-        elif parent is not None and start is TermStart.RESTART:
+        elif parent is not None and start is TenureStart.RESTART:
             shard = parent.shard  # even if it has a new ID after the loss of its disk
         candidates = {} if election is None else election.candidates
         self.takeovers += bool(candidates or (election is not None and election.is_handover))
@@ -293,12 +293,12 @@ class Copies:
             for name, other in self.of.items()
             if other is not copy and other.node.incarnation
         }
-        term = Term(node.name, start, self._world.now_us, parent, dict(copy.held), peers)
-        term.election, term.was_synced, term.restart = election, copy.was_synced, copy.ending
-        term.shard = shard
+        tenure = Tenure(node.name, start, self._world.now_us, parent, dict(copy.held), peers)
+        tenure.election, tenure.was_synced, tenure.restart = election, copy.was_synced, copy.ending
+        tenure.shard = shard
         if parent is not None:
-            parent.children.append(term)
-        copy.term = self._terms[node.parts.replication.history.replid] = term
+            parent.children.append(tenure)
+        copy.tenure = self._tenures[node.parts.replication.history.replid] = tenure
 
     def _snapshot(self, copy: DataCopy, offered_us: int | None, since_us: int) -> PeerSnapshot:
         held = dict(copy.available)
@@ -310,7 +310,7 @@ class Copies:
                 offered[client] = writes & ~sum(late)
         is_primary = copy.is_ready and copy.is_primary
         trouble = self._trouble(copy, max(since_us, copy.role_us))
-        return PeerSnapshot(held, offered, copy.term, is_primary, trouble, copy.order)
+        return PeerSnapshot(held, offered, copy.tenure, is_primary, trouble, copy.order)
 
     def _trouble(self, copy: DataCopy, since_us: int) -> str:
         """Describe how a server has failed or been cut off since ``since_us``; "" if it has not."""
@@ -378,32 +378,32 @@ class Copies:
             copy.flushed[client.name] = copy.flushed.get(client.name, 0) | dropped
             if not any(copy.held.values()):
                 copy.was_synced = False
-        elif copy.term is not None:
-            self._check_replica_deletion(copy, copy.term, client, dropped)
+        elif copy.tenure is not None:
+            self._check_replica_deletion(copy, copy.tenure, client, dropped)
 
     def _note_own_change(
         self, copy: DataCopy, client: SimClient, gained: int, dropped: int
     ) -> None:
-        term, name = copy.term, client.name
-        assert term is not None
+        tenure, name = copy.tenure, client.name
+        assert tenure is not None
         if dropped:
             command = self._discarding(copy, client)
             trails = (self.trails.get((name, number), ()) for number in numbers(dropped))
-            is_sent = all(any(each.shard != term.shard for each in trail) for trail in trails)
+            is_sent = all(any(each.shard != tenure.shard for each in trail) for trail in trails)
             excuse = self._failover_model.migration_verdict(client, copy.node, is_sent)
             if command is not None:
                 excuse = Verdict(Cause.ORDERED, str(command))
             deletion = Deletion(self._world.now_us, excuse)
-            term.dropped[name] = term.dropped.get(name, 0) | dropped
-            term.deleted.update(((name, number), deletion) for number in numbers(dropped))
-        term.shard = self._failover_model.shard(copy.node)  # a new node joins its shard later
-        term.held[name] |= gained
+            tenure.dropped[name] = tenure.dropped.get(name, 0) | dropped
+            tenure.deleted.update(((name, number), deletion) for number in numbers(dropped))
+        tenure.shard = self._failover_model.shard(copy.node)  # a new node joins its shard later
+        tenure.held[name] |= gained
         is_new = False
         for number in numbers(gained):
             trail = self.trails.setdefault((name, number), [])
             is_new |= not trail
-            trail.append(term)
-            term.deleted.pop((name, number), None)
+            trail.append(tenure)
+            tenure.deleted.pop((name, number), None)
         if is_new:
             self._on_write(copy, client)
 
@@ -428,36 +428,36 @@ class Copies:
         return None
 
     def _check_replica_deletion(
-        self, copy: DataCopy, term: Term, client: SimClient, writes: int
+        self, copy: DataCopy, tenure: Tenure, client: SimClient, writes: int
     ) -> None:
         """Check that, outside a full sync, a replica drops only what its primary has deleted."""
-        for each in term.lineage():
+        for each in tenure.lineage():
             writes &= ~each.dropped.get(client.name, 0)
         if writes:
             self._on_violation(
                 f"{copy.node.name} deleted write {next(numbers(writes))} of {client.name}, "
-                f"but its primary {term.node} did not"
+                f"but its primary {tenure.node} did not"
             )
 
     def _note_full_sync(self, copy: DataCopy) -> None:
         """Record the writes that a replica had before a full sync and lacks after it."""
         gone = {name: writes & ~copy.held[name] for name, writes in copy.flushed.items()}
         flushed, copy.flushed = copy.flushed, {}
-        if copy.term is None or not any(gone.values()):
+        if copy.tenure is None or not any(gone.values()):
             return
-        source = self.of[copy.term.node]
-        if source.term is copy.term and source.is_primary:
-            election = self._failover_model.reelection(source.node, copy.term.start_us)
+        source = self.of[copy.tenure.node]
+        if source.tenure is copy.tenure and source.is_primary:
+            election = self._failover_model.reelection(source.node, copy.tenure.start_us)
             if election is not None:
                 # The election saw this server with the data that it had before the sync.
                 held, copy.held = copy.held, {**copy.held, **flushed}
-                self._begin_term(source, TermStart.REELECTION, election)
-                copy.held, copy.term = held, source.term
-        assert copy.term is not None
+                self._begin_tenure(source, TenureStart.REELECTION, election)
+                copy.held, copy.tenure = held, source.tenure
+        assert copy.tenure is not None
         overwrite = Overwrite(copy.node.name, self._world.now_us, copy.order, copy.is_configured)
         for name, writes in gone.items():
             for number in numbers(writes):
-                copy.term.overwrote.setdefault((name, number), overwrite)
+                copy.tenure.overwrote.setdefault((name, number), overwrite)
 
 
 def _is_in_full_sync(copy: DataCopy, position: _Position) -> bool:

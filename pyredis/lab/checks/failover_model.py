@@ -126,7 +126,7 @@ class FailoverModel:
         """
         return None
 
-    def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
+    def on_tenure(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Hook called when a promotion or restart makes a server a primary with ``old``'s data."""
 
     def on_batch(self, node: SimDataNode) -> None:

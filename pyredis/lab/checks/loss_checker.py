@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.causes import LossAnalysis
-from pyredis.lab.checks.copies import DISCARDING, Copies, DataCopy, Term, numbers
+from pyredis.lab.checks.copies import DISCARDING, Copies, DataCopy, Tenure, numbers
 from pyredis.lab.checks.losses import LostWrites, Verdict, seconds
 from pyredis.lab.clients.workload import permanent_keys
 from pyredis.lab.world.world import US_PER_S
@@ -53,7 +53,9 @@ class LossChecker:
         self.copies = Copies(failover_model, self._on_write, fail)
         self._failover_model = failover_model
         self._fail = fail
-        self._seen: dict[tuple[Term, str], int] = {}  # missing writes already classified, by client
+        self._seen: dict[
+            tuple[Tenure, str], int
+        ] = {}  # missing writes already classified, by client
         self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
         self._keys: dict[str, dict[int, frozenset[bytes]]] = {}  # permanent; by client and write
 
@@ -72,7 +74,7 @@ class LossChecker:
         node, faults, name = copy.node, self._failover_model.faults, client.name
         for other in self.copies.of.values():
             replica = other.node
-            if other.is_primary or not other.is_ready or other.term is not copy.term:
+            if other.is_primary or not other.is_ready or other.tenure is not copy.tenure:
                 continue
             behind = copy.held[name] & ~other.held[name]
             if not behind or not replica.parts.replication.link_up:
@@ -121,20 +123,20 @@ class LossChecker:
 
     def _check_value(self, copy: DataCopy, client: SimClient) -> None:
         """Classify the client's earlier acknowledged writes that are missing from this primary."""
-        assert copy.term is not None
-        key = copy.term, client.name
+        assert copy.tenure is not None
+        key = copy.tenure, client.name
         seen = self._seen.get(key, 0)
         missing = client.acknowledged_set & ~copy.held[client.name] & ~seen
         if not missing:
             return
         self._seen[key] = seen | missing
-        verdicts = {n: self._verdict(copy.term, client, n) for n in numbers(missing)}
+        verdicts = {n: self._verdict(copy.tenure, client, n) for n in numbers(missing)}
         for lost in _grouped(client, verdicts):
             if lost.cause == VIOLATION:
                 self._fail(f"{client.name} would read an older ledger on {copy.node.name}: {lost}")
                 return
 
-    def _verdict(self, primary: Term, client: SimClient, number: int) -> Verdict | None:
+    def _verdict(self, primary: Tenure, client: SimClient, number: int) -> Verdict | None:
         verdict = LossAnalysis(self.copies, self._failover_model, client, number).missing_on(
             primary
         )
@@ -187,8 +189,8 @@ class LossChecker:
         last = next(reversed(client.acknowledged.values())).node
         found = None
         for copy in lacking:
-            assert copy.term is not None
-            verdict = self._verdict(copy.term, client, number)
+            assert copy.tenure is not None
+            verdict = self._verdict(copy.tenure, client, number)
             if verdict is not None and verdict.cause is None:
                 return verdict
             if verdict is not None and (copy.node.name == last or not (is_kept or found)):
@@ -205,9 +207,9 @@ def _grouped(client: SimClient, verdicts: dict[int, Verdict | None]) -> Iterator
         yield LostWrites.of(client, found, VIOLATION if cause is None else cause.value, why)
 
 
-def _root(copy: DataCopy) -> Term:
-    assert copy.term is not None
-    return list(copy.term.lineage())[-1]
+def _root(copy: DataCopy) -> Tenure:
+    assert copy.tenure is not None
+    return list(copy.tenure.lineage())[-1]
 
 
 def _describe(copy: DataCopy) -> str:

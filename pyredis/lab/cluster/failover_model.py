@@ -172,7 +172,7 @@ class ClusterFailoverModel(FailoverModel):
                 return None  # an owner deletes a key only after MIGRATE has sent it
         return self._excuses.get(client.name)
 
-    def on_term(self, node: SimDataNode, old: SimDataNode | None) -> None:
+    def on_tenure(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Record the slots whose migration this promotion or restart has interrupted."""
         new = self._nodes[node.name]
         how = "was restarted" if old is node else "was promoted"

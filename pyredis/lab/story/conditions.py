@@ -30,7 +30,7 @@ _SENTINEL: Final[tuple[_Row, ...]] = (
     (Requirement.SDOWN, "it sees the primary as down", detection.check_sdown),
     (Requirement.QUORUM, "a quorum agrees (ODOWN)", detection.check_odown),
     (Requirement.TURN, "it has made or voted for no recent attempt", election.start_if_needed),
-    (Requirement.NO_HOLD, "no extension delays the start", timer.tick),
+    (Requirement.NO_DELAY, "no extension delays the start", timer.tick),
     (Requirement.VOTES, "it has won the election", failover.wait_start),
     (Requirement.SELECTION, "it has selected a replica", failover.select_slave),
     (Requirement.PROMOTION, "that replica is a primary", failover.wait_promotion),

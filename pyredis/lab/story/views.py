@@ -165,8 +165,8 @@ def _sentinel_timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator
             yield down_at(group, primary)[0], since_ms, name
         if group.odown_since_ms is not None and not group.failover.is_active:
             yield next_attempt_ms(group), group.voted_ms, "wait for the last attempt"
-            if hold := group.extensions.hold(_now_ms(clock)):
-                yield hold.end_ms, group.odown_since_ms, "election delay"
+            if delay := group.extensions.delay(_now_ms(clock)):
+                yield delay.end_ms, group.odown_since_ms, "election delay"
 
 
 def _cluster_state(node: ClusterNode, clock: Clock, names: Names) -> State:

@@ -287,8 +287,8 @@ class ScriptedModel(FailoverModel):
         self.calls.append(("migration", deleter, is_sent))
         return self.excuse
 
-    def on_term(self, node: Any, old: Any) -> None:
-        self.calls.append(("term", node, old))
+    def on_tenure(self, node: Any, old: Any) -> None:
+        self.calls.append(("tenure", node, old))
 
     def on_end(self, node: Any) -> None:
         self.calls.append(("end", node))

@@ -8,12 +8,12 @@ from __future__ import annotations
 from typing import Any
 
 from pyredis.lab.checks.causes import LossAnalysis
-from pyredis.lab.checks.copies import Copies, Deletion, Overwrite, PeerSnapshot, Term, TermStart
+from pyredis.lab.checks.copies import Copies, Deletion, Overwrite, PeerSnapshot, Tenure, TenureStart
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.losses import Cause, Verdict
 from tests.lab.checks.stubs import Changes, Run, S, ScriptedModel, command, table
 
-BOOT, RESTART, PROMOTION, REELECTION = TermStart
+BOOT, RESTART, PROMOTION, REELECTION = TenureStart
 WRITE = "w", 3
 HAS, LACKS = {"w": 0b01000}, {"w": 0b10111}
 ORDER = command("b", 9 * S, "ORDER")
@@ -33,41 +33,41 @@ def show(verdict: Verdict | None) -> str | None:
 
 
 class History(Run):
-    """A run whose terms a test adds. ``first`` is that of a, which has executed the write."""
+    """A run whose tenures a test adds. ``first`` is that of a, which has executed the write."""
 
     def __init__(self) -> None:
         super().__init__("a b c d")
         self.copies = Copies(ScriptedModel(self), print, print)
         self.w.acknowledge(3, "a", 5 * S)
-        self.first = self.term("a", BOOT, 0, None, HAS)
+        self.first = self.tenure("a", BOOT, 0, None, HAS)
         self.trail = self.copies.trails[WRITE] = [self.first]
 
-    def term(
-        self, node: str, start: TermStart, at_us: int, parent: Term | None, held: Any = LACKS
-    ) -> Term:
+    def tenure(
+        self, node: str, start: TenureStart, at_us: int, parent: Tenure | None, held: Any = LACKS
+    ) -> Tenure:
         """Make a server a primary. If it is elected, all other servers have failed."""
         peers = {name: peer({}) for name in self.nodes if name != node}
-        term = Term(node, start, at_us, parent, held, peers, was_synced=True, restart="restart")
-        term.election = ElectionRecord({}) if start in (PROMOTION, REELECTION) else None
+        tenure = Tenure(node, start, at_us, parent, held, peers, was_synced=True, restart="restart")
+        tenure.election = ElectionRecord({}) if start in (PROMOTION, REELECTION) else None
         if parent is not None:
-            parent.children.append(term)
+            parent.children.append(tenure)
         copy = self.copies.of[node]
-        copy.term, copy.held, copy.is_ready, copy.is_primary = term, held, True, True
-        return term
+        copy.tenure, copy.held, copy.is_ready, copy.is_primary = tenure, held, True, True
+        return tenure
 
-    def chain(self, *starts: TermStart) -> Term:
+    def chain(self, *starts: TenureStart) -> Tenure:
         """Add successors b, c ... of a, at 10 s, 20 s ..., which lack the write."""
-        term = self.first
+        tenure = self.first
         for number, start in enumerate(starts, 1):
-            term = self.term("abcd"[number], start, number * 10 * S, term)
-        return term
+            tenure = self.tenure("abcd"[number], start, number * 10 * S, tenure)
+        return tenure
 
     @property
     def analysis(self) -> LossAnalysis:
         return LossAnalysis(self.copies, self.model, self.w, 3)
 
-    def missing_on(self, term: Term) -> str | None:
-        return show(self.analysis.missing_on(term))
+    def missing_on(self, tenure: Tenure) -> str | None:
+        return show(self.analysis.missing_on(tenure))
 
 
 def not_replicated(node: str = "b", time_s: int = 10) -> str:
@@ -159,13 +159,13 @@ def test_promotion_of_b(changes: Changes, expected: str) -> None:
     others = {"a": peer(), "c": None, "was_synced": True, "is_child": True}
     case = history.apply(changes, **election, **others, acknowledged_us=5 * S)
     history.w.acknowledge(3, "a", case.acknowledged_us)
-    parent = history.first if case.is_child else history.term("d", BOOT, S, history.first)
-    term = history.term("b", PROMOTION, 10 * S, parent)
-    term.election = ElectionRecord({}, **{name: getattr(case, name) for name in election})
-    term.election = term.election._replace(outranked=frozenset(case.outranked))
-    term.peers = {name: each for name, each in (("a", case.a), ("c", case.c)) if each}
-    term.was_synced = case.was_synced
-    assert history.missing_on(term) == expected
+    parent = history.first if case.is_child else history.tenure("d", BOOT, S, history.first)
+    tenure = history.tenure("b", PROMOTION, 10 * S, parent)
+    tenure.election = ElectionRecord({}, **{name: getattr(case, name) for name in election})
+    tenure.election = tenure.election._replace(outranked=frozenset(case.outranked))
+    tenure.peers = {name: each for name, each in (("a", case.a), ("c", case.c)) if each}
+    tenure.was_synced = case.was_synced
+    assert history.missing_on(tenure) == expected
 
 
 CAME_BACK = "restart, and came back as the primary of a"
@@ -185,11 +185,11 @@ HANDOVER = ElectionRecord({}, is_handover=True)
 def test_restart_of_b_after_its_promotion(changes: Changes, expected: str) -> None:
     history = History()
     case = history.apply(changes, holder="a", election=HANDOVER, is_child=True, follows=True)
-    promoted = history.term("b", PROMOTION, 10 * S, history.first if case.is_child else None, HAS)
+    promoted = history.tenure("b", PROMOTION, 10 * S, history.first if case.is_child else None, HAS)
     promoted.election = case.election
-    restarted = history.term("b", RESTART, 20 * S, promoted)
+    restarted = history.tenure("b", RESTART, 20 * S, promoted)
     if case.holder:
-        restarted.peers[case.holder] = peer(term=promoted if case.follows else None)
+        restarted.peers[case.holder] = peer(tenure=promoted if case.follows else None)
     assert history.missing_on(restarted) == expected
 
 
@@ -208,10 +208,10 @@ def test_a_restart_does_not_excuse_a_wrong_reelection(changes: Changes, expected
 
 def test_a_promotion_replaces_the_primary_whose_data_it_has() -> None:
     history = History()
-    history.term("c", PROMOTION, 5 * S, history.first, HAS)
-    term = history.chain(PROMOTION)
-    term.peers["c"] = peer(trouble="")
-    assert history.missing_on(term) == not_replicated()
+    history.tenure("c", PROMOTION, 5 * S, history.first, HAS)
+    tenure = history.chain(PROMOTION)
+    tenure.peers["c"] = peer(trouble="")
+    assert history.missing_on(tenure) == not_replicated()
 
 
 # Primaries that never had the write
@@ -220,11 +220,13 @@ SYNC = "a completed a full sync from b at 30.000 s"
 UNCHOSEN = f"violation: {SYNC}, which no failover had chosen"
 
 
-def overwrite(history: History, term: Term, order: Any = None, is_configured: bool = False) -> None:
-    """Make a a replica that has replaced its data with those of ``term``."""
-    term.overwrote[WRITE] = Overwrite("a", 30 * S, order, is_configured)
+def overwrite(
+    history: History, tenure: Tenure, order: Any = None, is_configured: bool = False
+) -> None:
+    """Make a a replica that has replaced its data with those of ``tenure``."""
+    tenure.overwrote[WRITE] = Overwrite("a", 30 * S, order, is_configured)
     copy = history.copies.of["a"]
-    copy.term, copy.held, copy.is_primary = term, LACKS, False
+    copy.tenure, copy.held, copy.is_primary = tenure, LACKS, False
 
 
 @table(
@@ -255,12 +257,12 @@ def test_a_full_sync_from_b_overwrites_the_write(changes: Changes, expected: str
         elected_us=0,
         replaced="",
     )
-    last = history.term("b", BOOT, 10 * S, history.first if case.is_child else None)
+    last = history.tenure("b", BOOT, 10 * S, history.first if case.is_child else None)
     last.shard = case.shard
     if case.is_overwritten:
         overwrite(history, last, case.order, case.is_configured)
     if case.elected_us:
-        last = history.term("c", PROMOTION, case.elected_us, last)
+        last = history.tenure("c", PROMOTION, case.elected_us, last)
         last.election = ElectionRecord({}, replaced=case.replaced)
     assert history.missing_on(last) == expected
 
@@ -278,10 +280,10 @@ def test_which_primary_an_unrelated_one_has_replaced(changes: Changes, expected:
     history = History()
     case = history.apply(changes, c_us=10 * S, held=HAS, replaced="", is_moved=False)
     parent = None if case.is_moved else history.first
-    successor = history.term("c", PROMOTION, case.c_us, parent, case.held)
+    successor = history.tenure("c", PROMOTION, case.c_us, parent, case.held)
     if case.is_moved:
         history.trail.append(successor)
-    winner = history.term("b", PROMOTION, 20 * S, None)
+    winner = history.tenure("b", PROMOTION, 20 * S, None)
     winner.election = ElectionRecord({}, replaced=case.replaced)
     winner.peers = {name: peer(trouble=name) for name in "acd"}
     overwrite(history, winner)
@@ -292,20 +294,20 @@ def test_which_primary_an_unrelated_one_has_replaced(changes: Changes, expected:
 @table(
     ({}, None),
     ({"held": LACKS}, UNCHOSEN),
-    ({"is_same_term": False}, UNCHOSEN),
+    ({"is_same_tenure": False}, UNCHOSEN),
     ({"is_replaced": True}, UNCHOSEN),
 )
 def test_a_write_is_not_lost_while_its_primary_keeps_it(changes: Changes, expected: str) -> None:
     history = History()
-    case = history.apply(AUTOMATIC | changes, held=HAS, is_same_term=True, is_replaced=False)
-    winner = history.term("b", BOOT, 10 * S, None)
+    case = history.apply(AUTOMATIC | changes, held=HAS, is_same_tenure=True, is_replaced=False)
+    winner = history.tenure("b", BOOT, 10 * S, None)
     winner.overwrote[WRITE] = Overwrite("a", 30 * S, None, False)
     if case.is_replaced:
-        history.term("c", PROMOTION, 20 * S, history.first)
+        history.tenure("c", PROMOTION, 20 * S, history.first)
         history.copies.of["c"].held = HAS
     history.copies.of["a"].held = case.held
-    if not case.is_same_term:
-        history.copies.of["a"].term = winner
+    if not case.is_same_tenure:
+        history.copies.of["a"].tenure = winner
     assert history.missing_on(winner) == expected
 
 
@@ -346,22 +348,22 @@ def test_two_primaries_need_a_reason(changes: Changes, expected: str) -> None:
         deposed_us=0,
         deposer=PROMOTION,
     )
-    own = history.term("a", case.own, 2 * S, history.term(case.ancestor, BOOT, 0, None))
-    writer = history.trail[0] = history.term("a", case.writer, 4 * S, own, HAS)
-    other = history.term("d", BOOT, 0, None)
-    writer.peers["c"] = peer(term={"own": own, "other": other, None: None}[case.follower])
+    own = history.tenure("a", case.own, 2 * S, history.tenure(case.ancestor, BOOT, 0, None))
+    writer = history.trail[0] = history.tenure("a", case.writer, 4 * S, own, HAS)
+    other = history.tenure("d", BOOT, 0, None)
+    writer.peers["c"] = peer(tenure={"own": own, "other": other, None: None}[case.follower])
     if case.deposed_us:
-        other = history.term("c", case.deposer, case.deposed_us, other)
-    chosen = history.term("b", case.chosen, case.chosen_us, other)
+        other = history.tenure("c", case.deposer, case.deposed_us, other)
+    chosen = history.tenure("b", case.chosen, case.chosen_us, other)
     chosen.election = other.election = ElectionRecord({}, replaced="d")
-    winner = history.term("b", RESTART, 20 * S, chosen)
+    winner = history.tenure("b", RESTART, 20 * S, chosen)
     overwrite(history, winner)
     assert history.missing_on(winner) == expected
 
 
 def test_only_an_election_replaces_a_primary() -> None:
     history = History()
-    winner = history.term("b", BOOT, 10 * S, None)
+    winner = history.tenure("b", BOOT, 10 * S, None)
     winner.election = ElectionRecord({}, is_detached=True)
     overwrite(history, winner)
     assert history.missing_on(winner) == f"violation: {SYNC}, which no operator had requested"
@@ -387,16 +389,16 @@ def test_the_key_has_moved_to_b(changes: Changes, expected: str | None) -> None:
     history = History()
     case = history.apply(MOVES | changes, is_primary=True, is_deleted=False, joined="", excuse=None)
     history.first.deleted[WRITE] = Deletion(10 * S, None)
-    target, copy = history.term("b", BOOT, 0, None, HAS), history.copies.of["b"]
+    target, copy = history.tenure("b", BOOT, 0, None, HAS), history.copies.of["b"]
     history.trail.append(target)
     target.shard, target.excuses["w"], copy.is_primary = "of b", case.excuse, case.is_primary
     if case.is_deleted:
         target.deleted[WRITE] = Deletion(20 * S, None)
     if case.joined:
-        copy.term = target.joined = history.term("c", BOOT, 0, None)
+        copy.tenure = target.joined = history.tenure("c", BOOT, 0, None)
         target.joined.shard = case.joined
     assert history.missing_on(history.first) == expected
-    assert history.missing_on(history.term("d", BOOT, 0, None)) == expected
+    assert history.missing_on(history.tenure("d", BOOT, 0, None)) == expected
 
 
 # Writes that no primary explains
@@ -426,10 +428,10 @@ def test_a_write_that_no_server_has(changes: Changes, expected: tuple[str, str |
     if case.deleted_us:
         history.first.deleted[WRITE] = Deletion(case.deleted_us, None)
     for name, (start, time_s, held) in zip("bc", case.heirs, strict=False):
-        history.term(name, start, time_s * S, history.first, held)
+        history.tenure(name, start, time_s * S, history.first, held)
     for copy in history.copies.of.values():
-        copy.term = None
+        copy.tenure = None
     if case.is_overwritten:
-        overwrite(history, history.term("b", BOOT, 10 * S, None), ORDER)
+        overwrite(history, history.tenure("b", BOOT, 10 * S, None), ORDER)
     analysis = history.analysis
     assert (show(analysis.missing_everywhere()), show(analysis.deleted())) == expected

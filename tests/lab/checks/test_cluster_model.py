@@ -187,9 +187,9 @@ PROMOTED = {"new": "d", "d.engine.role": "master", "a.state": DOWN}
     (PROMOTED, None),
     (IMPORTING | {"new": "b", "old": "c"}, interrupted("b was promoted")),
 )
-def test_a_new_term_interrupts_a_move(changes: Changes, expected: str | None) -> None:
+def test_a_new_tenure_interrupts_a_move(changes: Changes, expected: str | None) -> None:
     run, model, case = prepared(changes, new="a", old="a")
-    model.on_term(run.nodes[case.new], run.nodes[case.old])
+    model.on_tenure(run.nodes[case.new], run.nodes[case.old])
     assert excuse(model) == expected
 
 
@@ -198,12 +198,12 @@ def test_a_restart_that_forgets_a_move_is_excused_once(changes: Changes, expecte
     run, model, _ = prepared(changes)
     model.on_end(run.b)
     run.a.cluster.migrating = run.b.cluster.importing = {}
-    model.on_term(run.b, run.b)
+    model.on_tenure(run.b, run.b)
     assert excuse(model) == expected
     run.world.run(NOW + 200 * MS - 1)
     assert excuse(model) == expected
     run.world.run(NOW + 200 * MS)
-    model.on_term(run.b, run.b)
+    model.on_tenure(run.b, run.b)
     assert excuse(model) is None
     assert model.has_keys_on_one_node(run.w) is (expected is None)
 
@@ -214,8 +214,8 @@ def test_the_first_excuse_lasts_until_the_slot_has_settled(
 ) -> None:
     run, model, _ = prepared(changes)
     run.b.cluster.importing = {SLOT: "A"}
-    model.on_term(run.b, run.b)
-    model.on_term(run.b, run.c)
+    model.on_tenure(run.b, run.b)
+    model.on_tenure(run.b, run.c)
     run.b.cluster.importing = {}
     run.world.run(NOW + S)
     assert excuse(model) == (interrupted("b was restarted") if expected else None)
@@ -234,7 +234,7 @@ def test_the_first_excuse_lasts_until_the_slot_has_settled(
 )
 def test_an_owner_deletes_only_what_it_has_sent(changes: Changes, expected: bool) -> None:
     run, model, case = prepared(IMPORTING | changes, deleter="a", is_sent=False)
-    model.on_term(run.b, run.b)
+    model.on_tenure(run.b, run.b)
     assert bool(excuse(model, run.nodes[case.deleter], case.is_sent)) is expected
 
 

@@ -1,10 +1,10 @@
-"""What ``Copies`` records about terms, deletions and full syncs, for the rules of the causes."""
+"""What ``Copies`` records about tenures, deletions and full syncs, for the rules of the causes."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from pyredis.lab.checks.copies import Copies, Deletion, Overwrite, TermStart, numbers
+from pyredis.lab.checks.copies import Copies, Deletion, Overwrite, TenureStart, numbers
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.losses import Cause, Verdict
 from tests.lab.checks.stubs import (
@@ -20,7 +20,7 @@ from tests.lab.checks.stubs import (
     table,
 )
 
-BOOT, RESTART, PROMOTION, REELECTION = TermStart
+BOOT, RESTART, PROMOTION, REELECTION = TenureStart
 EXCUSE = Verdict(Cause.INTERRUPTED_MOVE, "excuse")
 ORDER = command("b", NOW, "ORDER")
 MOVES = {"model.moves_keys": True}
@@ -49,7 +49,7 @@ class Group(Run):
         self.world.now_us = 2 * S
         for node in (self.a, self.b, self.c):
             self.hold(node, 0, 1)
-        self.first = self.of["a"].term
+        self.first = self.of["a"].tenure
         self.world.now_us = NOW
         self.written.clear()
         self.model.calls.clear()
@@ -64,7 +64,7 @@ class Group(Run):
     def promote(self, node: Node) -> Any:
         node.promote()
         self.copies.observe(node)
-        return self.of[node.name].term
+        return self.of[node.name].tenure
 
     def follow(self, node: Node, primary: Node, is_synced: bool = True) -> None:
         node.follow(primary, is_synced)
@@ -131,7 +131,7 @@ def test_a_write_that_moves_leaves_a_trail() -> None:
     group = Group()
     group.model.shards["d"] = "other"
     group.hold(group.d, 0)
-    target = group.of["d"].term
+    target = group.of["d"].tenure
     assert (group.copies.trails["w", 0], target.shard) == ([group.first, target], "other")
     assert (target.held, target.dropped, group.written) == ({"w": 0b1}, {}, [])
     assert not group.model.calls
@@ -226,7 +226,7 @@ def test_a_replica_of_no_known_primary_is_not_judged() -> None:
     group.hold(group.b, 0)
     group.b.history.replid = "a third"
     group.hold(group.b)
-    assert (group.of["b"].term, group.violations) == (None, [])
+    assert (group.of["b"].tenure, group.violations) == (None, [])
     assert group.promote(group.b).parent is None
 
 
@@ -237,7 +237,7 @@ def test_the_writes_of_one_client_are_enough_to_count_as_data() -> None:
     group.hold(group.b, 1)
     assert group.of["b"].was_synced
     group.copies.on_ready(group.b, "")
-    assert group.of["b"].term is group.first
+    assert group.of["b"].tenure is group.first
     group.c.hold(0, client="idle")
     group.copies.observe(group.c)
     group.c.follow(group.d, is_synced=False)
@@ -246,7 +246,7 @@ def test_the_writes_of_one_client_are_enough_to_count_as_data() -> None:
     group.c.hold(0, 1)
     group.c.follow(group.d)
     group.copies.observe(group.c)
-    assert list(group.of["d"].term.overwrote) == [("idle", 0)]
+    assert list(group.of["d"].tenure.overwrote) == [("idle", 0)]
 
 
 # Starts and ends
@@ -283,11 +283,11 @@ def test_a_server_starts_as_a_primary(changes: Changes, expected: object) -> Non
     node.promote()
     node.hold(*case.keeps)
     group.copies.on_ready(node, "how it ended")
-    term = group.of[node.name].term
-    assert (term.start, term.parent and term.parent.node, term.shard) == expected
-    assert (term.restart, term.start_us, term.was_synced) == ("how it ended", NOW, False)
-    assert group.first.children == ([term] if term.parent else [])
-    assert group.model.calls == [("term", node, group.a)]
+    tenure = group.of[node.name].tenure
+    assert (tenure.start, tenure.parent and tenure.parent.node, tenure.shard) == expected
+    assert (tenure.restart, tenure.start_us, tenure.was_synced) == ("how it ended", NOW, False)
+    assert group.first.children == ([tenure] if tenure.parent else [])
+    assert group.model.calls == [("tenure", node, group.a)]
     assert group.copies.takeovers == 0
 
 
@@ -299,7 +299,7 @@ def test_a_primary_starts_as_a_replica(changes: Changes, expected: bool) -> None
     group.a.history.replid = "unknown"
     group.copies.on_ready(group.a, "")
     copy = group.of["a"]
-    assert (copy.term is group.first) is expected
+    assert (copy.tenure is group.first) is expected
     assert (copy.is_configured, copy.was_synced, copy.position_us) == (True, False, NOW)
     assert not group.model.calls
 
@@ -318,7 +318,7 @@ def test_demotion(changes: Changes, expected: object) -> None:
     for line in group.apply(changes, commands=[]).commands:
         group.send(group.a, line)
     group.follow(group.a, group.d, is_synced=False)
-    assert (copy.is_primary, copy.was_synced, copy.term) == (False, True, group.first)
+    assert (copy.is_primary, copy.was_synced, copy.tenure) == (False, True, group.first)
     assert (group.first.excuses, group.first.joined) == ({"w": EXCUSE}, None)
 
     group.model.excuse, group.a.replication.failover.active = None, False
@@ -326,33 +326,33 @@ def test_demotion(changes: Changes, expected: object) -> None:
     group.follow(group.a, group.d)
     assert (copy.order, copy.is_configured) == expected
     assert (copy.role_us, copy.position_us, group.first.excuses) == (NOW, NOW + 1, {"w": EXCUSE})
-    assert copy.term is group.first.joined is group.of["d"].term
+    assert copy.tenure is group.first.joined is group.of["d"].tenure
 
     group.world.now_us += 1
     group.copies.observe(group.a)
     assert copy.position_us == NOW + 1
 
 
-def test_only_its_own_server_makes_a_term_join_another() -> None:
+def test_only_its_own_server_makes_a_tenure_join_another() -> None:
     group = Group()
     group.follow(group.b, group.d)
     assert group.first.joined is None
     group.follow(group.a, group.d)
     second = group.promote(group.c)
     group.follow(group.a, group.c)
-    assert group.first.joined is group.of["d"].term
+    assert group.first.joined is group.of["d"].tenure
     group.a.history.replid = "a" * 40
     group.copies.observe(group.a)
     group.follow(group.a, group.c)
-    assert (group.first.joined, group.of["a"].term) == (group.of["d"].term, second)
+    assert (group.first.joined, group.of["a"].tenure) == (group.of["d"].tenure, second)
 
 
-def test_a_primary_that_takes_a_new_replication_id_keeps_its_term() -> None:
+def test_a_primary_that_takes_a_new_replication_id_keeps_its_tenure() -> None:
     group = Group()
     group.d.history.replid = "new"
     group.copies.observe(group.d)
     group.follow(group.b, group.d)
-    assert group.of["b"].term is group.of["d"].term
+    assert group.of["b"].tenure is group.of["d"].tenure
 
 
 @table(
@@ -365,20 +365,24 @@ def test_a_primary_that_takes_a_new_replication_id_keeps_its_term() -> None:
 def test_promotion(changes: Changes, expected: object) -> None:
     group = Group()
     group.apply(changes | {"d.incarnation": 0})
-    term = group.promote(group.b)
-    assert (term.start, term.parent and term.parent.node, group.copies.takeovers) == expected
-    assert (term.held, term.was_synced, term.election) == ({"w": 0b11}, True, group.model.chosen)
-    assert {name: each.is_primary for name, each in term.peers.items()} == {"a": True, "c": False}
-    assert group.model.calls == [("election", group.b, group.a, S), ("term", group.b, group.a)]
+    tenure = group.promote(group.b)
+    assert (tenure.start, tenure.parent and tenure.parent.node, group.copies.takeovers) == expected
+    assert (tenure.held, tenure.was_synced, tenure.election) == (
+        {"w": 0b11},
+        True,
+        group.model.chosen,
+    )
+    assert {name: each.is_primary for name, each in tenure.peers.items()} == {"a": True, "c": False}
+    assert group.model.calls == [("election", group.b, group.a, S), ("tenure", group.b, group.a)]
     assert (group.copies.trails["w", 0], group.written) == ([group.first], [])
-    assert (term.shard, group.of["b"].role_us) == (group.model.shard(group.b), NOW)
+    assert (tenure.shard, group.of["b"].role_us) == (group.model.shard(group.b), NOW)
 
 
-def test_a_write_in_the_batch_of_a_promotion_belongs_to_the_new_term() -> None:
+def test_a_write_in_the_batch_of_a_promotion_belongs_to_the_new_tenure() -> None:
     group = Group()
     group.b.hold(0, 1, 2)
-    term = group.promote(group.b)
-    assert (group.copies.trails["w", 2], group.written, term.dropped) == ([term], ["b"], {})
+    tenure = group.promote(group.b)
+    assert (group.copies.trails["w", 2], group.written, tenure.dropped) == ([tenure], ["b"], {})
 
 
 @table(
@@ -391,8 +395,8 @@ def test_a_deletion_in_the_batch_of_a_promotion(changes: Changes, expected: obje
     group = Group()
     case = group.apply(changes, keeps=(), name="b")
     group.nodes[case.name].hold(*case.keeps)
-    term = group.promote(group.nodes[case.name])
-    assert (group.violations, term.dropped) == expected
+    tenure = group.promote(group.nodes[case.name])
+    assert (group.violations, tenure.dropped) == expected
 
 
 @table(
@@ -481,7 +485,7 @@ def test_a_full_sync_overwrites_the_writes_that_it_does_not_bring_back() -> None
     group.send(group.b, "REPLICAOF d 6379")
     full_sync(group, group.b, group.d, 1)
     full_sync(group, group.c, group.d)
-    assert group.of["d"].term.overwrote == {
+    assert group.of["d"].tenure.overwrote == {
         ("w", 0): Overwrite("b", NOW, command("b", NOW, "REPLICAOF D 6379"), False),
         ("w", 1): Overwrite("c", NOW, None, False),
     }
@@ -495,7 +499,7 @@ def test_a_full_sync_overwrites_the_writes_that_it_does_not_bring_back() -> None
     ({"is_primary": False}, BOOT),
     ({"has_restarted": True}, BOOT),
 )
-def test_a_full_sync_reveals_a_reelection(changes: Changes, expected: TermStart) -> None:
+def test_a_full_sync_reveals_a_reelection(changes: Changes, expected: TenureStart) -> None:
     group = Group()
     group.model.chosen_again = ElectionRecord({"b": NOW})
     case = group.apply(changes, writes=(), is_primary=True, has_restarted=False)
@@ -505,8 +509,8 @@ def test_a_full_sync_reveals_a_reelection(changes: Changes, expected: TermStart)
         group.copies.on_ready(group.d, "")
         group.d.history.replid = "d" * 40  # b still loads the snapshot of the old process
     full_sync(group, group.b, group.d, *case.writes)
-    term = group.of["b"].term
-    assert term.start is expected
+    tenure = group.of["b"].tenure
+    assert tenure.start is expected
     if expected is REELECTION:
-        assert (term.peers["b"].offered, group.of["b"].held) == ({"w": 0b11}, {"w": 0})
-        assert len(term.overwrote) == 2
+        assert (tenure.peers["b"].offered, group.of["b"].held) == ({"w": 0b11}, {"w": 0})
+        assert len(tenure.overwrote) == 2

@@ -51,7 +51,7 @@ BEHIND = ["b lacks write 0 of w, although its link to a has been healthy since 5
     ({"copy.position_us": 50 * S + 1}, []),
     ({"copy.is_primary": True}, []),
     ({"copy.is_ready": False}, []),
-    ({"copy.term": None}, []),
+    ({"copy.tenure": None}, []),
     ({"a>b.late_us": 50 * S - 1, "a.fault_free_us": 50 * S - 1}, BEHIND),
     ({"a>b.late_us": 50 * S}, []),
     ({"a.fault_free_us": 50 * S}, []),

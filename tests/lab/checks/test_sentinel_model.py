@@ -110,7 +110,7 @@ def test_promotion_of_b(changes: Changes, expected: ElectionRecord) -> None:
     assert model.election(run.b, run.a, 0) == expected
 
 
-def test_a_reelection_is_a_selection_after_the_start_of_a_term() -> None:
+def test_a_reelection_is_a_selection_after_the_start_of_a_tenure() -> None:
     run, model = failover({})
     assert model.is_automatic
     assert model.reelection(run.b, 91 * S - 1) == ELECTED

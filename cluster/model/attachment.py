@@ -1,7 +1,7 @@
 """The attachment points: all that the plain rules know about extensions.
 
-``Cluster.hooks`` has one object for each extension that ``ha-extensions`` selects, and is empty
-with ``none``. An extension overrides some of these methods, whose defaults change nothing.
+``Cluster.extensions`` has one object for each extension that ``ha-extensions`` selects, and is
+empty with ``none``. An extension overrides some of these methods, whose defaults change nothing.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 
-class Hooks:
+class Extension:
     """The base class of the extensions."""
 
     def __init__(self, cluster: Cluster) -> None:
