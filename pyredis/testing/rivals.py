@@ -1,7 +1,9 @@
-"""Which connections the actions of faults use, so that their commands use up no other fault.
+"""Tracks the connections that a fault's callback uses.
 
-The server cannot see which thread has written to a socket. So while any action runs, the sending
-methods of sockets note that. A profile function could do the same, but makes an action much slower.
+Commands on these connections must not trigger other faults.
+
+The server cannot see which thread has written to a socket. So while a callback runs, the ``send``
+methods of sockets are patched to record the thread. A profile function would be much slower.
 """
 
 from __future__ import annotations

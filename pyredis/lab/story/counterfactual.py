@@ -68,7 +68,7 @@ _END_SLACK_US: Final = US_PER_S
 _DECISION_SLACK_US: Final = 3 * US_PER_S
 _SINGLE_MAX: Final = 5  # a line that repeats a step more often is left out as a whole
 _CONFIRMATIONS: Final = 3
-_LUCKS: Final = 6  # the sets of other random numbers that may be tried for these
+_EXTRA_SEEDS_MAX: Final = 6  # seeds to try in order to confirm a cause three times
 _DRASTIC: Final = (
     *("kill", "power-off", "stop", "start", "restart", "pause", "resume", "erase", "switch"),
     *("SHUTDOWN", "REPLICAOF", "SLAVEOF", "FAILOVER"),
@@ -98,15 +98,15 @@ class _NoTrace(Trace):
 class _Trial(Simulation):
     """A run that has no end, no trace and no verdict."""
 
-    def __init__(self, scenario: Scenario, seed: int, luck: int) -> None:
-        """With a ``luck`` other than 0, only the data nodes keep their random numbers."""
+    def __init__(self, scenario: Scenario, seed: int, salt: int) -> None:
+        """A ``salt`` other than 0 changes the seed of everything but the data nodes."""
         super().__init__(scenario, seed, _NoTrace(), KINDS[scenario.kind], is_twin=True)
         self._names = Journal(self.network)
         self._times: dict[tuple[str, ...], list[int]] = defaultdict(list)  # by topic
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``
         self.network.on_send = self._on_send
         self.start()
-        self.world.seed += luck << 64
+        self.world.seed += salt << 64
 
     def _report(self, violation: Violation) -> None:
         """Go on after a violation."""
@@ -308,14 +308,14 @@ class Inquiry:
         return units
 
     def _is_certain(self, effect: _Effect, group: list[_Steps]) -> Work[bool]:
-        """Return whether each unit of a group makes its difference with other luck, too."""
+        """Return whether each unit of a group makes its difference with other seeds, too."""
         absent = _union(group)
         for unit in (each for each in group if not self._is_drastic(min(each))):
             confirmed = 0
-            for luck in range(1, _LUCKS + 1):
-                if (yield from self._occurs(effect, absent, luck)):
+            for salt in range(1, _EXTRA_SEEDS_MAX + 1):
+                if (yield from self._occurs(effect, absent, salt)):
                     return False
-                confirmed += yield from self._occurs(effect, absent - unit, luck)
+                confirmed += yield from self._occurs(effect, absent - unit, salt)
                 if confirmed == _CONFIRMATIONS:
                     break
             else:
@@ -330,9 +330,9 @@ class Inquiry:
             verbs = ["heal", *(each for each in verbs[:-1] if each in ("heal", *_BLOCKING))]
         return verbs[-1] in (*_DRASTIC, *_BLOCKING)
 
-    def _sentence(self, groups: list[list[_Steps]], is_luck: bool) -> str:
+    def _sentence(self, groups: list[list[_Steps]], is_chance: bool) -> str:
         if not groups:
-            return "by chance" if is_luck else "regardless of the scenario's steps"
+            return "by chance" if is_chance else "regardless of the scenario's steps"
         events = self._story["events"]
         counts = Counter(events[each]["action"] for each in self._steps)
 
@@ -350,31 +350,31 @@ class Inquiry:
         ]
         text = listed(needed) + (" together" if len(needed) > 1 and not choices else "")
         text = " together with ".join(filter(None, (text, *choices)))
-        return f"because of {text}" + (", and by chance" if is_luck else "")
+        return f"because of {text}" + (", and by chance" if is_chance else "")
 
     # Trials
 
-    def _occurs(self, effect: _Effect, absent: _Steps, luck: int = 0) -> Work[bool]:
+    def _occurs(self, effect: _Effect, absent: _Steps, salt: int = 0) -> Work[bool]:
         """Return whether an effect occurs without these steps."""
-        if not (absent or luck):
+        if not (absent or salt):
             return True
         # Up to the first later step, the trial that keeps these is as good, and is shared.
         later_us = min((self._steps[each].time_us for each in effect.later), default=NEVER_US)
-        if (yield from self._run(effect, absent, luck, min(effect.until_us, later_us - 1))):
+        if (yield from self._run(effect, absent, salt, min(effect.until_us, later_us - 1))):
             return True
         if later_us > effect.until_us:
             return False
-        return (yield from self._run(effect, absent.union(effect.later), luck, effect.until_us))
+        return (yield from self._run(effect, absent.union(effect.later), salt, effect.until_us))
 
-    def _run(self, effect: _Effect, absent: _Steps, luck: int, until_us: int) -> Work[bool]:
+    def _run(self, effect: _Effect, absent: _Steps, salt: int, until_us: int) -> Work[bool]:
         """Advance a trial until it has an effect, or has reached a time without it."""
         patches = partial(self._runner.patches, self._scenario)
-        if (trial := self._trials.get((absent, luck))) is None:
+        if (trial := self._trials.get((absent, salt))) is None:
             places = {self._places[each] for each in absent}
             steps = tuple(each for at, each in enumerate(self._scenario.steps) if at not in places)
             scenario = replace(self._scenario, steps=steps, expectations=(), end_us=NEVER_US)
             with patches():
-                trial = self._trials[absent, luck] = _Trial(scenario, self._story["seed"], luck)
+                trial = self._trials[absent, salt] = _Trial(scenario, self._story["seed"], salt)
         while not effect.is_in(trial, until_us):
             slice_us = min(_SLICE_US, until_us - trial.world.now_us)
             if slice_us <= 0:
