@@ -86,7 +86,7 @@ class PlannedSwitch(Extension):
         elif not attempt.is_active:
             self.resume(now_ms)
             if group.vote.leader == group.my_id:  # a real failure must not wait for this attempt
-                group.attempt_ms = None
+                group.last_attempt_ms = None
 
     def resume(self, now_ms: int) -> None:
         """Lift our pause of the old primary; if it has been replaced, release its clients first."""
@@ -117,7 +117,7 @@ class CoordinatedFailover(PlannedSwitch):
             self.resume(now_ms)
             group.failover.mode = Mode.AUTOMATIC
             if group.failover.target is not None:
-                group.take(now_ms, Transition.TARGET_LOST)
+                group.change_state(now_ms, Transition.TARGET_LOST)
         elif state is State.WAIT_START:
             toolkit.request_votes(group, now_ms)
         elif state is State.SEND_SLAVEOF_NOONE:
@@ -137,7 +137,7 @@ class CoordinatedFailover(PlannedSwitch):
                     selection.exclude(node, Ineligibility.NOT_SYNCED)
 
     def release(self, now_ms: int, old: Node) -> None:
-        old.transact(now_ms, *node_commands.DISCONNECT)  # its own command has made it a replica
+        old.transact(now_ms, *node_commands.KILL_CLIENTS)  # its own command has made it a replica
 
     def resume(self, now_ms: int) -> None:
         group, old = self.group, self.group.failover.old_primary
@@ -164,7 +164,7 @@ class CoordinatedFailover(PlannedSwitch):
         primary.transact(now_ms, pause, handover)
         primary.writes_paused = self._is_handing_over = True
         self._aborted_ms = None
-        group.take(now_ms, Transition.PROMOTION_SENT)
+        group.change_state(now_ms, Transition.PROMOTION_SENT)
 
     def _is_complete(self) -> bool:
         """Return whether the primary reports that the target has accepted its role."""
@@ -188,7 +188,7 @@ class CoordinatedFailover(PlannedSwitch):
         elif not is_running and target.is_down:  # another replica may do better
             self._is_handing_over = False
             self.resume(now_ms)
-            group.take(now_ms, Transition.TARGET_LOST)
+            group.change_state(now_ms, Transition.TARGET_LOST)
         elif not is_running or now_ms >= (self._aborted_ms or 0) + MARGIN_MS:
             self._is_handing_over = False
             cause = "did not catch up, or rejected the primary (check the primary's masterauth)"

@@ -52,7 +52,7 @@ class BestCopy(Extension):
         if is_selecting and (wait := self._wait(now_ms)):
             detail = f"{wait.best.name} {wait.best.defect}"
             group.abort(now_ms, AbortReason.NO_ELIGIBLE_REPLICA, detail)
-            group.attempt_ms = None
+            group.last_attempt_ms = None
         # A primary that has just started changes its replication ID when a replica attaches.
         info_ms = group.shared.periods.info_ms
         is_new = now_ms - group.primary.link.commands.since_ms < info_ms
@@ -160,8 +160,15 @@ def copy_of(group: Group, node: Node) -> Copy:
     has_stopped = is_cut_off or report.has_diverged or not group.primary.is_at(*report.primary)
     was_in_sync = not (has_stopped or _is_unconnected(node))
     is_outdated = lost_ms < _failed_ms(group) - 10 * group.settings.down_after_ms
-    facts = was_in_sync, has_restarted, is_outdated and report.link_down_ms > 0
-    return Copy(node.name, held, useful_offset(group, node), report.priority, *facts)
+    return Copy(
+        node.name,
+        held,
+        useful_offset(group, node),
+        report.priority,
+        was_in_sync=was_in_sync,
+        has_restarted=has_restarted,
+        is_outdated=is_outdated and report.link_down_ms > 0,
+    )
 
 
 def holding(group: Group, node: Node) -> Holding:

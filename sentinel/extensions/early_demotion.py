@@ -61,7 +61,7 @@ class EarlyDemotion(Extension):
             group.switched_ms
         )
         is_safe = reconfigure.primary_looks_sane(group, now_ms) and is_in_majority(group, now_ms)
-        if not (is_known and is_safe and group.owns(node)):
+        if not (is_known and is_safe and group.may_reconfigure(node)):
             return poll_ms
         # Each SLAVEOF disconnects clients, so the Sentinels take turns, and repeat it slowly.
         at_ms = max(node.role_since_ms, node.up_since_ms)

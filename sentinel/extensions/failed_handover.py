@@ -47,7 +47,7 @@ class FailedHandover(Extension):
         toolkit.refresh(group, now_ms, primary)
         if primary.report.is_primary:
             return NEVER
-        has_no_result = group.vote.epoch > group.config_epoch and group.attempt_ms is None
+        has_no_result = group.vote.epoch > group.config_epoch and group.last_attempt_ms is None
         is_recent = primary.role_since_ms - group.voted_ms < group.shared.periods.info_ms
         if has_no_result and is_recent and self._abandoned_ms != primary.role_since_ms:
             self._abandoned_ms = primary.role_since_ms

@@ -110,7 +110,7 @@ class QuickRetry(Extension):
             self.failures += 1
         self.failed = {}
         if not self.leader:
-            group.attempt_ms = None  # our backoff replaces the plain wait
+            group.last_attempt_ms = None  # our backoff replaces the plain wait
 
     def on_tilt(self, now_ms: int) -> None:
         if self.group.failover.is_undecided:  # or our voters would wait for 30 seconds
@@ -149,7 +149,7 @@ class QuickRetry(Extension):
         is_dropped = target.commanded_ms < target.link.commands.since_ms < (target.info_ms or 0)
         is_early = now_ms - attempt.started_ms < group.settings.failover_timeout_ms
         if is_lost or target in self.failed or (is_waiting and is_dropped and is_early):
-            group.take(now_ms, Transition.TARGET_LOST)
+            group.change_state(now_ms, Transition.TARGET_LOST)
 
     def _check_new_primary(self, now_ms: int) -> None:
         """Stop reconfiguring replicas if their new primary has failed too."""
@@ -198,7 +198,7 @@ class QuickRetry(Extension):
 
     def _stop_waiting(self, retry_ms: int) -> None:
         self.leader, self.retry_ms = "", max(self.retry_ms, retry_ms)
-        self.group.attempt_ms = None
+        self.group.last_attempt_ms = None
         for node in self.group.nodes():  # the leader may have changed roles before it stopped
             node.info_requested_ms = DUE_NOW
         self.group.schedule_rules()

@@ -1,6 +1,6 @@
 """The state of this Sentinel's failover attempt for one group, and the transitions it may take.
 
-The rules are in ``rules/failover.py``. Only ``Group.take`` changes ``Failover.state``.
+The rules are in ``rules/failover.py``. Only ``Group.change_state`` changes ``Failover.state``.
 """
 
 from __future__ import annotations

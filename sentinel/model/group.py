@@ -64,7 +64,7 @@ class Group:
         self.vote = Vote()  # our own last vote
 
         self.odown_since_ms: int | None = None  # None unless the primary is ODOWN
-        self.attempt_ms: int | None = None  # start of the last attempt that we made or voted for
+        self.last_attempt_ms: int | None = None  # when we last became a candidate or voted for one
         self.failover = Failover()
         self.extensions = Extensions()
 
@@ -145,7 +145,7 @@ class Group:
         link = member.link
         return link.is_open and link.silence_ms(now_ms) <= self.settings.down_after_ms // 2
 
-    def owns(self, node: Node) -> bool:
+    def may_reconfigure(self, node: Node) -> bool:
         """Return whether a server may be made a replica: it is ours, and not the primary itself."""
         return not node.is_same(self.announced_primary) and self.extensions.admits(node)
 
@@ -155,7 +155,7 @@ class Group:
         awaits_lookup = names.is_pending(host) and not names.addresses(host)
         return bool(host) and not awaits_lookup and not self.primary.is_at(host, port)
 
-    def takes_hello(self, now_ms: int, member: Instance) -> bool:
+    def may_send_hello(self, now_ms: int, member: Instance) -> bool:
         """Return whether a hello message may be published on a member now.
 
         PUBLISH counts as a write. During a planned switch it would wait, and our PINGs behind it.
@@ -258,7 +258,7 @@ class Group:
         for instance in [*self.replicas.values(), *self.peers.values()]:
             self.drop(instance)
         self.failover = Failover()
-        self.odown_since_ms = self.attempt_ms = None
+        self.odown_since_ms = self.last_attempt_ms = None
         primary = self.primary
         primary.link.reconnect(now_ms)
         primary.link.ping_pending_since_ms = now_ms
@@ -318,6 +318,14 @@ class Group:
             self.vote_history.append(record)
             del self.vote_history[:-VOTE_HISTORY_MAX]
 
+    def report_vote(self) -> None:
+        """Report the vote that this Sentinel has just cast."""
+        candidate, epoch = self.vote
+        self.emit(events.VoteGranted(self.name, candidate, epoch))
+        if candidate != self.my_id:
+            self.record_vote(VoteRecord(self.my_id, candidate, epoch, self.vote))
+        self.schedule_rules()
+
     def record_refusal(self, candidate: str, epoch: int, reason: Refusal) -> None:
         """Report that we refuse a vote, unless the candidate only repeats a granted request."""
         if self.vote != Vote(candidate, epoch):
@@ -342,7 +350,7 @@ class Group:
 
     # The failover
 
-    def take(self, now_ms: int, transition: Transition) -> None:
+    def change_state(self, now_ms: int, transition: Transition) -> None:
         """Change the failover's state, by the table in ``failover.py``."""
         attempt = self.failover
         old = attempt.state
@@ -364,7 +372,7 @@ class Group:
         """End an attempt without a promotion. ``detail`` is a clause for the log and for WHY."""
         attempt = self.failover
         attempt.set_outcome(f"failed: {detail}")
-        self.take(now_ms, _ABORTS.get(reason, Transition.PROMOTION_FAILED))
+        self.change_state(now_ms, _ABORTS.get(reason, Transition.PROMOTION_FAILED))
         if reason not in (AbortReason.NOT_ELECTED, AbortReason.SUPERSEDED):  # these are routine
             self.shared.log("warning", f"{self.name}: {attempt.outcome}")
         took_ms = now_ms - attempt.started_ms
@@ -375,7 +383,7 @@ class Group:
         if self.failover.is_undecided:
             self.abort(now_ms, AbortReason.SUPERSEDED, "a later election or a reset superseded it")
         elif self.failover.is_active:  # only the reconfiguration stops
-            self.take(now_ms, Transition.ABANDONED)
+            self.change_state(now_ms, Transition.ABANDONED)
 
     def report_selection(self, selection: Selection) -> None:
         """Emit the events for the leader's selection, and keep it for SENTINEL WHY."""

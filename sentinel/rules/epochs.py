@@ -1,4 +1,4 @@
-"""The safety state of elections, and the only code that changes it.
+"""Epochs and the vote: the state that makes elections safe. Only this module changes it.
 
     ``Shared.current_epoch``   the largest epoch seen, in any group (Raft: ``currentTerm``)
     ``Group.vote``             our last vote for the group, with its epoch (Raft: ``votedFor``)
@@ -6,16 +6,16 @@
 
 None of the three epochs ever decreases, and all are kept in the configuration file. If one of them
 did go back, a Sentinel could vote twice in an epoch, or restore a primary that has been replaced.
-``tests/sentinel/test_structure.py`` checks that no other module assigns them.
+
+``Shared`` holds what all groups of one Sentinel have in common. Its ``save`` has the file written
+before any further message is sent.
 """
 
 from pyredis.base.quorum import epoch_limit
-from pyredis.sentinel.model.events import EpochAdvanced, VoteGranted
+from pyredis.sentinel.model.events import EpochAdvanced
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.shared import Shared
-from pyredis.sentinel.model.votes import Vote, VoteRecord
-
-# The current epoch
+from pyredis.sentinel.model.votes import Vote
 
 
 def adopt(shared: Shared, epoch: int) -> bool:
@@ -31,47 +31,38 @@ def advance(group: Group, epoch: int) -> None:
     if adopt(group.shared, epoch):
         group.shared.save()
         group.emit(EpochAdvanced(group.name, epoch))
+        # If we are a candidate in any group, we must now ask for votes in the new epoch.
         for each in group.shared.groups:
-            if each.failover.is_undecided:  # a candidate must ask for votes in the new epoch
+            if each.failover.is_undecided:
                 each.schedule_rules()
 
 
 def admit(shared: Shared, epoch: int) -> bool:
-    """Return whether a message with this epoch may be used (``epoch_limit``).
+    """Return whether a message's epoch is small enough to be believed.
 
-    If not, the current epoch is raised to that limit.
+    Without a limit, one message with the largest 64-bit number would leave no epoch for elections.
     """
     limit = epoch_limit(shared.current_epoch)
     if epoch > limit:
-        # Advance as far as one message may. A Sentinel that only ignored such messages would never
-        # catch up with peers that are ahead.
+        # The sender may really be that far ahead, so each of its messages lets us catch up a part.
         adopt(shared, limit)
     return epoch <= limit
 
 
-# The vote
-
-
 def cast_vote(group: Group, now_ms: int, candidate: str, epoch: int) -> None:
     """Record our vote, and have it saved before it is sent."""
-    group.vote, group.voted_ms = Vote(candidate, epoch), now_ms
+    group.vote = Vote(candidate, epoch)
+    group.voted_ms = now_ms
     group.shared.save()
-    group.emit(VoteGranted(group.name, candidate, epoch))
-    if candidate != group.my_id:
-        group.record_vote(VoteRecord(group.my_id, candidate, epoch, group.vote))
-    group.schedule_rules()
 
 
 def use_up_vote(group: Group, epoch: int) -> None:
-    """Record that our vote in ``epoch`` is gone, although no candidate is known to have it."""
+    """Rule out a vote in ``epoch``, in which we may have voted already, as before a restart."""
     group.vote = Vote(epoch=epoch)
     adopt(group.shared, epoch)
-
-
-# The config epoch
 
 
 def set_config_epoch(group: Group, epoch: int) -> None:
     """Record that the election in ``epoch`` produced the group's primary. The caller saves it."""
     group.config_epoch = epoch
-    adopt(group.shared, epoch)  # the next election must come later
+    adopt(group.shared, epoch)  # The next election must get a greater number.

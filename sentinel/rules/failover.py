@@ -6,8 +6,9 @@
     wait_promotion        wait until its INFO reports the primary role
     reconf_slaves         point the other replicas at it, ``parallel-syncs`` at a time
 
-The failover commits when the target reports the primary role; only a later election can undo that.
-The old primary takes no part. If it is alive, it accepts writes until ``reconfigure.py`` finds it.
+The names are those of Redis, which says "slave" for replica. The failover commits when the target
+reports the primary role; only a later election can undo that. The old primary is not told. If it is
+alive, it accepts writes until ``reconfigure.py`` makes it a replica.
 """
 
 from pyredis.sentinel.model import events
@@ -19,22 +20,22 @@ from pyredis.sentinel.rules import election, epochs, hello, node_commands, selec
 
 
 def step(group: Group, now_ms: int) -> None:
-    """Run the current state, if there is one. Redis: ``sentinelFailoverStateMachine``."""
+    """Call the function of the failover's state. Redis: ``sentinelFailoverStateMachine``."""
     if group.failover.is_active:
         STATES[group.failover.state](group, now_ms)
 
 
 def wait_start(group: Group, now_ms: int) -> None:
-    """Lead if we are elected. Give up after ten seconds. Redis: ``sentinelFailoverWaitStart``."""
+    """Count the votes, until we win or ten seconds pass. Redis: ``sentinelFailoverWaitStart``."""
     attempt = group.failover
     election.cast_own_vote(group, now_ms)
     tally = election.tally(group)
-    timeout_ms = min(group.shared.periods.election_ms, group.settings.failover_timeout_ms)
-    if tally.winner == group.my_id or attempt.mode is Mode.FORCED:  # an operator needs no votes
+    # An operator's SENTINEL FAILOVER needs no votes.
+    if tally.winner == group.my_id or attempt.mode is Mode.FORCED:
         group.emit(events.Elected(group.name, attempt.epoch, tally))
-        group.shared.crash_if(group.shared.crash_after_election)
-        group.take(now_ms, Transition.ELECTED)
-    elif now_ms > (group.attempt_ms or attempt.started_ms) + timeout_ms:
+        group.shared.crash_if(group.shared.crash_after_election)  # SENTINEL SIMULATE-FAILURE
+        group.change_state(now_ms, Transition.ELECTED)
+    elif _has_election_timed_out(group, now_ms):
         group.emit(events.ElectionLost(group.name, attempt.epoch, tally))
         group.abort(now_ms, AbortReason.NOT_ELECTED, "this Sentinel was not elected")
 
@@ -45,7 +46,7 @@ def select_slave(group: Group, now_ms: int) -> None:
     group.report_selection(selected)
     if selected.eligible:
         group.failover.target = selected.eligible[0]
-        group.take(now_ms, Transition.REPLICA_SELECTED)
+        group.change_state(now_ms, Transition.REPLICA_SELECTED)
     else:
         group.abort(now_ms, AbortReason.NO_ELIGIBLE_REPLICA, "no replica can be promoted")
 
@@ -55,15 +56,19 @@ def send_slaveof_noone(group: Group, now_ms: int) -> None:
     target = group.target
     if target.link.is_open:
         node_commands.promote(group, now_ms, target)
-        group.take(now_ms, Transition.PROMOTION_SENT)
+        group.change_state(now_ms, Transition.PROMOTION_SENT)
     elif _has_timed_out(group, now_ms):
         group.abort(now_ms, AbortReason.DISCONNECTED, f"{target.name} is disconnected")
 
 
 def wait_promotion(group: Group, now_ms: int) -> None:
-    """Wait for the target's next INFO: a reply can be lost, so only the effect counts."""
+    """Wait until the target's INFO reports the primary role.
+
+    The reply to SLAVEOF is not used: it can be lost although the command has taken effect.
+    """
     target = group.target
-    if target.report.is_primary and (target.info_ms or 0) >= group.failover.state_ms:
+    is_info_fresh = (target.info_ms or 0) >= group.failover.state_ms
+    if is_info_fresh and target.report.is_primary:
         commit(group, now_ms)
     elif _has_timed_out(group, now_ms):
         detail = f"{target.name} was not promoted in time"
@@ -71,45 +76,58 @@ def wait_promotion(group: Group, now_ms: int) -> None:
 
 
 def commit(group: Group, now_ms: int) -> None:
-    """Save the target as the primary of our epoch, and name it to clients and peers from now on."""
+    """Save the target as the primary of our epoch, and announce it to clients and peers."""
     epochs.set_config_epoch(group, group.failover.epoch)
     group.shared.save()
     group.report_promotion(now_ms)
-    group.shared.crash_if(group.shared.crash_after_promotion)
+    group.shared.crash_if(group.shared.crash_after_promotion)  # SENTINEL SIMULATE-FAILURE
     group.run_reconfig_script("leader", group.primary, group.target)
     group.send_hello_now()
-    group.take(now_ms, Transition.PROMOTED)
+    # In the next state, ``group.announced_primary`` is the target.
+    group.change_state(now_ms, Transition.PROMOTED)
 
 
 def reconf_slaves(group: Group, now_ms: int) -> None:
     """Point the other replicas at the target. Redis: ``sentinelFailoverReconfNextSlave``."""
-    target = group.target
     for node in remaining_replicas(group):
         _track_progress(group, now_ms, node)
     remaining = remaining_replicas(group)
     waiting = [node for node in remaining if node.reconf is Reconf.NONE and node.link.is_open]
-    # A replica that synchronizes may be unable to serve reads. The limit keeps the others usable.
-    syncing = sum(node.reconf is not Reconf.NONE for node in remaining)
-    room, reason = group.settings.parallel_syncs - syncing, ReconfigurationReason.NEW_PRIMARY
-    if is_late := _has_timed_out(group, now_ms):
+    if _has_timed_out(group, now_ms):
         group.notify_reconf("warning", "+failover-end-for-timeout")
-        room, reason = len(waiting), ReconfigurationReason.FAILOVER_TIMEOUT
-    for node in waiting[: max(0, room)]:
-        node_commands.point_at(group, now_ms, node, target, reason)
-        node.reconf = Reconf.SENT
-    if is_late or not (remaining or target.is_down):
+        _point_at_target(group, now_ms, waiting, ReconfigurationReason.FAILOVER_TIMEOUT)
         end(group, now_ms)
+    elif remaining:
+        # A replica may be unable to serve reads while it synchronizes, so only a few do at a time.
+        syncing = [node for node in remaining if node.reconf is not Reconf.NONE]
+        room = max(0, group.settings.parallel_syncs - len(syncing))
+        _point_at_target(group, now_ms, waiting[:room], ReconfigurationReason.NEW_PRIMARY)
+    elif not group.target.is_down:
+        end(group, now_ms)
+
+
+def _point_at_target(
+    group: Group, now_ms: int, nodes: list[Node], reason: ReconfigurationReason
+) -> None:
+    for node in nodes:
+        node_commands.point_at(group, now_ms, node, group.target, reason)
+        node.reconf = Reconf.SENT
 
 
 def remaining_replicas(group: Group) -> list[Node]:
     """Return the replicas that the leader still waits for. One that is down is corrected later."""
-    done = group.failover.target, group.failover.old_primary
-    nodes = (node for node in group.replicas.values() if node not in done and group.owns(node))
-    return [node for node in nodes if node.reconf is not Reconf.DONE and not node.is_down]
+    return [
+        node
+        for node in group.replicas.values()
+        if node not in (group.failover.target, group.failover.old_primary)
+        and group.may_reconfigure(node)
+        and node.reconf is not Reconf.DONE
+        and not node.is_down
+    ]
 
 
 def _track_progress(group: Group, now_ms: int, node: Node) -> None:
-    """Follow a replica, by its INFO, from SLAVEOF to a working link with the target."""
+    """Advance a replica from SENT to IN_PROGRESS to DONE, as its INFO shows each step."""
     if node.reconf is Reconf.SENT and group.target.is_at(*node.report.primary):
         node.reconf = Reconf.IN_PROGRESS
         group.notify_reconf("notice", "+slave-reconf-inprog", node)
@@ -118,7 +136,7 @@ def _track_progress(group: Group, now_ms: int, node: Node) -> None:
         group.notify_reconf("notice", "+slave-reconf-done", node)
     timeout_ms = group.shared.periods.reconf_timeout_ms
     if node.reconf is Reconf.SENT and now_ms - node.commanded_ms > timeout_ms:
-        node.reconf = Reconf.DONE  # it must not hold up the others
+        node.reconf = Reconf.DONE  # A replica that does not react must not hold up the others.
         group.notify_reconf("notice", "-slave-reconf-sent-timeout", node)
 
 
@@ -126,12 +144,19 @@ def end(group: Group, now_ms: int) -> None:
     """End the failover. Only now does the leader itself monitor the target as the primary."""
     target = group.target
     group.notify_reconf("warning", "+failover-end")
-    group.take(now_ms, Transition.RECONFIGURED)
+    group.change_state(now_ms, Transition.RECONFIGURED)
     if target is not group.primary:
         hello.switch_primary(group, now_ms, target, group.config_epoch, SwitchReason.OWN_FAILOVER)
 
 
+def _has_election_timed_out(group: Group, now_ms: int) -> bool:
+    timeout_ms = min(group.shared.periods.election_ms, group.settings.failover_timeout_ms)
+    since_ms = group.last_attempt_ms or group.failover.started_ms
+    return now_ms - since_ms > timeout_ms
+
+
 def _has_timed_out(group: Group, now_ms: int) -> bool:
+    """Return whether the present state has lasted for longer than ``failover-timeout``."""
     return now_ms - group.failover.state_ms > group.settings.failover_timeout_ms
 
 

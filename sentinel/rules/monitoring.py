@@ -12,14 +12,14 @@ from pyredis.sentinel.rules import hello, reconfigure
 def send_periodic_commands(group: Group, now_ms: int) -> None:
     """Reopen lost links, and send what is due. Redis: ``sentinelSendPeriodicCommands``."""
     for member in group.members():
-        member.link.maintain(now_ms, group.settings.down_after_ms)  # one attempt a second
+        member.link.maintain(now_ms, group.settings.down_after_ms)  # reconnects if needed
         if not member.link.is_open or member.link.is_overloaded:
             continue
         if isinstance(member, Node) and now_ms >= info_due_ms(group, member):
             request_info(group, now_ms, member)
         if now_ms >= ping_due_ms(group, member):
             member.link.ping(now_ms)
-        if now_ms >= member.hello_due_ms:  # every two seconds
+        if now_ms >= member.hello_due_ms:
             hello.send(group, now_ms, member)
 
 
@@ -30,12 +30,11 @@ def ping_due_ms(group: Group, member: Instance) -> int:
 
 
 def info_due_ms(group: Group, node: Node) -> int:
-    """Return when to send INFO: every ten seconds, or every second to a replica in trouble."""
-    report = node.report
-    has_lost_primary = report.link_down_ms > 0 or report.has_never_synced
-    is_needed = group.odown_since_ms is not None or group.failover.is_active
-    is_urgent = node is not group.primary and (has_lost_primary or is_needed)
-    return node.info_due_ms(1000 if is_urgent else group.shared.periods.info_ms)
+    """Return when to send INFO: every ten seconds, or every second if a failover may need it."""
+    has_lost_primary = node.report.link_down_ms > 0 or node.report.has_never_synced
+    is_failing_over = group.odown_since_ms is not None or group.failover.is_active
+    is_urgent = node is not group.primary and (has_lost_primary or is_failing_over)
+    return node.info_due_ms(period_ms=1000 if is_urgent else group.shared.periods.info_ms)
 
 
 def request_info(group: Group, now_ms: int, node: Node) -> None:
@@ -45,11 +44,11 @@ def request_info(group: Group, now_ms: int, node: Node) -> None:
 
 
 def _on_info(group: Group, node: Node, now_ms: int, reply: Reply) -> None:
-    """Record a reply, and discover a primary's replicas. Redis: ``sentinelRefreshInstanceInfo``."""
-    if not isinstance(reply, bytes):
+    """Record a server's INFO, and act on it. Redis: ``sentinelRefreshInstanceInfo``."""
+    if not isinstance(reply, bytes):  # an error reply
         return
     group.record_info(now_ms, node, reply)
-    identity.on_info(group, now_ms, node)
+    identity.on_info(group, now_ms, node)  # The replicas that a primary lists become members.
     if node in group.replicas.values() and not group.shared.in_tilt:
         reconfigure.fix_server(group, now_ms, node)
     group.schedule_rules()

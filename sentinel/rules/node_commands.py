@@ -8,7 +8,7 @@ from pyredis.sentinel.model.events import ReconfigurationReason, Reconfiguration
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Node
 
-DISCONNECT = ("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub")
+KILL_CLIENTS = [("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub")]
 
 
 def promote(group: Group, now_ms: int, node: Node) -> None:
@@ -19,15 +19,17 @@ def promote(group: Group, now_ms: int, node: Node) -> None:
 def point_at(
     group: Group, now_ms: int, node: Node, primary: Node, reason: ReconfigurationReason
 ) -> None:
-    """Make a server a replica of ``primary``, which replaces its data."""
-    if node.link.is_open and group.owns(node):
+    """Make a server a replica of ``primary``. It loses any writes that ``primary`` lacks."""
+    if node.link.is_open and group.may_reconfigure(node):
         _send_slaveof(group, now_ms, node, group.host_of(primary), str(primary.port))
-        members = group.as_member(node), group.as_member(primary)
-        group.emit(ReconfigurationSent(group.name, *members, group.config_epoch, reason))
+        server, followed = group.as_member(node), group.as_member(primary)
+        group.emit(ReconfigurationSent(group.name, server, followed, group.config_epoch, reason))
 
 
-def _send_slaveof(group: Group, now_ms: int, node: Node, *words: str) -> None:
+def _send_slaveof(group: Group, now_ms: int, node: Node, *arguments: str) -> None:
+    commands = [("SLAVEOF", *arguments), ("CONFIG", "REWRITE"), *KILL_CLIENTS]
     # A server rejects SLAVEOF while it runs a FAILOVER command, which may never end.
-    abort = [("FAILOVER", "ABORT")] if node.report.is_failing_over else []
-    node.transact(now_ms, *abort, ("SLAVEOF", *words), ("CONFIG", "REWRITE"), *DISCONNECT)
+    if node.report.is_failing_over:
+        commands.insert(0, ("FAILOVER", "ABORT"))
+    node.transact(now_ms, *commands)
     group.schedule_rules()

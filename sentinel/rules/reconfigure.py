@@ -1,8 +1,8 @@
 """Corrections outside a failover: a server whose INFO contradicts our configuration gets SLAVEOF.
 
-Our configuration may be the stale one, with a hello message on its way. So the mismatch must have
-lasted, and is acted on only when an INFO arrives, every ten seconds. An old primary that returns
-thus accepts writes for about ten seconds, and loses them all when it becomes a replica.
+The server may be right and our configuration outdated, with a hello message on its way to us. So a
+mismatch must last for a while, and is checked only when an INFO arrives, every ten seconds. An old
+primary that returns thus accepts writes for about ten seconds, and loses them all as a replica.
 """
 
 from pyredis.sentinel.model.events import ReconfigurationReason
@@ -12,13 +12,15 @@ from pyredis.sentinel.rules import node_commands
 
 
 def fix_server(group: Group, now_ms: int, node: Node) -> None:
-    """Correct a replica by the INFO that it has just sent. ``sentinelRefreshInstanceInfo``."""
-    if node.report.is_primary:  # +convert-to-slave, after four hello periods
-        since_ms, wait_ms = node.role_since_ms, 4 * group.shared.periods.hello_ms
+    """Correct a server that should be a replica of our primary, if its INFO says otherwise."""
+    if node.report.is_primary:
+        # If it has just been promoted, a hello message will tell us within four periods.
         reason = ReconfigurationReason.WRONG_ROLE
-    elif group.follows_another(node):  # +fix-slave-config; a leader may still be at work
-        since_ms, wait_ms = node.follows_since_ms, group.settings.failover_timeout_ms
+        since_ms, wait_ms = node.role_since_ms, 4 * group.shared.periods.hello_ms
+    elif group.follows_another(node):
+        # Another Sentinel may be reconfiguring the replicas, which can take a failover timeout.
         reason = ReconfigurationReason.WRONG_PRIMARY
+        since_ms, wait_ms = node.follows_since_ms, group.settings.failover_timeout_ms
     else:
         return
     has_lasted = now_ms - max(since_ms, node.last_down_ms) > wait_ms
@@ -29,8 +31,9 @@ def fix_server(group: Group, now_ms: int, node: Node) -> None:
 def primary_looks_sane(group: Group, now_ms: int) -> bool:
     """Return whether the primary is up and has recently reported its role.
 
-    No server is pointed at a primary that may have been replaced. ``sentinelMasterLooksSane``.
+    If not, it may have been replaced. Redis: ``sentinelMasterLooksSane``.
     """
-    primary, recent_ms = group.primary, now_ms - 2 * group.shared.periods.info_ms
+    primary = group.primary
+    recent_ms = now_ms - 2 * group.shared.periods.info_ms
     has_reported = primary.info_ms is not None and primary.info_ms > recent_ms
     return has_reported and primary.report.is_primary and not primary.is_down

@@ -27,9 +27,9 @@ class Tilt:
         self.since_ms = 0  # when the last stall or clock jump was detected
         self.cause: TiltEntered | None = None  # that stall or jump
         self.count = 0  # how often TILT has begun
-        self.stalled_ms = 0  # how much time was lost before the present step
+        self.stalled_ms = 0  # by how much the present step is late
         self._shared = shared
-        self._last: tuple[int, int] | None = None  # (monotonic, wall clock) time of the last step
+        self._clock_offset_ms: int | None = None  # wall clock minus monotonic, at the last step
 
     def check(self, now_ms: int, wall_ms: int, due_ms: int | None) -> bool:
         """Check both clocks at the start of a step. Return whether TILT has just begun or ended.
@@ -37,29 +37,35 @@ class Tilt:
         ``now_ms`` is monotonic time and ``wall_ms`` wall clock time. ``due_ms`` is the deadline
         by which this step should have run, or None if nothing is monitored.
         """
-        shared, last = self._shared, self._last
-        self._last = (now_ms, wall_ms)
-        trigger_ms = shared.periods.tilt_trigger_ms
-        self.stalled_ms = now_ms - due_ms if due_ms is not None and due_ms < now_ms else 0
-        if due_ms is not None and last is not None:
-            jump_ms = abs((wall_ms - last[1]) - (now_ms - last[0]))
-            if self.stalled_ms > trigger_ms or jump_ms > trigger_ms:
-                self.since_ms = now_ms
+        last_offset_ms = self._clock_offset_ms
+        self._clock_offset_ms = wall_ms - now_ms
+        self.stalled_ms = 0 if due_ms is None else max(0, now_ms - due_ms)
+        if due_ms is not None and last_offset_ms is not None:
+            # Both clocks run at the same rate, so their offset changes only if one of them jumps.
+            jump_ms = abs(self._clock_offset_ms - last_offset_ms)
+            gap_ms = max(self.stalled_ms, jump_ms)
+            trigger_ms = self._shared.periods.tilt_trigger_ms
+            if gap_ms > trigger_ms:
                 reason = TiltReason.STALL if self.stalled_ms > jump_ms else TiltReason.CLOCK_JUMP
-                self.cause = TiltEntered(reason, max(self.stalled_ms, jump_ms), trigger_ms)
-                if shared.in_tilt:  # the new ``since_ms`` extends it
-                    return False
-                shared.in_tilt = True
-                self.count += 1
-                shared.outbox.emit(self.cause)
-                shared.publish("warning", "+tilt", "#tilt mode entered")
-                return True
-        if shared.in_tilt and now_ms >= self.ends_ms:
-            shared.in_tilt = False
-            shared.outbox.emit(TiltExited())
-            shared.publish("warning", "-tilt", "#tilt mode exited")
+                return self._enter(now_ms, TiltEntered(reason, gap_ms, trigger_ms))
+        if self._shared.in_tilt and now_ms >= self.ends_ms:
+            self._shared.in_tilt = False
+            self._shared.outbox.emit(TiltExited())
+            self._shared.publish("warning", "-tilt", "#tilt mode exited")
             return True
         return False
+
+    def _enter(self, now_ms: int, cause: TiltEntered) -> bool:
+        """Begin TILT mode, or restart its 30 seconds. Return whether it has just begun."""
+        self.since_ms = now_ms
+        self.cause = cause
+        if self._shared.in_tilt:
+            return False
+        self._shared.in_tilt = True
+        self.count += 1
+        self._shared.outbox.emit(cause)
+        self._shared.publish("warning", "+tilt", "#tilt mode entered")
+        return True
 
     @property
     def ends_ms(self) -> int:

@@ -1,18 +1,18 @@
 """The main loop: what a Sentinel does for each group at each tick (Redis: ``sentinelTimer``).
 
-Replies and messages only record facts, with two exceptions: a vote request is answered at once, and
-so is a hello message with a newer primary. Everything else waits for the next tick, and a failover
-advances by one state per tick.
+A *group* is a primary, its replicas and the other Sentinels (the *peers*) that monitor them. Most
+replies and messages only record facts, on which the rules act at the next tick. So a failover
+advances by one state per tick. Only a vote request, a hello message and a misconfigured replica's
+INFO are acted on at once.
 
-``group.extensions`` marks the *attachment points* (``model/attachment.py``). With ``ha-extensions
-none`` they change nothing, so skip them at first.
+With ``ha-extensions none`` the calls of ``group.extensions`` do nothing, so skip them at first.
 """
 
 from pyredis.base.interfaces.system import Rng
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.rules import detection, election, failover, monitoring
 
-HZ = 10
+HZ = 10  # the lowest rate of ticks per second
 
 
 def next_period_ms(rng: Rng) -> int:
@@ -25,7 +25,7 @@ def next_period_ms(rng: Rng) -> int:
 
 def tick(group: Group, now_ms: int) -> None:
     """Run the rules once. Redis: ``sentinelHandleRedisInstance``."""
-    if not group.shared.in_tilt:  # a Sentinel that distrusts its timing only monitors (tilt.py)
+    if not group.shared.in_tilt:  # After a stall, a Sentinel only monitors (tilt.py).
         detection.check_sdown(group, now_ms)
         detection.check_odown(group, now_ms)
         group.extensions.act(now_ms)

@@ -100,7 +100,7 @@ def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
     rig.report(rig.b, is_primary=True)
     assert delay_ms() == 4 * 2000, "a hello would have announced this switch"
     election.vote(rig.group, rig.now, 1, "x")
-    rig.group.attempt_ms = None
+    rig.group.last_attempt_ms = None
     rig.extension(FailedHandover).act(rig.now)
     assert delay_ms() == 0, "its leader has stopped"
 
@@ -231,7 +231,7 @@ def test_a_voter_waits_until_its_leader_is_idle(reply: Any, is_idle: bool) -> No
     assert not rig.sent(rig.p), "most failovers end sooner"
     rig.step(500)
     rig.reply(rig.p, "SENTINEL MASTER", reply)
-    assert (rig.group.attempt_ms is None) == (rig.b.info_requested_ms == 0) == is_idle
+    assert (rig.group.last_attempt_ms is None) == (rig.b.info_requested_ms == 0) == is_idle
 
 
 def voter_of(leader: str) -> Rig:
@@ -254,10 +254,10 @@ def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader() -> None:
 def test_a_leader_that_is_down_or_unknown_is_not_waited_for(leader: str, later_ms: int) -> None:
     rig = voter_of(leader)
     rig.step(later_ms - 1)
-    assert rig.group.attempt_ms is not None
+    assert rig.group.last_attempt_ms is not None
     rig.p.down_since_ms = rig.now
     rig.step(later_ms)
-    assert rig.group.attempt_ms is None
+    assert rig.group.last_attempt_ms is None
 
 
 def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_waits() -> None:
@@ -273,7 +273,7 @@ def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_w
 
 def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:
     rig.fail_primary()
-    rig.group.attempt_ms = rig.now
+    rig.group.last_attempt_ms = rig.now
     for later_ms in (0, 39_999):
         election.start_if_needed(rig.group, rig.now + later_ms)
     assert (len(rig.shared.outbox.actions), rig.group.failover.is_active) == (1, False)

@@ -401,7 +401,7 @@ def test_a_late_handover_is_aborted_once_and_then_fails_without_backoff(rig: Rig
         rig.step(6000)
     rig.step(7000)
     assert orders(rig, rig.a) == ["MULTI", "FAILOVER ABORT", "EXEC", "CLIENT UNPAUSE"]
-    assert (rig.events, rig.group.attempt_ms) == (["-failover-abort-master-timeout"], None)
+    assert (rig.events, rig.group.last_attempt_ms) == (["-failover-abort-master-timeout"], None)
 
 
 def test_a_handover_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
