@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import io
 import re
 import subprocess
@@ -123,46 +122,6 @@ def test_truncated_bytes_are_saved_to_a_file(
     path.write_bytes(TIMED)
     assert ours(path, "--truncate-to-timestamp", 100) == 0
     assert (tmp_path / "a.aof.removed-3").read_bytes() == TIMED[len(aof("#TS:100", "SET a 1")) :]
-
-
-HEAD, TAIL = aof("SELECT 0", "SET a 1"), aof("SET z 1", "INCR z")
-DAMAGED = {
-    "bytes between": (HEAD, b"12345678", TAIL),
-    "a command": (HEAD, aof("SET b 2").replace(b"$1", b"$x", 1), TAIL),
-    "a length far too large": (HEAD, aof("SET b 2").replace(b"$1\r\nb", b"$99999\r\nb"), TAIL),
-    "the beginning": (b"", b"*3\r\n$3\r\n" + bytes(8), TAIL),
-    "a transaction": (HEAD, aof("MULTI", "SET b 2") + b"xx" + aof("SET c 3", "EXEC"), TAIL),
-    "the end as well": (HEAD, b"xx\r\n", TAIL + b"*3\r\n$3\r\nSE"),
-    "behind an RDB file": (RDB + HEAD, b"\0\0\0\n", TAIL),
-}
-
-
-@pytest.mark.parametrize("name", DAMAGED)
-def test_data_after_the_damage_can_be_kept(name: str, tmp_path: Path) -> None:
-    path = tmp_path / "a.aof"
-    before, damage, behind = DAMAGED[name]
-    path.write_bytes(before + damage + behind)
-    assert ours(path, "--skip-damage", "--yes") == 0
-    assert path.read_bytes() == before + behind.removesuffix(b"*3\r\n$3\r\nSE")
-    assert (tmp_path / "a.aof.damaged").read_bytes() == before + damage + behind
-    assert ours(path) == 0
-    path.write_bytes(b"root:x:0:0\n")
-    assert ours(path, "--skip-damage", "--yes") == 1
-    assert path.read_bytes() == b"root:x:0:0\n"
-
-
-def test_failed_repair_leaves_only_the_original_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def fail(*_: object) -> None:
-        raise OSError(errno.ENOSPC, "No space left on device")
-
-    path = tmp_path / "a.aof"
-    path.write_bytes(HEAD + b"xx" + TAIL)
-    monkeypatch.setattr("pyredis.base.system.files.sync", fail)
-    assert ours(path, "--skip-damage", "--yes") == 1
-    assert [each.name for each in tmp_path.iterdir()] == ["a.aof"]
-    assert path.read_bytes() == HEAD + b"xx" + TAIL
 
 
 @pytest.mark.parametrize("text", [b"root:x:0:0\n", b"\x7fELF", RDB[1:], b"\r\n"])

@@ -20,7 +20,7 @@ from pyredis.protocol.client import blocking
 from pyredis.testing import Server
 from pyredis.tools import service
 from pyredis.tools.backup import aof_shipping, backups, folder_users
-from pyredis.tools.files import aof_salvage, aof_survey, rdb_view
+from pyredis.tools.files import aof_survey, rdb_view
 from pyredis.tools.redis_cli import prompt, session
 from pyredis.tools.up import control
 from tests.tools.peers import encode, info
@@ -53,7 +53,7 @@ def test_check_rdb(shell: Shell) -> None:
 
 @UNIX
 def test_check_aof(shell: Shell) -> None:
-    shell.play("check_aof", **FILES, aof_salvage=aof_salvage, aof_survey=aof_survey, os=os)
+    shell.play("check_aof", **FILES, aof_survey=aof_survey)
 
 
 @UNIX

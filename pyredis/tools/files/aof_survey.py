@@ -31,7 +31,6 @@ class AofSurvey:
         self._until_s = until_s
         self._names: set[tuple[int, bytes]] = set()
         self._db = 0
-        self.start = start
         self.stop: int | None = None
         self.good = start
         self.good_line = 1

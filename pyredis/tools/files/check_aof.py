@@ -7,8 +7,7 @@ EXEC, end in zeros after a power failure, or be corrupt in the middle.
 
 ``--fix`` truncates the file at that offset, and saves the removed bytes in another file. Only the
 last file can be truncated, because the commands of later files depend on those of earlier ones.
-``--skip-damage`` removes only the unreadable parts, from any file, and keeps the commands after
-them. ``--truncate-to-timestamp`` is point-in-time recovery; it needs ``aof-timestamp-enabled``.
+``--truncate-to-timestamp`` is point-in-time recovery; it needs ``aof-timestamp-enabled``.
 
 The lines that scripts look for, the prompts, and the exit status (0: valid or repaired, 1: not) are
 those of redis-check-aof.
@@ -42,7 +41,6 @@ from pyredis.tools.console import (
     read,
     reason,
 )
-from pyredis.tools.files.aof_salvage import keep_only, readable_ranges
 from pyredis.tools.files.aof_survey import AofSurvey
 from pyredis.tools.files.check_rdb import check_stream
 
@@ -61,7 +59,6 @@ class Options(NamedTuple):
     yes: bool = False
     until_s: int | None = None
     quiet: bool = False
-    skip_damage: bool = False
 
 
 class Failed(Exception):
@@ -167,8 +164,6 @@ def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -
         _print_contents(survey)
     if not survey.problem:
         print(f"{kind} {name} is valid")
-    elif options.skip_damage:
-        _skip_damage(path, name, size, survey, options)
     elif not options.fix:
         print(f"AOF {name} is not valid. Use the --fix option to try fixing it.")
         raise Failed
@@ -252,30 +247,6 @@ def _fix(path: str, name: str, size: int, survey: AofSurvey, last: bool, options
     print(f"Successfully truncated AOF {name}{removed}")
 
 
-def _skip_damage(path: str, name: str, size: int, survey: AofSurvey, options: Options) -> None:
-    start = survey.start
-    with open_file(path)[0] as file:
-        kept = list(readable_ranges(file, size, start, _table()))
-    if not kept:
-        print(f"AOF {name} has no command: is it an AOF? It was not changed.")
-        raise Failed
-    lost = size - start - sum(end - begin for begin, end in kept)
-    gaps = [end for _, end in [(0, start), *kept] if end < size and end not in dict(kept)]
-    print(
-        f"This will cut {lost} bytes out of the AOF {name}, at {', '.join(map(str, gaps))}. What "
-        "the commands there did will be missing. If one was a SELECT, those after it will change "
-        "the wrong database."
-    )
-    if not confirm("Continue?", options.yes):
-        print("Aborting...")
-        raise Failed
-    try:
-        old = keep_only(path, start, kept)
-    except OSError as error:
-        raise ToolError(f"Failed to repair AOF {cause(error, path)}") from error
-    print(f"Successfully repaired AOF {name}\nThe damaged file is now {old}")
-
-
 def _truncate_to_time(
     path: str, name: str, survey: AofSurvey, last: bool, options: Options
 ) -> None:
@@ -345,11 +316,6 @@ def main(arguments: list[str], program: str = "pyredis check-aof") -> int:
     action = parser.add_mutually_exclusive_group()
     action.add_argument("--fix", action="store_true", help="truncate the file at the first damage")
     action.add_argument(
-        "--skip-damage",
-        action="store_true",
-        help="remove damaged parts, and keep the commands after them",
-    )
-    action.add_argument(
         "--truncate-to-timestamp", metavar="T", help="remove all commands after this Unix time"
     )
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
@@ -362,8 +328,7 @@ def main(arguments: list[str], program: str = "pyredis check-aof") -> int:
             return 1
         until_s = int(options.truncate_to_timestamp)
     try:
-        wanted = Options(options.fix, options.yes, until_s, options.quiet, options.skip_damage)
-        check(options.path, wanted)
+        check(options.path, Options(options.fix, options.yes, until_s, options.quiet))
     except Failed:
         return 1
     finally:
