@@ -168,7 +168,7 @@ programs: $(VENV)/.dev  ## run job queues, Django's cache and Node.js clients ag
 today: $(VENV)/.dev  ## run the commands in examples/README.md: ARGS=cluster
 	$(BIN)/python -m compat.today $(ARGS)
 
-deploy-check: $(VENV)/.dev  ## run and validate the files in deploy/; as root on Linux: ARGS=systemd
+deploy-check: $(VENV)/.dev  ## run and validate the files in deploy/; as root on Linux: ARGS=compose-host
 	$(BIN)/python -m compat.deploy $(ARGS)
 
 wine: $(VENV)/.dev  ## run the servers, `up` and the lab on a Windows Python; needs wine, micromamba

@@ -11,6 +11,5 @@ namespace, host name in DNS, root directory and user.
     compose.py         the Compose files and the proxies
     kubernetes.py      the pods of the manifests
     control_plane.py   the manifests on a real API server, with controllers and scheduler
-    systemd.py         the units; backups to a local S3 server
     defects.py         changes to the files, each of which must make a check fail
 """

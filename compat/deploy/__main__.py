@@ -1,17 +1,17 @@
 """``python -m compat.deploy``: run and validate the files in deploy/. It needs root on Linux.
 
     python -m compat.deploy                     all parts
-    python -m compat.deploy systemd backup      some parts
+    python -m compat.deploy compose-host        one part, or several
     python -m compat.deploy --full-stops 20     stop and start a whole group 20 times
     python -m compat.deploy --defects           plant defects; each must make its part fail
-    python -m compat.deploy --inspect 'pyredis cli -h $NODE_HOST $CLIENT_OPTIONS ROLE' systemd
+    python -m compat.deploy --inspect 'pyredis cli -h $NODE_HOST $CLIENT_OPTIONS ROLE' compose-tls
 
 The command of --inspect runs in each deployment once it is stable, and must succeed. By default
 it is `pyredis doctor`, which must have no findings. It gets NODE_HOST, NODE (host:port), SENTINEL
 (empty in a cluster), CLIENT_OPTIONS and REDISCLI_AUTH.
 
-Debian packages: dnsmasq-base haproxy iproute2 nutcracker openssl systemd. The other programs are
-installed into the cache folder, with micromamba and pip.
+Debian packages: dnsmasq-base haproxy iproute2 nutcracker openssl. The other programs are installed
+into the cache folder, with micromamba and pip.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from compat.deploy import compose, control_plane, image, kubernetes, sandbox, systemd
+from compat.deploy import compose, control_plane, image, kubernetes, sandbox
 from compat.deploy.defects import DEFECTS
 from compat.deploy.deployment import Deployment, Inspection
 from compat.environments import ROOT
@@ -51,16 +51,14 @@ class Part(NamedTuple):
 
 PARTS: Final = {
     "compose-group": Part(compose.check_group, ("docker-compose",)),
-    "backup": Part(systemd.check_backups, ("rclone",)),
     "kubernetes-group": Part(kubernetes.check_group, ("kubectl",)),
-    "systemd": Part(systemd.check_group, ("rclone",)),
     "compose-cluster": Part(compose.check_cluster, ("docker-compose", "envoy")),
     "kubernetes-cluster": Part(kubernetes.check_cluster, ("kubectl",)),
     "control-plane": Part(lambda image, inspect: control_plane.check(), ("kubectl",)),
     "compose-host": Part(compose.check_host, ("docker-compose",)),
     "compose-tls": Part(compose.check_tls, ("docker-compose", "envoy")),
 }
-_SYSTEM_PROGRAMS: Final = "dnsmasq haproxy ip nutcracker openssl systemd-analyze micromamba".split()
+_SYSTEM_PROGRAMS: Final = "dnsmasq haproxy ip nutcracker openssl micromamba".split()
 
 
 def _inspect(command: str, deployment: Deployment) -> None:
@@ -74,7 +72,6 @@ def _inspect(command: str, deployment: Deployment) -> None:
         "NODE": node.target.name,
         "SENTINEL": deployment.sentinels[0].target.name if deployment.sentinels else "",
         "CLIENT_OPTIONS": f"--tls --cacert {tls}/ca.crt" if tls else "",
-        "PATH": f"/opt/pyredis/bin:{env['PATH']}",
     }
     assignments = [f"{name}={value}" for name, value in variables.items()]
     print(node.context.run("env", *assignments, "sh", "-c", command), end="")

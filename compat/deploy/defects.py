@@ -16,7 +16,6 @@ class Defect(NamedTuple):
 
 
 _NODES: Final = "kubernetes/sentinel/nodes.yaml"
-_UNIT: Final = "systemd/pyredis@.service"
 # The common mistake: the role follows from the pod's number.
 _STATIC_ROLE: Final = (
     "command: [sh, -c, 'test $POD = redis-0 && export PYREDIS_SENTINELS=; "
@@ -71,14 +70,5 @@ DEFECTS: Final = {
     "loose-budget": Defect(
         "control-plane", _NODES, "maxUnavailable: 1", "maxUnavailable: 2", "a second pod"
     ),
-    "no-maxmemory": Defect("systemd", "conf/node.conf", "maxmemory 384mb", "", "maxmemory"),
-    "unit-key": Defect("systemd", _UNIT, "LimitNOFILE", "LimitFiles", "LimitFiles"),
-    "no-exec-stop": Defect("systemd", _UNIT, "ExecStop=", "#ExecStop=", "have switched"),
-    "no-upload": Defect(
-        "backup",
-        "systemd/pyredis-snapshot@.service",
-        "rclone copy",
-        "rclone copy --dry-run",
-        "is not a backup",
-    ),
+    "no-maxmemory": Defect("compose-group", "conf/node.conf", "maxmemory 384mb", "", "maxmemory"),
 }

@@ -39,17 +39,17 @@ def eventually(condition: Callable[[], object], what: str, timeout_s: float = WA
 
 @dataclass(eq=False)
 class Service:
-    """A container, pod or unit."""
+    """A container or a pod."""
 
     host: str  # the name that clients use
     context: Context
     command: Sequence[str]
     probes: Sequence[Sequence[str]] = ()
     stop_hooks: Sequence[Sequence[str]] = ()
-    # For a container: it gets a new address at each start, and has a DNS record only while it runs.
+    # The service gets a new address at each start, and has a DNS record only while it runs.
+    # None if it shares the network of another container.
     network: Network | None = None
     domain: str = ""
-    metrics_port: int = 9121
     published: dict[int, int] = field(default_factory=dict)  # its ports, by those of the host
     process: subprocess.Popen[bytes] = field(init=False, repr=False)
 

@@ -17,6 +17,7 @@ from pyredis.protocol.client.info import parse_pairs
 from pyredis.protocol.client.replies import Failure
 
 KEYS: Final = 100
+METRICS_PORT: Final = 9121
 
 
 def check_servers(deployment: Deployment) -> None:
@@ -27,7 +28,7 @@ def check_servers(deployment: Deployment) -> None:
         require(Path(f"/proc/{each.process.pid}").stat().st_uid, f"{each.host} is not run by root")
         with Client(each.target._replace(password="")) as client:
             require("NOAUTH" in str(client.request("PING")), f"{each.host} requires a password")
-        url = f"http://{each.host}:{each.metrics_port}/metrics"
+        url = f"http://{each.host}:{METRICS_PORT}/metrics"
         eventually(lambda url=url: b"redis_" in _get(url), f"{url} has metrics")
     passed("probes succeed; no server is root; all require a password and serve metrics")
 

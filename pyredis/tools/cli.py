@@ -59,7 +59,7 @@ COMMANDS: Final = {
         "pyredis.tools.doctor.command", "check a running node, group or cluster for common mistakes"
     ),
     "service": Command(
-        "pyredis.tools.service", "start, probe and stop a server for Docker, Kubernetes or systemd"
+        "pyredis.tools.service", "start, probe and stop a server for Docker or Kubernetes"
     ),
     "why": Command(
         "pyredis.tools.why",

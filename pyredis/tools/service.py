@@ -1,4 +1,4 @@
-"""``pyredis service``: starts, probes and stops a server for Docker, Kubernetes or systemd.
+"""``pyredis service``: starts, probes and stops a server for Docker or Kubernetes.
 
 A supervisor restarts a server with the same command every time, but the role of a node changes with
 each failover. So ``start`` asks the Sentinels who the primary is, writes the configuration file
@@ -48,7 +48,7 @@ WAIT_SHARE: Final = 0.8
 
 _GENERATED: Final = "# Generated at each start by pyredis service.\n"
 _DESCRIPTION: Final = """\
-Run a server under Docker, Kubernetes or systemd, with its files in the working directory.
+Run a server under Docker or Kubernetes, with its files in the working directory.
 
   start      write the configuration for the server's current role, and run the server
   live       exit with 0 if the server answers PING, even with an error such as LOADING
