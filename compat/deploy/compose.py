@@ -107,6 +107,7 @@ def check_group(image: Image, inspect: Inspection) -> None:
         _check_proxy(group, proxy, 6380)
     scenarios.lose_primary_and_volume(group)
     scenarios.stop_primary(group)
+    scenarios.restore_group(group)
     scenarios.isolate_primary(group)
     scenarios.stable_primary(group)
     for proxy in proxies:
@@ -156,8 +157,8 @@ def check_cluster(image: Image, inspect: Inspection) -> None:
     _check_proxy(cluster, services["envoy"], 6379)
     services["create"].context.run("sh", "-ec", documented("cluster commands"))
     passed("create changes nothing the second time; reshard and check succeed")
-    cluster.nodes[-1].context.run("sh", "-ec", documented("cluster backup"))  # it can write
-    passed("the cluster is backed up and restored")
+    cluster.nodes[-1].context.run("sh", "-ec", documented("backup"))  # it can write
+    passed("the cluster is backed up")
     scenarios.lose_and_stop_primaries(cluster, services["envoy"])
     _check_proxy(cluster, services["envoy"], 6379)
 

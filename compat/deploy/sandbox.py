@@ -126,10 +126,9 @@ def add_base(root: Path, programs: Sequence[str] = ()) -> None:
         bind(Path(sys.base_prefix), root / sys.base_prefix.lstrip("/"))
     for name in ("dev", "proc"):
         bind(Path("/", name), root / name, writable=True)
-    for name in ("etc", "run", "tmp", "var/tmp", "base/bin"):
+    for name in ("etc", "run", "tmp", "base/bin"):
         (root / name).mkdir(parents=True, exist_ok=True)
-    for name in ("tmp", "var/tmp"):
-        (root / name).chmod(0o1777)
+    (root / "tmp").chmod(0o1777)
     for name in _HOST_FILES:
         if Path("/etc", name).exists():
             bind(Path("/etc", name), root / "etc" / name)

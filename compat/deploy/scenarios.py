@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 from urllib.request import ProxyHandler, build_opener
 
 from compat.deploy.deployment import WAIT_S, Deployment, Service, eventually
-from compat.deploy.sandbox import Failed, passed, require, run
+from compat.deploy.sandbox import Failed, documented, passed, require, run
 from pyredis.cluster.model.slots import tag_of
 from pyredis.local.cluster import is_converged
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
@@ -18,6 +19,7 @@ from pyredis.protocol.client.replies import Failure
 
 KEYS: Final = 100
 METRICS_PORT: Final = 9121
+USER: Final = 10001
 
 
 def check_servers(deployment: Deployment) -> None:
@@ -119,6 +121,26 @@ def stop_primary(group: Deployment) -> None:
     old.start()
     require(stable_primary(group) is new, "the old primary returns as a replica")
     passed(f"a planned stop switches first, and keeps all {writer.result()} acknowledged writes")
+
+
+def restore_group(group: Deployment) -> None:
+    """Back the group up, erase its data, and restore it as docs/deploy.md says."""
+    primary, first = stable_primary(group), group.nodes[0]
+    primary.call("SET", "state", "saved")
+    first.context.run("sh", "-ec", documented("backup"))
+    snapshot = next(first.data.glob("backups/*/dump.rdb")).read_bytes()
+    primary.call("FLUSHALL")
+    for node in group.nodes:
+        node.kill()
+        node.erase()
+        for path in (node.data / "dump.rdb", node.data / "appendonly.aof"):
+            path.write_bytes(snapshot)
+            os.chown(path, USER, USER)
+    Deployment.start(group.nodes)
+    stable_primary(group)
+    for node in group.nodes:
+        require(node.call("GET", "state") == b"saved", f"{node.host} has the restored data")
+    passed("the group is backed up and restored")
 
 
 def restart_sentinels(group: Deployment) -> None:

@@ -54,6 +54,7 @@ nav:
       - up.md
       - production.md
       - tools.md
+      - backup.md
       - monitoring.md
       - caching.md
       - Try the example shop: repository/examples/shop/README.md

@@ -39,18 +39,14 @@ COMMANDS: Final = {
     "cli": Command(
         "pyredis.tools.redis_cli.command", "send commands to a node, from a prompt or a script"
     ),
-    "check-rdb": Command(
-        "pyredis.tools.files.check_rdb", "check an RDB file and summarize its contents"
-    ),
     "check-aof": Command(
         "pyredis.tools.files.check_aof", "check append-only files, and repair them"
     ),
     "rdb": Command(
-        "pyredis.tools.files.rdb_view",
-        "print an RDB file as a key list, as JSON, or as a memory report",
+        "pyredis.tools.files.rdb_view", "check an RDB file, and list its keys as text or JSON"
     ),
     "backup": Command(
-        "pyredis.tools.backup.command", "back up a running node, and verify and restore backups"
+        "pyredis.tools.backup", "fetch a snapshot from each primary of a node, group or cluster"
     ),
     "cluster": Command(
         "pyredis.tools.cluster.command", "create, check, repair and reshard a cluster"
@@ -69,9 +65,7 @@ COMMANDS: Final = {
         "pyredis.lab.cli", "run scenarios with failing servers and networks in a simulator"
     ),
 }
-NAMES: Final = {
-    f"redis-{name}": name for name in ("server", "sentinel", "cli", "check-rdb", "check-aof")
-}
+NAMES: Final = {f"redis-{name}": name for name in ("server", "sentinel", "cli", "check-aof")}
 USAGE: Final = (
     "Usage: pyredis <command> [arguments]\n\n"
     + "".join(f"  {name:12}{command.summary}\n" for name, command in COMMANDS.items())

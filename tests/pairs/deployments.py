@@ -8,6 +8,7 @@ machine cannot cause a failover that the test did not ask for. They do not use t
 from __future__ import annotations
 
 import contextlib
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
@@ -204,18 +205,21 @@ class Deployment(local.Group):
 
     def backup(self) -> None:
         """Back the primary up, restore the backup into a new node, and compare the data."""
-        primary, settings = self.roles()[0], self.settings
-        backup, port = self._create_backup(), free_port()
+        snapshot = self._create_backup() / "dump.rdb"
+        assert self._restored_digest(snapshot) == self.roles()[0].ok("DEBUG", "DIGEST")
+
+    def _restored_digest(self, snapshot: Path) -> bytes:
+        settings, port = self.settings, free_port()
         restored = Server(settings.node(PYREDIS, port, settings.data_node(port)))
         with contextlib.closing(restored):
-            _backup_tool("restore", backup, "--to", restored.folder, "--port", port)
+            name = "appendonly.aof" if "AOF" in settings else "dump.rdb"
+            shutil.copy(snapshot, restored.folder / name)
             restored.start()
-            assert restored.ok("DEBUG", "DIGEST") == primary.ok("DEBUG", "DIGEST")
+            return restored.ok("DEBUG", "DIGEST")
 
     def _create_backup(self) -> Path:
-        backups, host, port = self.folder / "backups", self.settings.host, self.roles()[0].port
-        _backup_tool("create", backups, "--host", host, "--port", port, *self._login())
-        (backup,) = backups.glob("2*")
+        backup, host, port = self.folder / "backup", self.settings.host, self.roles()[0].port
+        _backup_tool(backup, "--host", host, "--port", port, *self._login())
         return backup
 
     def _login(self) -> list[object]:
@@ -356,12 +360,10 @@ class Cluster(Deployment):
         assert all(map(is_served, self.servers))
 
     def backup(self) -> None:
-        """Back all shards up, empty them, and restore the backup."""
-        backup = self._create_backup()
-        with contextlib.closing(self.client()) as client:
-            client.flushall()
-        entry = f"{self.settings.host}:{self.other.port}"
-        _backup_tool("restore", backup, "--to", entry, *self._login())
+        """Back all shards up, restore each into a new node, and compare the data."""
+        snapshots = self._create_backup().glob("*.rdb")
+        digests = {each.ok("DEBUG", "DIGEST") for each in self.servers}
+        assert {*map(self._restored_digest, snapshots)} == digests
 
     def reshard(self) -> None:
         """Move the slot of the large values key by key, with the commands of redis-cli."""

@@ -41,13 +41,10 @@ def test_the_writes_of_a_replaced_primary_do_not_count() -> None:
         (b"", 5),
         (b"#POS:7:aaaaaaaa:00000000\r\n*1\r\n$4\r\nPI", 7),
         (b"#POS:7:aaaaaaaa:00000000\r\n#POS:9:aaaa", 7),
-        (position.UNKNOWN, None),
     ],
 )
-def test_the_last_complete_annotation_is_read(
-    last: bytes, offset: int | None, tmp_path: Path
-) -> None:
+def test_the_last_complete_annotation_is_read(last: bytes, offset: int, tmp_path: Path) -> None:
     (tmp_path / "m").write_text("file one seq 1 type i\nfile two seq 2 type i\n")
     (tmp_path / "one").write_bytes(position.annotation(Position(5, A, NONE)))
     (tmp_path / "two").write_bytes(last)
-    assert position.read(tmp_path / "m") == (offset and Position(offset, A, NONE))
+    assert position.read(tmp_path / "m") == Position(offset, A, NONE)

@@ -108,7 +108,7 @@ def test_node_keeps_its_data_in_rdb_and_aof(tmp_path: Path) -> None:
         assert sorted(os.listdir(folder)) == ["appendonlydir", "dump.rdb", "log"]
         assert len(os.listdir(folder / "appendonlydir")) == 3
 
-        output("backup", "create", "--port", server.port, tmp_path / "backups")
+        output("backup", "--port", server.port, tmp_path / "backups")
         assert "BUG REPORT" not in server.read_log()
 
 

@@ -96,11 +96,5 @@ class _Socket:
         data, self._output = self._output[:size], self._output[size:]
         return data
 
-    def getpeername(self) -> tuple[str]:
-        return (self._name.rpartition(":")[0],)
-
-    def getsockname(self) -> tuple[str]:
-        return ("192.0.2.1",)
-
     def close(self) -> None:
         self._event("close", self._name)

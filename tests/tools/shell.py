@@ -82,11 +82,6 @@ class Shell:
         self._traced: tuple[str, ...] = ()
         self._hidden: tuple[str, ...] = ()
         self._result: list[list[Any]] = []  # the mark of a stream, and consecutive bytes on it
-        self._doubles = {
-            id(time): self.clock,
-            id(files.sync): self._sync,
-            id(files.sync_directory): lambda path: self.event("sync", f"{path}/"),
-        }
         (folder / "cwd").mkdir()
         monkeypatch.chdir(folder / "cwd")
         monkeypatch.delenv("REDISCLI_AUTH", raising=False)
@@ -94,6 +89,7 @@ class Shell:
         self.patch(control, "PREFIX", "no-group-")  # the user may be running one
         self.patch(blocking, "_connect", self.peers.connect)
         self.patch(files, "sync", self._sync)
+        self.patch(files, "sync_directory", lambda path: self.event("sync", f"{path}/"))
         for name in ("on_terminate", "on_hangup"):
             self.patch(signals, name, lambda _, name=name: self.event("signal", name))
 
@@ -170,9 +166,8 @@ class Shell:
         if arguments and arguments[0] in cli.COMMANDS:
             importlib.import_module(cli.COMMANDS[arguments[0]].module)
         for name in [each for each in sys.modules if each.startswith("pyredis.tools.")]:
-            for attribute, value in list(vars(sys.modules[name]).items()):
-                if id(value) in self._doubles:
-                    patch.setattr(sys.modules[name], attribute, self._doubles[id(value)])
+            if getattr(sys.modules[name], "time", None) is time:
+                patch.setattr(sys.modules[name], "time", self.clock)
         self._redirect(patch, is_terminal, stdin)
         try:
             status: object = cli.main(arguments, program)

@@ -12,7 +12,6 @@ import pytest
 
 from pyredis.protocol.resp import encode_command
 from pyredis.tools.cli import main
-from pyredis.tools.files.check_aof import good_size
 from tests.tools.test_check_rdb import sealed
 
 TOOL = "redis-check-aof"
@@ -227,12 +226,6 @@ def test_truncation_cannot_go_back_before_the_base(folder: Path) -> None:
 def test_base_of_valkey_is_valid(folder: Path) -> None:
     (folder / "a.1.base.rdb").write_bytes(b"VALKEY080\xff" + bytes(8))
     assert ours(folder) == 0
-
-
-def test_a_copy_omits_only_an_unfinished_end() -> None:
-    for name in ("cut", "open", "zeros", "garbage within"):
-        size = len(FILES[name])
-        assert (good_size(io.BytesIO(FILES[name]), size) == size) == (name == "garbage within")
 
 
 def test_base_in_resp_format_is_checked(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,4 @@
-"""check-rdb: the same verdict as redis-check-rdb, and a summary of the contents."""
+"""``pyredis rdb`` has the verdict of redis-check-rdb. Also the helpers of all tools."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.module_data import module_name
 from pyredis.tools.cli import main
 from pyredis.tools.console import Progress, format_size, format_table, printable
-from pyredis.tools.files.rdb_survey import ENCODINGS, first_release
 from tests.support import RealRedis
 from tests.support.samples import VALUES
 
@@ -36,30 +35,8 @@ SMALL = sealed(
 def run(data: bytes, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
     path = tmp_path / "dump.rdb"
     path.write_bytes(data)
-    status = main(["check-rdb", str(path)])
-    return status, capsys.readouterr().out
-
-
-def test_report_describes_the_contents(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    status, out = run(SMALL, tmp_path, capsys)
-    assert status == 0
-    for text in (
-        "AUX FIELD redis-ver = '7.0.1'",
-        "Checksum OK",
-        "\\o/ RDB looks OK! \\o/",
-        "3 keys read",
-        "1 expires",
-        "1 already expired",
-        "RDB version 10 (since Redis 7.0)",
-        "1 function libraries",
-        "db0: 2 keys, 1 expires",
-        "db3: 1 keys, 0 expires",
-        "largest: a with 19 bytes",
-    ):
-        assert text in out, text
-    rows = {line.split()[0]: line.split()[1:] for line in out.splitlines() if line[:2] == "  "}
-    assert rows["string"] in (["1", "6", "19B"], ["1", "19B"])
-    assert rows["module"][0] == "1"
+    status = main(["rdb", str(path)])
+    return status, capsys.readouterr().err
 
 
 def test_every_value_type_written_by_redis_is_accepted(
@@ -76,43 +53,37 @@ def test_every_value_type_written_by_redis_is_accepted(
     real.close()
     status, out = run(data, tmp_path, capsys)
     assert status == 0
-    assert f"[info] {len(VALUES)} keys read" in out
+    assert f"is valid: {len(VALUES)} keys" in out
 
 
 @pytest.mark.needs("redis-check-rdb")
 @pytest.mark.parametrize(
-    ("data", "words"),
+    ("data", "reason"),
     [
-        (SMALL[:-28], ("Unexpected EOF", "Last good key 'h'")),
-        (SMALL[:-1] + b"x", ("RDB CRC error", "Good up to offset")),
-        (b"hello, world", ("Wrong signature",)),
-        (sealed(version=16), ("Can't handle RDB format version 16",)),
-        (sealed(b"\xfe\0", b"\0\1a\1b", b"\x63\1k"), ("Reading key 'k'", "Last good key 'a'")),
-        (b"", ("Unexpected EOF",)),
+        (SMALL[:-28], "unexpected end of data"),
+        (SMALL[:-1] + b"x", "wrong checksum at offset 85"),
+        (b"hello, world", "wrong signature"),
+        (sealed(version=16), "format version 16"),
+        (sealed(b"\xfe\0", b"\0\1a\1b", b"\x63\1k"), "type 99 at offset 16 in key b'k'"),
+        (sealed(b"\2\1s\2\1a\1a"), "duplicate"),
+        (b"", "unexpected end of data"),
     ],
 )
-def test_damage_is_reported_as_by_redis(
-    data: bytes, words: tuple[str, ...], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+def test_damage_is_found_as_by_redis(
+    data: bytes, reason: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     status, out = run(data, tmp_path, capsys)
     assert status == 1
-    assert "--- RDB ERROR DETECTED ---" in out
-    for text in words:
-        assert text in out
+    assert "is not valid" in out
+    assert reason in out
     reference = subprocess.run(
         ["redis-check-rdb", tmp_path / "dump.rdb"], capture_output=True, check=False
     )
     assert reference.returncode == 1
 
 
-def test_every_type_number_and_version_has_a_name() -> None:
-    assert list(ENCODINGS) == [number for number in range(29) if number != 8]  # 8 was never used
-    known = [version for version in range(200) if first_release(version) != "?"]
-    assert known == [*range(1, 16), 80, 81, 82]
-
-
 def test_missing_file_is_reported(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["check-rdb", "/nowhere"]) == 1
+    assert main(["rdb", "/nowhere"]) == 1
     assert capsys.readouterr().err == "Cannot open file /nowhere: No such file or directory\n"
 
 
@@ -123,18 +94,16 @@ def test_invalid_arguments_exit_with_the_status_of_redis(
 ) -> None:
     reference = subprocess.run(["redis-check-rdb", *arguments], capture_output=True, check=False)
     with pytest.raises(SystemExit) as caught:
-        main(["check-rdb", *arguments])
+        main(["rdb", *arguments])
     assert caught.value.code == reference.returncode == 1
-    assert "usage: pyredis check-rdb" in capsys.readouterr().err
+    assert "usage: pyredis rdb" in capsys.readouterr().err
 
 
 @pytest.mark.linux("reads /proc/self/mem")
 @pytest.mark.parametrize(
     ("tool", "path", "message"),
     [
-        ("check-rdb", "/", "Cannot open file /: Is a directory\n"),
         ("rdb", "/", "Cannot open file /: Is a directory\n"),
-        ("check-rdb", "/proc/self/mem", "Cannot read file /proc/self/mem: Input/output error\n"),
         ("rdb", "/proc/self/mem", "Cannot read file /proc/self/mem: Input/output error\n"),
         ("check-aof", "/proc/self/mem", "Cannot read file /proc/self/mem: Input/output error\n"),
     ],
@@ -146,19 +115,12 @@ def test_unreadable_file_is_reported(
     assert capsys.readouterr().err == message
 
 
-def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(SystemExit) as caught:
-        main(["--version"], "redis-check-rdb")
-    assert caught.value.code == 0
-    assert capsys.readouterr().out.startswith("redis-check-rdb 8.8.")
-
-
 def test_tool_runs_under_the_name_of_the_redis_tool(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "dump.rdb").write_bytes(SMALL)
-    assert main([str(tmp_path / "dump.rdb")], "/usr/bin/redis-check-rdb") == 0
-    assert "RDB looks OK" in capsys.readouterr().out
+    assert main([str(tmp_path / "dump.rdb")], "/usr/bin/redis-check-aof") == 0
+    assert "RDB preamble is OK" in capsys.readouterr().out
     assert main([], "pyredis") == 1
     assert main(["nothing"], "pyredis") == 2
     assert main(["--version"], "pyredis") == 0

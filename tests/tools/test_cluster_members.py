@@ -116,38 +116,12 @@ def test_a_node_is_added_moved_replaced_and_removed(rig: Rig) -> None:
 
 
 @pytest.mark.slow
-def test_a_backup_has_all_shards_and_is_restored_into_other_shards(
-    rig: Rig, tmp_path: Path
-) -> None:
+def test_a_backup_reaches_all_shards_with_the_login(rig: Rig, tmp_path: Path) -> None:
     (first, second, third, _), names, run = rig
-    folder = tmp_path / "backups"
-    first.call("SET", tag_of(1), "text", "PXAT", 1 << 42)
-    second.call("ZADD", tag_of(6000), 1.5, "member")
-    third.call("XADD", tag_of(16000), "1-1", "field", "value")
-    library = "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
-    first.call("FUNCTION", "LOAD", library)
-    assert "all 3 shards" in run("backup", "create", names[1], folder)
-    one = "backup", "create", names[1], tmp_path / "one", "--this-node", "--over-wire"
-    assert "only one shard" in run(*one)
-    assert "not a server" in run("backup", "restore", tmp_path / "one", "--to", "primary", status=1)
-
-    first.call("CLUSTER", "SETSLOT", 2, "MIGRATING", second.call("CLUSTER", "MYID"))
-    assert "being moved" in run("backup", "create", names[1], folder, status=1)
-    first.call("CLUSTER", "SETSLOT", 2, "STABLE")
-    run("cluster", "reshard", names[0], "--to", names[2], "--slots", 1, "--yes")
-    first.call("SET", tag_of(2), "later")
-    restore = "backup", "restore", folder, "--to"
-    assert "a running cluster" in run(*restore, tmp_path / "data", status=1)
-    assert "nothing was changed" in run(*restore, names[0], status=1)
-    assert "Restored 3 keys" in run(*restore, names[0], "--force")
-    assert first.call("DBSIZE") == 0
-    assert third.call("PEXPIRETIME", tag_of(1)) == 1 << 42
-    assert second.call("ZSCORE", tag_of(6000), "member") == b"1.5"
-    assert third.call("XLEN", tag_of(16000)) == third.call("FCALL", "one", 0) == 1
-
-    third.kill()
-    assert "No reachable node" in run("backup", "create", names[0], folder, status=1)
-    assert len(list(folder.iterdir())) == 1
+    for member, slot in (first, 1), (second, 6000), (third, 16000):
+        member.call("CONFIG", "SET", "repl-diskless-sync-delay", 0)
+        member.call("SET", tag_of(slot), "value")
+    assert run("backup", names[1], tmp_path / "backup").count(".rdb: 1 keys") == 3
 
 
 def test_a_member_that_does_not_answer_is_not_its_own_predecessor() -> None:

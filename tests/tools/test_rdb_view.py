@@ -1,24 +1,18 @@
-"""Inspecting RDB files: as a key list, as JSON, by memory usage, and as commands."""
+"""``pyredis rdb`` lists the keys of a file, as text or as JSON."""
 
 from __future__ import annotations
 
 import base64
 import json
-import random
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pyredis.persistence.aof.syntax import AofReader
-from pyredis.persistence.rdb.format import Key
 from pyredis.persistence.rdb.writer import write
 from pyredis.tools.cli import main
-from pyredis.tools.files.rdb_commands import Salvage
-from tests.support import EngineClient, ReplyError, new_client
-from tests.tools.test_check_rdb import SMALL, sealed
+from tests.support import new_client
+from tests.tools.test_check_rdb import SMALL
 
 LATE_MS = 9_000_000_000_000
 
@@ -103,39 +97,6 @@ def test_filters_select_keys(
     assert [line.split("\t")[5] for line in view(capsys, dump, *options).splitlines()] == names
 
 
-def test_memory_report_summarizes_keys(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    out = view(capsys, "--memory", "--top", 2, dump)
-    assert out.startswith("8 keys, about ")
-    assert "user:" in out
-    assert "... and" not in out
-    assert len(out[out.index("largest keys") :].splitlines()) == 4
-    assert "0 keys" in view(capsys, "--memory", "--db", 9, dump)
-
-
-def test_memory_report_can_be_csv(dump: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    head, *rows = view(capsys, "--memory", "--csv", dump).splitlines()
-    assert head.startswith("database,type,key,size_in_bytes,encoding,")
-    cells = {row.split(",")[2]: row.split(",") for row in rows}
-    assert cells["user:1"][4:] == ["embstr", "3", "3", str(LATE_MS)]
-    assert cells["count"][4] == "int"
-    assert cells["h"][4:7] == ["listpackex", "2", "1"]
-    assert all(int(row[3]) > 0 for row in cells.values())
-
-
-def test_prefixes_can_have_several_parts(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    client = new_client()
-    for name in ("a/b/1", "a/b/2", "a/c/1", "d/1", "e"):
-        client("SET", name, "v")
-    path = tmp_path / "dump.rdb"
-    path.write_bytes(b"".join(write(client.engine.ks.dbs)))
-    out = view(capsys, "--memory", "--separator", "/", "--depth", 2, path)
-    rows = out[out.index("prefix") : out.index("largest")].splitlines()[1:]
-    counts = {row.split()[0]: row.split()[1] for row in rows if row}
-    assert counts == {"a/b/": "2", "a/c/": "1", "d/": "1", "(none)": "1"}
-
-
 def test_module_values_and_damage_are_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -150,87 +111,3 @@ def test_module_values_and_damage_are_reported(
     captured = capsys.readouterr()
     assert captured.out.startswith("0\tstring"), "the intact keys are printed first"
     assert "unexpected end of data" in captured.err
-
-
-# Commands
-
-
-def again(data: bytes) -> EngineClient:
-    """Return a server that has executed these commands."""
-    client = new_client()
-    for item in AofReader().feed(data):
-        assert not isinstance(client(*item.argv), ReplyError), item.argv
-    client("SELECT", 0)
-    return client
-
-
-def commands(path: Path) -> tuple[int, bytes, str]:
-    done = subprocess.run(
-        [sys.executable, "-m", "pyredis.tools.cli", "rdb", "--commands", path],
-        capture_output=True,
-        check=False,
-    )
-    return done.returncode, done.stdout, done.stderr.decode()
-
-
-def test_command_output_recreates_the_data(dump: Path) -> None:
-    status, data, stderr = commands(dump)
-    assert (status, stderr) == (0, "")
-    server = again(data * 2)
-    rewritten = b"".join(write(server.engine.ks.dbs))
-    assert len(rewritten) == len(dump.read_bytes())
-    assert server("SELECT", 2) == b"OK"
-    assert server("HPEXPIRETIME", "h", "FIELDS", 2, "f", "g") == [-1, LATE_MS]
-    assert server("XPENDING", "x", "g")[0] == 1
-
-
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(("size", "least"), [(1, 598), (8, 594), (400, 480)])
-def test_most_keys_of_a_damaged_file_are_recovered(tmp_path: Path, size: int, least: int) -> None:
-    """Wherever the damage is, most of the 600 keys are recovered, and few spurious keys appear."""
-    client = new_client()
-    for number in range(300):
-        client("SET", f"key:{number}", "x" * (number % 50))
-        client("HSET", f"hash:{number}", "field", number, "other", "y" * 70)
-    data = b"".join(write(client.engine.ks.dbs))
-    path = tmp_path / "dump.rdb"
-    rng = random.Random(size)
-    for _ in range(12):
-        at = rng.randrange(200, len(data) - 500)
-        path.write_bytes(data[:at] + rng.randbytes(size) + data[at + size :])
-        salvage = Salvage(str(path))
-        server = again(b"".join(salvage.commands(lambda db, key: True)))
-        names = set(server("KEYS", "*"))
-        assert len(names & set(client("KEYS", "*"))) >= least
-        assert len(names) <= 602
-        assert salvage.gaps
-
-
-def test_one_damaged_byte_in_a_large_file_costs_only_its_key(tmp_path: Path) -> None:
-    keys = [b"\0\4%04d\x3c%b" % (number, b"x" * 60) for number in range(2500)]
-    path = tmp_path / "dump.rdb"
-    path.write_bytes(sealed(*keys[:10], b"\x63" + keys[10][1:], *keys[11:], b"\xfe\1", keys[11]))
-    salvage = Salvage(str(path))
-    assert sum(isinstance(event, Key) for event in salvage.events()) == 2500
-    assert salvage.report() == ["Bytes 679 to 746 are lost: unknown value type 99"]
-
-
-def test_damage_that_looks_like_a_select_moves_no_keys(tmp_path: Path) -> None:
-    client = new_client()
-    for number in range(20):
-        client("SET", f"key:{number}", "x")
-    data = b"".join(write(client.engine.ks.dbs))
-    at = data.index(b"\x00\x05key:7")
-    path = tmp_path / "dump.rdb"
-    path.write_bytes(data[:at] + b"\xfe\x09" + data[at:])
-    assert again(b"".join(Salvage(str(path)).commands(lambda db, key: True)))("DBSIZE") == 20
-
-
-def test_truncated_file_is_partially_recovered(dump: Path) -> None:
-    dump.write_bytes(dump.read_bytes()[:-60])
-    status, data, stderr = commands(dump)
-    assert status == 1
-    assert again(data)("GET", "user:1") == b"Ada"
-    assert "are lost: unexpected end of data" in stderr
-    dump.write_bytes(b"no dump at all")
-    assert commands(dump) == (1, b"", f"{dump}: wrong signature: not an RDB file at offset 0\n")

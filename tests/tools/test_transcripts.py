@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import os
-import shutil
-import subprocess
-from datetime import UTC, datetime
+import secrets
+import tempfile
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -19,8 +17,7 @@ from pyredis.base.system import processes
 from pyredis.protocol.client import blocking
 from pyredis.testing import Server
 from pyredis.tools import service
-from pyredis.tools.backup import aof_shipping, backups, folder_users
-from pyredis.tools.files import aof_survey, rdb_view
+from pyredis.tools.files import aof_survey
 from pyredis.tools.redis_cli import prompt, session
 from pyredis.tools.up import control
 from tests.tools.peers import encode, info
@@ -47,10 +44,6 @@ def test_pyredis(shell: Shell) -> None:
     shell.play("pyredis")
 
 
-def test_check_rdb(shell: Shell) -> None:
-    shell.play("check_rdb", **FILES, string=string)
-
-
 @UNIX
 def test_check_aof(shell: Shell) -> None:
     shell.play("check_aof", **FILES, aof_survey=aof_survey)
@@ -58,9 +51,7 @@ def test_check_aof(shell: Shell) -> None:
 
 @UNIX
 def test_rdb(shell: Shell) -> None:
-    # The true sizes depend on the version of Python.
-    shell.patch(rdb_view, "memory_bytes", lambda key: 100 * key.size_bytes)
-    shell.play("rdb", **FILES, string=string, rdb_view=rdb_view)
+    shell.play("rdb", **FILES, string=string)
 
 
 def test_cli(shell: Shell) -> None:
@@ -145,61 +136,8 @@ def test_naming_a_server(shell: Shell, group_names: dict[str, Any]) -> None:
     shell.play("naming", **group_names)
 
 
-@pytest.fixture
-def backup_names(shell: Shell) -> dict[str, Any]:
-    """The names in the transcripts of ``pyredis backup``."""
-
-    def edit(backup: str, **changes: Any) -> None:
-        listing = json.loads(shell.read(f"{backup}/backup.json"))
-        shell.write(f"{backup}/backup.json", json.dumps(listing | changes))
-
-    shell.patch(backups.socket, "gethostname", lambda: "here")
-    shell.patch(folder_users, "processes_in", lambda folder: [])
-    return FILES | {"info": info, "edit": edit, "os": os, "folder_users": folder_users}
-
-
 @UNIX
-def test_backup(shell: Shell, backup_names: dict[str, Any]) -> None:
-    shell.play("backup", **backup_names)
-
-
-def rclone(command: str, paths: list[Path], text: str) -> str:
-    """Do what rclone does with local folders. Raises OSError."""
-    source, target = paths[0], paths[-1]
-    if command == "cat":
-        return source.read_text()
-    if command == "lsf":
-        return "\n".join(os.listdir(source))
-    if command == "rcat":
-        target.parent.mkdir(exist_ok=True)
-        target.write_text(text)
-    elif command == "delete":
-        for name in text.splitlines():
-            (target / name).unlink()
-    else:
-        target.mkdir(parents=True, exist_ok=True)
-        for name in set(os.listdir(source)) & set(text.splitlines() or os.listdir(source)):
-            shutil.copy(source / name, target)
-    return ""
-
-
-@UNIX
-def test_aof_shipping(shell: Shell, backup_names: dict[str, Any]) -> None:
-    def run(words: list[str], input: str, **options: bool) -> subprocess.CompletedProcess[str]:
-        assert options == {"capture_output": True, "text": True, "check": False}
-        shell.event("rclone", " ".join("TEMP" if os.path.isabs(e) else e for e in words[1:]))
-        paths = [Path(each) for each in words[2:] if not each.startswith("-")]
-        try:
-            return subprocess.CompletedProcess(words, 0, rclone(words[1], paths, input))
-        except OSError as error:
-            status = 3 if isinstance(error, FileNotFoundError) else 1
-            return subprocess.CompletedProcess(words, status, "", f"retrying\n{error.strerror}\n")
-
-    class Stopped(datetime):
-        @classmethod
-        def now(cls, tz: Any = None) -> datetime:
-            return datetime.fromtimestamp(shell.clock.time(), UTC)
-
-    shell.patch(aof_shipping, "datetime", Stopped)
-    shell.patch(aof_shipping, "PIECE_BYTES", 64)
-    shell.play("aof_shipping", **backup_names, run=run, subprocess=subprocess, Path=Path)
+def test_backup(shell: Shell) -> None:
+    shell.patch(tempfile, "_get_candidate_names", lambda: iter(["random"]))
+    shell.patch(secrets, "token_hex", lambda size: "f" * 2 * size)
+    shell.play("backup", **FILES, string=string, info=info, os=os)

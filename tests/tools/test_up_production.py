@@ -106,8 +106,7 @@ def test_sentinel_group(start: Start, node_project: Path, capsys: Capture) -> No
     login = application(capsys)
     writes, reads = proxy(group, login)
     assert "NOPERM" in reply(login._replace(port=group.port + 20_000), "SENTINEL", "RESET", "*")
-    assert cli.main(["backup", "create", "sentinel-1", str(group.folder / "backups")]) == 1
-    assert "is a Sentinel, and has no data" in capsys.readouterr().err
+    assert "dump.rdb: " in run(capsys, "backup", "sentinel-1", str(group.folder / "backup"))
 
     assert run(capsys, *kill[1:]) == "node-1 is killed\n"
     until(lambda: reply(writes, "SET", "a", "3") == "OK", LIMIT_S)

@@ -6,7 +6,6 @@ import contextlib
 import ctypes
 import os
 import sys
-from collections.abc import Iterator
 
 OOM_SCORE_PATH = "/proc/self/oom_score_adj"
 
@@ -68,15 +67,6 @@ def enlarge_pipe(pipe: int, size: int) -> None:
 
         with contextlib.suppress(OSError):  # the per-user pipe limit may be reached
             fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, size)
-
-
-def processes_in(folder: str) -> Iterator[tuple[int, bytes]]:
-    """Yield the ID and command line of each visible process with this working directory."""
-    for number in filter(str.isdigit, os.listdir("/proc") if os.path.isdir("/proc") else ()):
-        with contextlib.suppress(OSError):
-            if os.path.samefile(f"/proc/{number}/cwd", folder):
-                with open(f"/proc/{number}/cmdline", "rb") as file:
-                    yield int(number), file.read()
 
 
 def set_title(text: str) -> None:

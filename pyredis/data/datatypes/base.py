@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import chain, islice
+from itertools import islice
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Protocol, Self, TypeVar
 
 from pyredis.data.codec.encoding import Encoder, Source
@@ -156,10 +156,6 @@ class DataType(ABC, Generic[V]):
     def to_json(self, value: V, text: Text) -> Any:
         """Return the content as objects that ``json.dumps`` accepts."""
 
-    def largest_element(self, value: V) -> int:
-        """Return the length of the longest element in bytes, or 0 if that does not apply."""
-        return 0
-
     def debug_fields(self, value: V, limits: Limits) -> str:
         """Return additional fields for DEBUG OBJECT, each preceded by a space."""
         return ""
@@ -244,9 +240,6 @@ class CollectionType(DataType[C]):
 
     def measure_effort(self, value: C) -> int:
         return len(value) if value.payload is None else 0
-
-    def largest_element(self, value: C) -> int:
-        return max(map(len, chain.from_iterable(self.columns(value))), default=0)
 
 
 def batched_commands(

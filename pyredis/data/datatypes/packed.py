@@ -564,8 +564,5 @@ class PackedType(DataType[Packed]):
     def to_json(self, value: Packed, text: Text) -> Any:
         return self._record.to_json(value.unpack(), text)
 
-    def largest_element(self, value: Packed) -> int:
-        return self._record.largest_element(value.unpack())
-
     def listpack_entries(self, value: Packed, limits: Limits) -> list[bytes] | None:
         return self._record.listpack_entries(value.unpack(), limits)

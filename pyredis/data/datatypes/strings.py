@@ -78,6 +78,3 @@ class StringType(DataType[String]):
 
     def to_json(self, value: String, text: Text) -> str:
         return text(_as_bytes(value))
-
-    def largest_element(self, value: String) -> int:
-        return self.length(value)

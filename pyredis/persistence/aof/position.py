@@ -20,9 +20,8 @@ from typing import Final, NamedTuple
 from pyredis.persistence.aof import manifest
 
 PREFIX: Final = b"#POS:"
-UNKNOWN: Final = PREFIX + b"unknown\r\n"  # cancels the earlier annotations
 ID_CHARS: Final = 8
-_LINE: Final = re.compile(rb"#POS:(?:([0-9]{1,18}):([0-9a-f]{8}):([0-9a-f]{8})|unknown)\r\n")
+_LINE: Final = re.compile(rb"#POS:([0-9]{1,18}):([0-9a-f]{8}):([0-9a-f]{8})\r\n")
 _LINE_MAX_BYTES: Final = 64
 
 
@@ -53,27 +52,22 @@ def annotation(text: Position | str) -> bytes:
 def parse(line: bytes) -> Position | None:
     """Return the position in an annotation, or None if it has none."""
     found = _LINE.match(line)
-    if found is None or found[1] is None:
+    if found is None:
         return None
     return Position(int(found[1]), found[2].decode(), found[3].decode())
-
-
-def increments(manifest_path: Path) -> list[Path]:
-    """Return the incremental files of an AOF, oldest first. Raises OSError or ManifestError."""
-    parts = manifest.decode(manifest_path.read_bytes()).increments
-    return [manifest_path.with_name(part.name) for part in parts]
 
 
 def read(manifest_path: Path) -> Position | None:
     """Return the last position in an AOF without loading it. Raises OSError or ManifestError."""
     import mmap  # only tools need it, and the browser's Python may lack it
 
-    for path in reversed(increments(manifest_path)):
+    for part in reversed(manifest.decode(manifest_path.read_bytes()).increments):
+        path = manifest_path.with_name(part.name)
         if not path.stat().st_size:
             continue  # an empty file cannot be mapped
         with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
             at = len(data)
             while (at := data.rfind(PREFIX, 0, at)) >= 0:
-                if _LINE.match(line := data[at : at + _LINE_MAX_BYTES]):  # else it was cut off
-                    return parse(line)
+                if found := parse(data[at : at + _LINE_MAX_BYTES]):  # else it was cut off
+                    return found
     return None

@@ -190,18 +190,6 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    @property
-    def is_local(self) -> bool:
-        """Whether the connection ends on this machine."""
-        if self.target.unix_path:
-            return True
-        sock = self._connection.socket
-        try:
-            peer = sock.getpeername()[0]
-        except OSError as error:
-            raise self._failed(error) from error
-        return bool(peer.startswith("127.") or peer == sock.getsockname()[0])
-
     def call(self, *arguments: object) -> Reply:
         """Send a command and return its reply. Raises ResponseError for an error reply."""
         reply = self.request(*arguments)

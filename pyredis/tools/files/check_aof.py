@@ -16,7 +16,6 @@ those of redis-check-aof.
 from __future__ import annotations
 
 import functools
-import io
 import os
 import shutil
 import sys
@@ -25,10 +24,10 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
-from pyredis.base.system.files import sync
+from pyredis.base.system import files
 from pyredis.commands.table import command_table
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError, decode
-from pyredis.persistence.rdb.format import HEADER_BYTES, SIGNATURES
+from pyredis.persistence.rdb.format import HEADER_BYTES, SIGNATURES, Aux, Key, RdbError
 from pyredis.tools.console import (
     Arguments,
     Progress,
@@ -42,7 +41,7 @@ from pyredis.tools.console import (
     reason,
 )
 from pyredis.tools.files.aof_survey import AofSurvey
-from pyredis.tools.files.check_rdb import check_stream
+from pyredis.tools.files.rdb_view import checking_reader, read_events
 
 if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Table
@@ -178,16 +177,7 @@ def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey
     start = 0
     rest = b""
     if head.startswith(SIGNATURES):
-        check = check_stream(source, size, name, print, full=not options.quiet)
-        if check.error is not None:
-            print("RDB preamble of AOF file is not sane, aborting.")
-            raise Failed
-        saved = check.survey.aux.get(b"ctime", b"")[:20]
-        if options.until_s is not None and saved.isdigit() and int(saved) > options.until_s:
-            print(f"AOF {name} was rewritten at {int(saved)}, and cannot go back before that.")
-            raise Failed
-        print("RDB preamble is OK, proceeding with AOF tail...")
-        start, rest = check.reader.offset, check.reader.rest
+        start, rest = _check_preamble(source, size, name, options)
     survey = AofSurvey(_table(), start, options.until_s)
     progress = Progress(size)
     for chunk in chain((rest,), source):
@@ -198,6 +188,29 @@ def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey
     progress.clear()
     survey.finish()
     return survey
+
+
+def _check_preamble(
+    source: Iterator[bytes], size: int, name: str, options: Options
+) -> tuple[int, bytes]:
+    """Check the RDB data that begins a file. Return its length, and the bytes read beyond it."""
+    reader = checking_reader()
+    keys = saved_s = 0
+    try:
+        for event in read_events(reader, source, size):
+            keys += isinstance(event, Key)
+            if isinstance(event, Aux) and event.name == b"ctime" and event.value[:20].isdigit():
+                saved_s = int(event.value[:20])
+    except RdbError as error:
+        print(f"{error}\nRDB preamble of AOF file is not sane, aborting.")
+        raise Failed from error
+    if options.until_s is not None and saved_s > options.until_s:
+        print(f"AOF {name} was rewritten at {saved_s}, and cannot go back before that.")
+        raise Failed
+    if not options.quiet:
+        print(f"[info] {keys} keys in the RDB preamble")
+    print("RDB preamble is OK, proceeding with AOF tail...")
+    return reader.offset, reader.rest
 
 
 def _print_problem(name: str, survey: AofSurvey) -> None:
@@ -282,27 +295,13 @@ def _truncate(path: str, size: int, keep: bool) -> str:
                 with open(removed, "xb") as copy:
                     shutil.copyfileobj(file, copy)
                     copy.flush()
-                    sync(copy.fileno())
+                    files.sync(copy.fileno())
                 line = f"\nThe removed bytes are in {removed}"
             file.truncate(size)
-            sync(file.fileno())
+            files.sync(file.fileno())
     except OSError as error:
         raise ToolError(f"Failed to truncate AOF {cause(error, path)}") from error
     return line
-
-
-def good_size(file: BinaryIO, size: int) -> int:
-    """Return the length of an AOF's first ``size`` bytes without an unfinished end (no preamble).
-
-    Other damage is included, so that a check of the copy finds it.
-    """
-    survey = AofSurvey(_table())
-    left = size
-    while left and (chunk := file.read(min(left, io.DEFAULT_BUFFER_SIZE * 32))):
-        survey.feed(chunk)
-        left -= len(chunk)
-    survey.finish()
-    return size if survey.malformed and not survey.zero_bytes else survey.good
 
 
 def main(arguments: list[str], program: str = "pyredis check-aof") -> int:

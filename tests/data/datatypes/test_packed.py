@@ -64,7 +64,6 @@ def test_a_packed_value_equals_the_original(command: str) -> None:
     assert (mine.name, mine.length(small)) == (theirs.name, len(value))
     assert list(mine.commands(b"k", small)) == list(theirs.commands(b"k", value))
     assert mine.to_json(small, repr) == theirs.to_json(value, repr)
-    assert mine.largest_element(small) == theirs.largest_element(value)
     assert mine.listpack_entries(small, limits) == theirs.listpack_entries(value, limits)
 
 

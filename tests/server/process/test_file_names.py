@@ -97,13 +97,13 @@ def test_data_are_found_after_a_restart_in_another_locale(
     with started(path, port, second) as client:
         assert client("GET", "a") == b"1"
         assert client("ACL", "USERS") == [b"ann", b"default", b"joe"]
-        copies = os.path.join(folder, b"copies")
-        tool(second, "backup", "create", "-p", str(port), copies)
+        copies = os.path.join(folder, odd("copies"))
+        assert client("CONFIG", "SET", "repl-diskless-sync-delay", 0) == b"OK"
+        tool(second, "backup", "-p", str(port), copies)
     log = os.path.join(folder, odd("appenddirname"))
-    tool(second, "check-rdb", os.path.join(folder, odd("dbfilename")))
+    tool(second, "rdb", os.path.join(folder, odd("dbfilename")))
     tool(second, "check-aof", os.path.join(log, odd("appendfilename") + b".manifest"))
-    backup = os.path.join(copies, *os.listdir(copies))
-    tool(second, "backup", "restore", "--to", folder + b"new", backup)
+    tool(second, "rdb", os.path.join(copies, b"dump.rdb"))
 
 
 def tool(locale: dict[str, str], *arguments: str | bytes) -> None:

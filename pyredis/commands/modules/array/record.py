@@ -139,8 +139,5 @@ class ArrayType(DataType[SparseArray]):
         elements = {str(index): text(element) for index, element in value.items()}
         return {"cursor": value.cursor, "elements": elements}
 
-    def largest_element(self, value: SparseArray) -> int:
-        return max(len(text) for _, text in value.items())
-
 
 register(ArrayType())

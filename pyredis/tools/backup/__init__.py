@@ -1,1 +1,0 @@
-"""``pyredis backup``: backups of a running node, and shipping its AOF to object storage."""
