@@ -8,8 +8,6 @@ the sender.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from functools import partial
 from typing import Final, NamedTuple
 
 _ID: Final = re.compile(r"[0-9a-z]{40}")
@@ -96,9 +94,15 @@ class Gossip(NamedTuple):
         """The node's IP address, decoded."""
         return text(self.raw_host)
 
+    @property
+    def node_id(self) -> str:
+        """The node's ID, decoded."""
+        return self.raw_id.decode("latin-1")
 
-make_gossip: Final[Callable[[tuple[object, ...]], Gossip]] = partial(tuple.__new__, Gossip)
-"""A faster ``Gossip._make``, which runs no Python code."""
+    @property
+    def reports_failure(self) -> bool:
+        """Whether the sender flags the node PFAIL or FAIL."""
+        return bool(self.flags & (PFAIL | FAILED))
 
 
 class PingExtension(NamedTuple):

@@ -122,9 +122,13 @@ class KnownNode(Peer):
         """Return whether its last PONG is from ``since_ms`` or later."""
         return self.pong_ms is not None and self.pong_ms >= since_ms
 
+    def shares_shard_id(self, other: KnownNode) -> bool:
+        """Return whether both nodes have announced the same shard ID. Redis 7.0 has none."""
+        return self.shard_id != "" and self.shard_id == other.shard_id
+
     def is_successor_of(self, other: KnownNode) -> bool:
         """Return whether this node is the primary of the shard that ``other`` has or had."""
-        is_same_shard = self.former_primary is other or self.shard_id == other.shard_id != ""
+        is_same_shard = self.former_primary is other or self.shares_shard_id(other)
         return is_same_shard and self is not other and not self.is_replica
 
     def rename(self, node_id: str) -> None:
@@ -135,6 +139,10 @@ class KnownNode(Peer):
     def claimed(self) -> int:
         """The node's slots without those it has released."""
         return self.slots & ~self.released
+
+    def outranks(self, config_epoch: int, slots: int) -> bool:
+        """Return whether the node claims any of ``slots`` with a larger config epoch."""
+        return self.config_epoch > config_epoch and bool(self.claimed & slots)
 
     def render_slots(self, render: Callable[[int], T]) -> T:
         """Return ``render(self.slots)``, which is computed again only after the slots change."""

@@ -43,6 +43,7 @@ from pyredis.cluster.model.messages import (
     UPDATE,
     Body,
     Failure,
+    Gossip,
     Header,
     Heartbeat,
     Message,
@@ -51,7 +52,6 @@ from pyredis.cluster.model.messages import (
     Update,
     is_id,
     is_word,
-    make_gossip,
     text,
 )
 from pyredis.cluster.model.slots import BITMAP_BYTES, from_bitmap, to_bitmap
@@ -177,7 +177,7 @@ def _heartbeat(data: bytes, count: int, extensions: int) -> Heartbeat:
     position = HEADER_BYTES + count * _GOSSIP.size
     if position > len(data):
         raise PacketError("truncated gossip section")
-    gossip = tuple(map(make_gossip, _GOSSIP.iter_unpack(data[HEADER_BYTES:position])))
+    gossip = tuple(map(Gossip._make, _GOSSIP.iter_unpack(data[HEADER_BYTES:position])))
     found = []
     for _ in range(extensions):
         if len(data) - position < _EXTENSION.size:

@@ -1,8 +1,8 @@
 """Sets of hash slots. ``pyredis/protocol/hash_slots.py`` maps a key to its slot.
 
-A set of slots is a bitmap: an ``int`` whose bit n stands for slot n. Set operations are bit
-operations, so ``claimed & ~owned`` are the slots that are claimed and not owned. On the bus the
-bitmap takes 2048 bytes, lowest slot first.
+A set of slots is a bitmap: an ``int`` whose bit n stands for slot n. So ``a & b`` is the
+intersection of two sets, ``a | b`` their union, and ``without(a, b)`` their difference. On the bus
+the bitmap takes 2048 bytes, lowest slot first.
 """
 
 from __future__ import annotations
@@ -38,6 +38,11 @@ def _lowest_numbers() -> array[int]:
 def span(first: int, last: int) -> int:
     """Return the bitmap of the slots from ``first`` to ``last``, inclusive."""
     return (2 << last) - (1 << first)
+
+
+def without(slots: int, removed: int) -> int:
+    """Return the bitmap of those ``slots`` that are not in ``removed``."""
+    return slots & ~removed
 
 
 def members(slots: int) -> Iterator[int]:

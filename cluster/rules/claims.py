@@ -11,24 +11,21 @@ Since a config epoch belongs to one primary only (``epochs.py``), all nodes reac
 whatever order the claims arrive.
 
 A node that claims slots which others own with a larger epoch is out of date: it was away during a
-failover, for example. It gets an UPDATE with the claim of the new owner. A shard that loses its
-last slot follows the node that took it. A primary that loses only some slots deletes their keys.
+failover, for example. It gets an UPDATE with the claim of the new owner. If a *shard* (a primary
+with its replicas) loses its last slot, its nodes become replicas of the slot's new owner. A primary
+that loses only some slots deletes their keys.
+
+Sets of slots are bitmaps (``model/slots.py``): ``a & b`` is an intersection, ``a | b`` a union.
 
 Redis: ``clusterUpdateSlotsConfigWith``. Specification: "Hash slots configuration propagation".
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from pyredis.cluster.model import messages, slots
 from pyredis.cluster.model.actions import DropKeys
 from pyredis.cluster.model.events import ClaimLost, ClaimReason, ClaimWon, RoleReason
+from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs, roles
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import KnownNode
-    from pyredis.cluster.model.view import Cluster
 
 
 def judge(config_epoch: int, owner_epoch: int | None, is_released: bool) -> ClaimReason:
@@ -39,27 +36,30 @@ def judge(config_epoch: int, owner_epoch: int | None, is_released: bool) -> Clai
     # Rule 2: a larger config epoch comes from a later failover or migration.
     if config_epoch > owner_epoch:
         return ClaimReason.LARGER_EPOCH
-    # Rule 3: an equal or smaller one gets only a slot that the owner has released.
+    # Rule 3: an equal or smaller config epoch wins only a slot that the owner has released.
     return ClaimReason.RELEASED if is_released else ClaimReason.EPOCH_NOT_LARGER
 
 
 def winning_slots(cluster: Cluster, claimant: KnownNode, config_epoch: int, wanted: int) -> int:
-    """Return the bitmap of the ``wanted`` slots that a claim with ``config_epoch`` wins."""
+    """Return those of the ``wanted`` slots that a claim with ``config_epoch`` wins."""
 
-    def decide(part: int, owner: KnownNode | None = None, is_released: bool = False) -> int:
+    def decide(part: int, owner: KnownNode | None, is_released: bool = False) -> int:
+        """Judge the claim to slots with the same owner. Return ``part`` if it wins, else 0."""
         if not part:
             return 0
-        rival = (None, None) if owner is None else (owner.id, owner.config_epoch)
-        reason = judge(config_epoch, rival[1], is_released)
-        event = ClaimLost if reason is ClaimReason.EPOCH_NOT_LARGER else ClaimWon
-        cluster.emit(event(claimant.id, config_epoch, slots.describe(part), reason, *rival))
-        return part if event is ClaimWon else 0
+        owner_id, owner_epoch = (owner.id, owner.config_epoch) if owner else (None, None)
+        reason = judge(config_epoch, owner_epoch, is_released)
+        has_won = reason is not ClaimReason.EPOCH_NOT_LARGER
+        event = ClaimWon if has_won else ClaimLost
+        text = slots.describe(part)
+        cluster.emit(event(claimant.id, config_epoch, text, reason, owner_id, owner_epoch))
+        return part if has_won else 0
 
-    won = decide(wanted & ~cluster.table.owned)
+    won = decide(slots.without(wanted, cluster.table.owned), owner=None)
     for owner in cluster.voters():
-        if contested := owner.slots & wanted:
-            won |= decide(contested & owner.released, owner, is_released=True)
-            won |= decide(contested & ~owner.released, owner)
+        contested = owner.slots & wanted
+        won |= decide(contested & owner.released, owner, is_released=True)
+        won |= decide(slots.without(contested, owner.released), owner)
     return won
 
 
@@ -68,16 +68,19 @@ def accept(
 ) -> None:
     """Apply a primary's claim with the config epoch ``epoch``: from its header, or an UPDATE."""
     epochs.observe_config_epoch(cluster, claimant, epoch)
-    # A released slot keeps its owner until another node claims it, or the cluster would be down.
-    if epoch == claimant.config_epoch and claimant.released != claimant.slots & ~claimed:
-        claimant.released = claimant.slots & ~claimed
+    # A slot that its owner no longer claims is only marked as released. It keeps that owner until
+    # another node claims it, because a slot without an owner would take the cluster down.
+    released = slots.without(claimant.slots, claimed)
+    if epoch == claimant.config_epoch and released != claimant.released:
+        claimant.released = released
         cluster.changed()
     for extension in cluster.extensions:
         extension.before_claim(claimant, epoch, claimed)
-    # A slot that we are importing is left to the operator, who ends that with SETSLOT.
-    wanted = claimed & ~claimant.slots & ~slots.of(cluster.importing)
-    won = winning_slots(cluster, claimant, epoch, wanted) if wanted else 0
-    lost = won & cluster.myself.shard.slots
+    wanted = slots.without(claimed, claimant.slots)
+    # A slot that we are importing changes its owner only by the operator's CLUSTER SETSLOT.
+    wanted = slots.without(wanted, slots.of(cluster.importing))
+    won = winning_slots(cluster, claimant, epoch, wanted)
+    lost = won & cluster.myself.shard.slots  # what the claimant takes from our shard
     for extension in cluster.extensions:
         lost = extension.on_loss(claimant, lost, is_first_hand)
     cluster.assign(won, claimant)
@@ -87,9 +90,10 @@ def accept(
 
 def give_up(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
     """Follow the node that took our shard's last slot, or else delete the keys of ``lost``."""
-    # A claimant whose slots all come from our shard has replaced our primary. Following any other
-    # node is replica migration, which the operator can forbid.
-    is_allowed = claimant.slots == lost or cluster.settings.cluster_allow_replica_migration
+    # If all of the claimant's slots come from our shard, it has replaced our primary. Otherwise we
+    # would move to another shard, which the operator can forbid.
+    is_successor = claimant.slots == lost
+    is_allowed = is_successor or cluster.settings.cluster_allow_replica_migration
     if is_allowed and may_follow(cluster, claimant):
         cluster.log("warning", f"No slots left in this shard: now a replica of {claimant.id}")
         roles.become_replica(cluster, claimant, RoleReason.LOST_LAST_SLOT)
@@ -100,18 +104,19 @@ def give_up(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
 
 def may_follow(cluster: Cluster, primary: KnownNode) -> bool:
     """Return whether our shard has no slots, so that this node can follow ``primary``."""
-    return not cluster.myself.shard.slots and all(h.may_follow(primary) for h in cluster.extensions)
+    has_slots = cluster.myself.shard.slots != 0
+    return not has_slots and all(each.may_follow(primary) for each in cluster.extensions)
 
 
 def send_update(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed: int) -> bool:
-    """Name a newer owner of a slot that ``sender`` claims, if there is one; return whether so.
+    """Send an UPDATE if ``sender`` claims a slot that has a newer owner. Return whether it does.
 
     Redis: ``clusterSendUpdate``. Specification: "UPDATE messages, a closer look".
     """
-    if claimed == sender.shard.slots:
+    if claimed == sender.shard.slots:  # The sender agrees with our view.
         return False
     for owner in cluster.voters():
-        if owner is not sender and owner.claimed & claimed and owner.config_epoch > config_epoch:
+        if owner is not sender and owner.outranks(config_epoch, claimed):
             update = messages.Update(owner.id, owner.config_epoch, owner.claimed)
             cluster.send([sender], messages.UPDATE, update)
             return True
@@ -122,5 +127,5 @@ def on_update(cluster: Cluster, update: messages.Update) -> None:
     """Apply an UPDATE: a primary's claim as a third node knows it."""
     node = cluster.nodes.get(update.node_id)
     if node is not None and node is not cluster.myself and update.config_epoch > node.config_epoch:
-        roles.set_primary_of(cluster, node, None)
+        roles.set_primary_of(cluster, node, None)  # A node that owns slots is a primary.
         accept(cluster, node, update.config_epoch, update.slots, is_first_hand=False)

@@ -3,20 +3,21 @@
     for each other node    connect if there is no link
                            ping it if its last PONG is half a node timeout old
                            reconnect if it has been silent for half a node timeout since that ping
-                           flag it PFAIL after a whole one (``health.py``)
+                           flag it PFAIL after a whole node timeout of silence (``health.py``)
     once a second          ping one more node, which spreads gossip
     as a replica           advance the election (``election.py``)
 
-The node timeout runs from a ping, not from the loss of a link. So a dead node is noticed between
-one and one and a half node timeouts after its death.
+A ``Cluster`` is the view of one node, which is called ``myself`` there. The *node timeout* is
+``cluster-node-timeout``. It runs from a ping, not from the loss of a link, so a dead node is
+noticed 1 to 1.5 node timeouts after its death.
 
 Redis: ``clusterCron``, ``clusterBeforeSleep``. Specification: "Heartbeat and gossip messages".
 """
 
-from __future__ import annotations
+from typing import Final
 
-from typing import TYPE_CHECKING, Final
-
+from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import (
     availability,
     election,
@@ -27,12 +28,8 @@ from pyredis.cluster.rules import (
     replica_migration,
 )
 
-if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import KnownNode
-    from pyredis.cluster.model.view import Cluster
-
 PERIOD_MS: Final = 100
-RANDOM_PING_RUNS: Final = 10
+RANDOM_PING_RUNS: Final = 10  # runs of the cron between two random pings
 RANDOM_SAMPLE: Final = 5
 
 
@@ -41,7 +38,7 @@ def run(cluster: Cluster) -> None:
     cluster.cron_runs += 1
     members.advance_handshakes(cluster)
     for node in cluster.nodes.values():
-        if node is not cluster.myself and node.host:
+        if node is not cluster.myself and node.host:  # The host is empty if it is unknown.
             watch(cluster, node)
     if cluster.cron_runs % RANDOM_PING_RUNS == 0:
         ping_at_random(cluster)
@@ -50,37 +47,43 @@ def run(cluster: Cluster) -> None:
         manual_failover.check_offset(cluster)
         election.run(cluster)
         replica_migration.migrate(cluster)
-    if not cluster.is_ok:  # the delays before ``ok`` end by time alone
+    if not cluster.is_ok:  # No message tells us that a delay before ``ok`` is over.
         availability.update(cluster)
 
 
 def after_change(cluster: Cluster) -> None:
-    """Do what must not wait for the next cron, after ``Cluster.schedule_rules``."""
+    """React to a change of the view at once, instead of at the next run of the cron."""
     is_caught_up = manual_failover.check_offset(cluster)
-    if is_caught_up or (cluster.election is not None and cluster.election.votes):
+    has_votes = cluster.election is not None and len(cluster.election.votes) > 0
+    if is_caught_up or has_votes:
         election.run(cluster)
     availability.update(cluster)
-    if cluster.must_announce:  # our role or config epoch has changed
+    if cluster.must_announce:  # Our role or config epoch has changed.
         cluster.must_announce = False
         heartbeats.announce(cluster, cluster.nodes.values())
 
 
 def watch(cluster: Cluster, node: KnownNode) -> None:
     """Keep a link to ``node``, ping it when that is due, and notice when it does not answer."""
-    now_ms, timeout_ms = cluster.now_ms, cluster.node_timeout_ms
     link = node.link or cluster.connect(node)
-    silent_ms = node.silent_since_ms()
-    if silent_ms is None:
-        interval_ms = cluster.settings.cluster_ping_interval or timeout_ms // 2
-        is_due = node.pong_ms is None or now_ms - node.pong_ms > interval_ms
-        # A primary that has paused for a manual failover keeps telling the replica its offset.
-        if is_due or (node is cluster.manual_failover.peer and cluster.manual_failover.is_pausing):
+    silent_since_ms = node.silent_since_ms()
+    if silent_since_ms is None:  # No ping is waiting for its answer.
+        if _is_ping_due(cluster, node):
             heartbeats.ping(cluster, node)
         return
-    # Perhaps only this connection is broken. A new one gets a node timeout to prove itself.
-    if now_ms - silent_ms > timeout_ms // 2 and now_ms - link.since_ms > timeout_ms:
+    # Perhaps only the link is broken, so we try a new one, at most once per node timeout.
+    now_ms, timeout_ms = cluster.now_ms, cluster.node_timeout_ms
+    if now_ms - silent_since_ms > timeout_ms // 2 and now_ms - link.since_ms > timeout_ms:
         cluster.drop_link(link)
     health.check_timeout(cluster, node)
+
+
+def _is_ping_due(cluster: Cluster, node: KnownNode) -> bool:
+    # A primary that has paused for a manual failover keeps telling that replica its offset.
+    if cluster.manual_failover.is_pausing and node is cluster.manual_failover.peer:
+        return True
+    interval_ms = cluster.settings.cluster_ping_interval or cluster.node_timeout_ms // 2
+    return node.pong_ms is None or cluster.now_ms - node.pong_ms > interval_ms
 
 
 def ping_at_random(cluster: Cluster) -> None:

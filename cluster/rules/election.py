@@ -3,29 +3,25 @@
     the primary is flagged FAIL
         --500 ms + up to 500 ms at random + 1 s x rank--> increment the epoch, request votes
         --votes of a majority--> become the primary, with that epoch as config epoch
-        --no majority in 2 node timeouts--> give up, and begin again after 2 more
+        --no majority in 2 node timeouts--> give up, and begin again 2 node timeouts later
 
-The fixed delay lets the FAIL message reach all voters. The random one makes it unlikely that two
-replicas ask at once, and split the vote. The *rank* is the number of siblings (replicas of the same
-primary) with more data. Voters do not compare offsets (``votes.py``), so this delay is all that
-favors the best replica.
+The fixed delay lets the FAIL message reach all voters. The random delay makes it unlikely that two
+replicas ask at once and split the vote. The *rank* is the number of *siblings* (replicas of the
+same primary) with more data. Voters do not compare offsets (``votes.py``), so only the delay by
+rank favors the best replica.
 
 Redis: ``clusterHandleSlaveFailover``. Specification: "Replica election and promotion".
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import events, messages
 from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.model.failover import Election, ManualState
 from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs, heartbeats, roles
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.view import Cluster
 
 FIXED_DELAY_MS: Final = 500
 RANDOM_DELAY_MS: Final = 500
@@ -36,20 +32,21 @@ def run(cluster: Cluster) -> None:
     """Advance the election by one step: schedule it, wait, request votes, or count them."""
     if why_ineligible(cluster) is not None:
         return
-    # An operator's request removes the delay, even if the primary has failed without answering it.
-    election, is_manual = cluster.election, cluster.manual_failover.state is not ManualState.IDLE
+    # A manual failover has no delay, even if the primary has failed before it could answer.
+    is_manual = cluster.manual_failover.state is not ManualState.IDLE
+    election = cluster.election
     if election is None or cluster.now_ms > retry_ms(cluster, election):
         delay_ms = FIXED_DELAY_MS + cluster.rng.randrange(RANDOM_DELAY_MS)
-        election = schedule(cluster, 0 if is_manual else delay_ms + RANK_DELAY_MS * rank(cluster))
-    # A sibling's larger offset may have arrived since.
-    if election.epoch is None and not is_manual and (more := rank(cluster) - election.rank) > 0:
-        election.rank += more
-        election.start_ms += more * RANK_DELAY_MS
-    if not election.start_ms <= cluster.now_ms <= election.start_ms + timeout_ms(cluster):
+        delay_ms += RANK_DELAY_MS * rank(cluster)
+        election = schedule(cluster, 0 if is_manual else delay_ms)
+    if election.epoch is None and not is_manual:
+        _update_rank(cluster, election)
+    end_ms = election.start_ms + timeout_ms(cluster)
+    if cluster.now_ms < election.start_ms or cluster.now_ms > end_ms:
         return
-    if election.epoch is None:
+    if election.epoch is None:  # An election gets its epoch when the votes are requested.
         request_votes(cluster, election)
-    elif election.primary is cluster.myself.primary:
+    elif election.primary is cluster.myself.primary:  # The votes are for replacing that primary.
         count_votes(cluster, election, election.epoch)
 
 
@@ -67,7 +64,7 @@ def retry_ms(cluster: Cluster, election: Election) -> int:
 
 
 def why_ineligible(cluster: Cluster) -> Ineligibility | None:
-    """Return why this node may not replace its primary now; None if it may after its delay."""
+    """Return why this node may not stand for election now, or None if it may."""
     primary = cluster.myself.primary
     if not cluster.myself.is_replica:
         return Ineligibility.NOT_A_REPLICA
@@ -77,25 +74,25 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         return Ineligibility.LOADING
     if not primary.slots:
         return Ineligibility.PRIMARY_WITHOUT_SLOTS
-    if not cluster.manual_failover.is_electing:  # the operator overrules these three
+    if not cluster.manual_failover.is_electing:  # CLUSTER FAILOVER skips the next three checks.
         # PFAIL is only our own opinion, and the voters would refuse (rule 3 of ``votes.py``).
         if primary.health is not Health.FAIL:
             return Ineligibility.PRIMARY_NOT_FAILED
         if cluster.settings.cluster_replica_no_failover:
             return Ineligibility.NO_FAILOVER
         # Every write since the last contact would be lost. The operator prefers an outage to that.
-        if is_data_too_old(cluster) and not any(
-            extension.waives_data_age() for extension in cluster.extensions
-        ):
+        is_waived = any(each.waives_data_age() for each in cluster.extensions)
+        if is_data_too_old(cluster) and not is_waived:
             return Ineligibility.DATA_TOO_OLD
-    if any(extension.why_postponed() for extension in cluster.extensions):
+    if any(each.why_postponed() for each in cluster.extensions):
         return Ineligibility.POSTPONED
     return None
 
 
 def is_data_too_old(cluster: Cluster) -> bool:
-    """Return whether this replica has been out of contact for too long, or since its start."""
-    max_age_ms, age_ms = max_data_age_ms(cluster), cluster.server.silence_ms()
+    """Return whether this replica has been out of contact with its primary for too long."""
+    max_age_ms = max_data_age_ms(cluster)
+    age_ms = cluster.server.silence_ms()  # None if there has been no contact since the start
     return max_age_ms is not None and (age_ms is None or age_ms > max_age_ms)
 
 
@@ -117,16 +114,26 @@ def siblings(cluster: Cluster) -> list[KnownNode]:
 
 
 def rank(cluster: Cluster, rivals: list[KnownNode] | None = None) -> int:
-    """Return how many siblings have a larger replication offset (``clusterGetSlaveRank``)."""
-    offset = cluster.offset()
-    return sum(node.offset > offset for node in (siblings(cluster) if rivals is None else rivals))
+    """Return how many ``rivals``, by default the siblings, have a larger replication offset."""
+    if rivals is None:
+        rivals = siblings(cluster)
+    own_offset = cluster.offset()
+    return sum(node.offset > own_offset for node in rivals)
+
+
+def _update_rank(cluster: Cluster, election: Election) -> None:
+    """Wait longer if we have heard of more siblings with a larger offset since ``schedule``."""
+    new_rank = rank(cluster)
+    if new_rank > election.rank:
+        election.start_ms += (new_rank - election.rank) * RANK_DELAY_MS
+        election.rank = new_rank
 
 
 def schedule(cluster: Cluster, delay_ms: int) -> Election:
     """Plan to request votes after ``delay_ms``, and tell the siblings our offset."""
-    primary, offset = cluster.myself.shard, cluster.offset()
+    primary = cluster.myself.shard
     election = cluster.election = Election(primary, cluster.now_ms, delay_ms, rank(cluster))
-    cluster.emit(events.ElectionScheduled(primary.id, offset, election.rank, delay_ms))
+    cluster.emit(events.ElectionScheduled(primary.id, cluster.offset(), election.rank, delay_ms))
     heartbeats.announce(cluster, cluster.replicas(primary))
     return election
 
@@ -134,10 +141,16 @@ def schedule(cluster: Cluster, delay_ms: int) -> Election:
 # 3. Requesting and counting votes
 
 
+def votes_needed(cluster: Cluster) -> int:
+    """Return how many votes win: those of a majority of all voters, reachable or not."""
+    return majority(len(cluster.voters()))
+
+
 def request_votes(cluster: Cluster, election: Election) -> None:
     """Increment the current epoch and request votes in it (``clusterRequestFailoverAuth``)."""
-    election.primary, election.epoch = cluster.myself.shard, epochs.start_election(cluster)
-    needed = majority(len(cluster.voters()))
+    election.primary = cluster.myself.shard
+    election.epoch = epochs.start_election(cluster)
+    needed = votes_needed(cluster)
     cluster.emit(events.ElectionStarted(election.primary.id, election.epoch, needed))
     # FORCEACK asks the voters to agree although they do not flag our primary FAIL.
     flags = messages.FORCEACK if cluster.manual_failover.is_electing else 0
@@ -150,17 +163,17 @@ def on_vote(cluster: Cluster, voter: KnownNode, epoch: int) -> None:
     # Votes of different epochs must not add up, and only voters make up the majority.
     if election is not None and epoch == election.epoch and voter.is_voter:
         election.votes.add(voter.id)
-        needed = majority(len(cluster.voters()))
+        needed = votes_needed(cluster)
         cluster.emit(events.VoteReceived(voter.id, epoch, len(election.votes), needed))
         cluster.schedule_rules()
 
 
 def count_votes(cluster: Cluster, election: Election, epoch: int) -> None:
     """Replace our primary if a majority of the voters has agreed."""
-    needed = majority(len(cluster.voters()))
+    needed = votes_needed(cluster)
     if len(election.votes) >= needed:
         voter_ids = tuple(sorted(election.votes))
-        election.votes.clear()  # they are good for one promotion
+        election.votes.clear()  # The same votes must not win a later election.
         cluster.emit(events.ElectionWon(election.primary.id, epoch, voter_ids, needed))
         cluster.log("warning", f"configEpoch set to {epoch} after successful failover")
         roles.replace_primary(cluster, epoch, events.RoleReason.ELECTED)

@@ -9,24 +9,17 @@ winner (``votes.py``). Some operator commands skip the vote, and the primary tak
 by itself (``bump``). Two primaries can do so at the same time, and all new nodes start with 0, so
 config epochs can collide. ``resolve_collision`` makes them distinct again.
 
-Only this module changes epochs, so these functions are all that can happen to them. A node's own
-config epoch and its vote are synced to disk before any message contains them.
+Only this module changes epochs. ``is_urgent`` has ``nodes.conf`` synced to disk before any further
+message is sent, so a node never announces a vote or a config epoch that it could forget.
 
 Specification: "Cluster current epoch" and "Configuration epoch".
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from pyredis.cluster.model.events import EpochCollisionResolved
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from pyredis.cluster.model.nodes import KnownNode
-    from pyredis.cluster.model.view import Cluster
-
+from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.view import Cluster
 
 # The current epoch
 
@@ -55,8 +48,9 @@ def largest(cluster: Cluster) -> int:
 
 def record_vote(cluster: Cluster, candidate: KnownNode) -> None:
     """Spend this node's one vote of the current epoch on ``candidate``."""
-    cluster.last_vote_epoch, cluster.voted_for = cluster.current_epoch, candidate.id
-    cluster.save(is_urgent=True)  # or a restarted node could vote again in this epoch
+    cluster.last_vote_epoch = cluster.current_epoch
+    cluster.voted_for = candidate.id
+    cluster.save(is_urgent=True)  # A restarted node must not vote again in this epoch.
 
 
 def start_election(cluster: Cluster) -> int:
@@ -70,7 +64,7 @@ def start_election(cluster: Cluster) -> int:
 
 
 def observe_config_epoch(cluster: Cluster, node: KnownNode, epoch: int) -> None:
-    """Raise the config epoch of another primary to ``epoch``. A smaller one is a late message."""
+    """Raise another primary's config epoch. A smaller ``epoch`` comes from a late message."""
     if epoch > node.config_epoch:
         node.config_epoch = epoch
         cluster.changed()
@@ -78,22 +72,22 @@ def observe_config_epoch(cluster: Cluster, node: KnownNode, epoch: int) -> None:
 
 def set_own_config_epoch(cluster: Cluster, epoch: int) -> None:
     """Claim our slots with ``epoch`` from now on."""
-    adopt(cluster, epoch)  # later elections must get a larger number, to beat this claim
+    adopt(cluster, epoch)  # A later election needs a larger number, to beat this claim.
     cluster.myself.config_epoch = epoch
     cluster.must_announce = True
     cluster.changed(is_urgent=True)
 
 
 def bump(cluster: Cluster) -> bool:
-    """Take the next config epoch without a vote; return False if ours is the largest.
+    """Take the next config epoch without a vote; return False if ours is already the largest.
 
     Redis: ``clusterBumpConfigEpochWithoutConsensus``.
     """
-    myself, top = cluster.myself, largest(cluster)
-    # Ours already beats every other claim, unless it is the 0 with which all nodes start.
-    if myself.config_epoch == top != 0:
+    largest_epoch = largest(cluster)
+    # The largest config epoch beats every other claim, unless it is every node's initial 0.
+    if cluster.myself.config_epoch == largest_epoch and largest_epoch > 0:
         return False
-    set_own_config_epoch(cluster, top + 1)
+    set_own_config_epoch(cluster, largest_epoch + 1)
     return True
 
 
@@ -107,7 +101,7 @@ def resolve_collision(cluster: Cluster, other: KnownNode) -> None:
     if myself.is_replica or other.is_replica or other.config_epoch != myself.config_epoch:
         return
     # Equal epochs cannot decide between two claims. Comparing IDs makes exactly one of the two
-    # nodes move; which one does not matter as long as they have no slot in common.
+    # nodes take a new epoch. Which one does not matter, as long as they have no slot in common.
     if myself.id < other.id:
         set_own_config_epoch(cluster, cluster.current_epoch + 1)
         cluster.emit(EpochCollisionResolved(other.id, other.config_epoch, myself.config_epoch))

@@ -4,55 +4,54 @@ Each PING, PONG and MEET describes a tenth of the nodes that its sender knows, a
 chosen at random. All nodes flagged PFAIL are added. Gossip has three purposes:
 
 - Discovery: a node that is known to one member is soon known to all.
-- Failure detection: the flags that a voter sends are its failure reports (``health.py``).
+- Failure detection: the flags sent by a primary with slots are its failure reports (``health.py``).
 - Fewer pings: a node that has just answered another member need not be pinged. Times are sent in
   wall-clock seconds, so this only works between nodes whose clocks agree.
 
 Gossip is accepted only from a member, which keeps separate clusters from merging by accident.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Gossip
 from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import health, members
 
-if TYPE_CHECKING:
-    from pyredis.cluster.model.view import Cluster
-
-WANTED_MIN: Final = 3
+ENTRIES_MIN: Final = 3
 FUTURE_MAX_MS: Final = 500  # how far ahead of our clock a reported PONG time may be
-_BAD: Final = messages.PFAIL | messages.FAILED
-_OK: Final = Health.OK  # module constants are faster to look up than Enum members
-_PFAIL: Final = Health.PFAIL
 
 
 def flags(node: KnownNode) -> int:
-    """Return a node's flags as they are encoded in a gossip entry."""
-    found = messages.REPLICA if node.is_replica else messages.PRIMARY
-    if node.health is not _OK:
-        found |= messages.PFAIL if node.health is _PFAIL else messages.FAILED
+    """Return a node's flags as they are encoded in a gossip entry: one bit for each."""
+    bits = messages.REPLICA if node.is_replica else messages.PRIMARY
+    if node.health is Health.PFAIL:
+        bits |= messages.PFAIL
+    if node.health is Health.FAIL:
+        bits |= messages.FAILED
     if node.no_failover:
-        found |= messages.NOFAILOVER
+        bits |= messages.NOFAILOVER
     if node.supports_extensions:
-        found |= messages.EXTENSIONS
-    return found if node.host else found | messages.NOADDR
+        bits |= messages.EXTENSIONS
+    if not node.host:
+        bits |= messages.NOADDR
+    return bits
 
 
 def collect(cluster: Cluster, receiver: KnownNode | None) -> tuple[Gossip, ...]:
     """Return the gossip entries for a heartbeat to ``receiver``, which is None if unknown."""
     nodes = list(cluster.nodes.values())
-    # With a tenth, each node gets a majority's reports about any other before they expire.
-    wanted = max(0, min(max(WANTED_MIN, len(nodes) // 10), len(nodes) - 2))
+    # A tenth is enough for each node to get a majority's reports about another before they expire.
+    wanted = max(ENTRIES_MIN, len(nodes) // 10)
+    wanted = min(wanted, max(0, len(nodes) - 2))  # The sender and the receiver are left out.
+    # We draw more nodes than we need, because some are repeated or unsuitable.
+    drawn = dict.fromkeys(cluster.rng.choices(nodes, k=3 * wanted))
     chosen = [
         node
-        for node in dict.fromkeys(cluster.rng.choices(nodes, k=3 * wanted))
-        if node is not cluster.myself
-        and node is not receiver
-        and node.health is not _PFAIL
+        for node in drawn
+        if node not in (cluster.myself, receiver)
+        and node.health is not Health.PFAIL  # All of these are added below.
         and (node.slots or node.is_connected)
     ]
     return describe(cluster, [node for node in chosen[:wanted] + cluster.pfail_nodes if node.host])
@@ -60,72 +59,72 @@ def collect(cluster: Cluster, receiver: KnownNode | None) -> tuple[Gossip, ...]:
 
 def describe(cluster: Cluster, nodes: list[KnownNode]) -> tuple[Gossip, ...]:
     """Return the gossip entries about ``nodes``."""
-    shift_ms = cluster.wall_clock_offset_ms()
-    return tuple([_entry(node, shift_ms) for node in nodes])
+    clock_offset_ms = cluster.wall_clock_offset_ms()
 
+    def unix_seconds(time_ms: int | None) -> int:
+        return 0 if time_ms is None else max(0, time_ms + clock_offset_ms) // 1000
 
-def _entry(node: KnownNode, shift_ms: int) -> Gossip:
-    """Describe a node. On the wire, times are Unix seconds, and 0 stands for none."""
-    pending_ms, pong_ms = node.ping_pending_since_ms, node.pong_ms
-    fields = (
-        node.raw_id,
-        0 if pending_ms is None or pending_ms < -shift_ms else (pending_ms + shift_ms) // 1000,
-        0 if pong_ms is None or pong_ms < -shift_ms else (pong_ms + shift_ms) // 1000,
-        node.host.encode("latin-1"),
-        node.port,
-        node.bus_port,
-        flags(node),
-        node.other_port,
+    return tuple(
+        Gossip(
+            raw_id=node.raw_id,
+            ping_sent_s=unix_seconds(node.ping_pending_since_ms),
+            pong_received_s=unix_seconds(node.pong_ms),
+            raw_host=node.host.encode("latin-1"),
+            port=node.port,
+            bus_port=node.bus_port,
+            flags=flags(node),
+            other_port=node.other_port,
+        )
+        for node in nodes
     )
-    return messages.make_gossip(fields)
 
 
 def on_gossip(cluster: Cluster, sender: KnownNode, gossip: tuple[Gossip, ...]) -> None:
     """Apply the gossip of a heartbeat (``clusterProcessGossipSection``)."""
-    shift_ms, now_ms = cluster.wall_clock_offset_ms(), cluster.now_ms
     for entry in gossip:
-        node = cluster.nodes.get(entry.raw_id.decode("latin-1"))
+        node = cluster.nodes.get(entry.node_id)
         if node is None:
             _add_node(cluster, entry)
         elif node is cluster.myself:
             continue
-        elif entry.flags & _BAD:
+        elif entry.reports_failure:
             if sender.is_voter:
                 health.add_report(cluster, node, sender)
         else:
-            # The sender reaches the node again, which withdraws its failure report.
+            # The sender reaches the node, which withdraws any earlier failure report of the sender.
             node.failure_reports.pop(sender.id, None)
-            if node.health is not _OK:
+            if node.health is Health.OK:
+                _adopt_pong_time(cluster, node, entry)
+            else:
                 _update_address(cluster, node, entry)
-            elif (
-                entry.pong_received_s
-                and node.ping_pending_since_ms is None
-                and not (node.failure_reports and health.count_reports(cluster, node))
-            ):
-                pong_ms = entry.pong_received_s * 1000 - shift_ms
-                # A time in the future comes from a wrong clock, and would suppress our pings.
-                if pong_ms <= now_ms + FUTURE_MAX_MS and not node.has_answered_since(pong_ms):
-                    node.pong_ms = pong_ms
+
+
+def _adopt_pong_time(cluster: Cluster, node: KnownNode, entry: Gossip) -> None:
+    """Count the sender's last PONG from ``node`` as our own, unless anyone suspects that node."""
+    is_suspected = node.ping_pending_since_ms is not None or health.count_reports(cluster, node) > 0
+    if is_suspected or not entry.pong_received_s:
+        return
+    pong_ms = entry.pong_received_s * 1000 - cluster.wall_clock_offset_ms()
+    # A time in the future comes from a wrong clock, and would suppress our pings.
+    if pong_ms <= cluster.now_ms + FUTURE_MAX_MS and not node.has_answered_since(pong_ms):
+        node.pong_ms = pong_ms
 
 
 def _add_node(cluster: Cluster, entry: Gossip) -> None:
-    node_id = entry.raw_id.decode("latin-1")
+    is_well_formed = messages.is_id(entry.node_id) and messages.is_word(entry.host)
     is_reachable = not entry.flags & (messages.NOADDR | messages.HANDSHAKE)
-    if not (messages.is_id(node_id) and messages.is_word(entry.host)):
-        return
-    if is_reachable and not members.is_forgotten(cluster, node_id):
-        node = KnownNode(node_id, entry.host, entry.port, entry.bus_port)
+    if is_well_formed and is_reachable and not members.is_forgotten(cluster, entry.node_id):
+        node = KnownNode(entry.node_id, entry.host, entry.port, entry.bus_port)
         node.other_port = entry.other_port
         node.is_replica = bool(entry.flags & messages.REPLICA)
-        # Then our first PING carries our host name, and the node never lists us without it.
+        # If the node supports ping extensions, even our first PING can tell it our host name.
         node.supports_extensions = bool(entry.flags & messages.EXTENSIONS)
         members.add(cluster, node)
 
 
 def _update_address(cluster: Cluster, node: KnownNode, entry: Gossip) -> None:
     """Adopt the address at which another member reaches a node that we cannot reach."""
-    if entry.flags & messages.NOADDR or not messages.is_word(entry.host):
-        return
-    address = (entry.host, entry.port, entry.other_port, entry.bus_port)
-    if address != (node.host, node.port, node.other_port, node.bus_port):
+    has_address = not entry.flags & messages.NOADDR
+    if has_address and messages.is_word(entry.host):
+        address = entry.host, entry.port, entry.other_port, entry.bus_port
         members.update_address(cluster, node, *address)

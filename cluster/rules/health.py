@@ -2,7 +2,7 @@
 
     OK --ping unanswered for a node timeout--> PFAIL --a majority of the voters agrees--> FAIL
     PFAIL --the node answers--> OK
-    FAIL --the node answers (a slot owner: two node timeouts after FAIL at the earliest)--> OK
+    FAIL --the node answers, and has no slots or was flagged two node timeouts ago--> OK
 
 PFAIL ("possible failure") is one node's opinion. It spreads with the gossip of the regular pings.
 Each node keeps the failure reports of the *voters*, the primaries with slots, for two node
@@ -12,16 +12,12 @@ others accept without counting. Only FAIL starts an automatic failover.
 Specification: "Failure detection".
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import events, messages
 from pyredis.cluster.model.nodes import Health, KnownNode
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.model.view import Cluster
 
 TRANSITIONS: Final = {
     Health.OK: (Health.PFAIL, Health.FAIL),
@@ -33,45 +29,43 @@ TRANSITIONS: Final = {
 def set_health(cluster: Cluster, node: KnownNode, health: Health) -> None:
     """Change a node's health. Every transition goes through here."""
     assert health in TRANSITIONS[node.health], (node.health, health)
-    for state, nodes in ((Health.PFAIL, cluster.pfail_nodes), (Health.FAIL, cluster.fail_nodes)):
-        if node.health is state:
-            nodes.remove(node)
-        if health is state:
-            nodes.append(node)
+    flagged = {Health.PFAIL: cluster.pfail_nodes, Health.FAIL: cluster.fail_nodes}
+    if node.health in flagged:
+        flagged[node.health].remove(node)
+    if health in flagged:
+        flagged[health].append(node)
     node.health = health
     node.health_since_ms = cluster.now_ms
-    if health is not Health.PFAIL:  # FAIL is kept in nodes.conf, and PFAIL is not
+    if health is not Health.PFAIL:  # nodes.conf records FAIL, but not PFAIL.
         cluster.save()
     cluster.schedule_rules()
 
 
 def check_timeout(cluster: Cluster, node: KnownNode) -> None:
     """Flag ``node`` PFAIL if it has left a ping unanswered for the node timeout."""
-    since_ms, timeout_ms = node.silent_since_ms(), cluster.node_timeout_ms
-    if (
-        node.health is Health.OK
-        and since_ms is not None
-        and cluster.now_ms - since_ms >= timeout_ms
-    ):
+    silent_since_ms = node.silent_since_ms()
+    if node.health is not Health.OK or silent_since_ms is None:
+        return
+    silence_ms = cluster.now_ms - silent_since_ms
+    if silence_ms >= cluster.node_timeout_ms:
         set_health(cluster, node, Health.PFAIL)
-        cluster.emit(events.MarkedPfail(node.id, cluster.now_ms - since_ms, timeout_ms))
-        # Reports are counted when one arrives, and none ever does on the only voter.
+        cluster.emit(events.MarkedPfail(node.id, silence_ms, cluster.node_timeout_ms))
+        # ``check_fail`` runs when another voter's report arrives, which a sole voter never gets.
         if cluster.voters() == [cluster.myself]:
             check_fail(cluster, node)
 
 
 def on_pong(cluster: Cluster, node: KnownNode) -> None:
     """Record the answer to our ping, and clear the node's flag (``clearNodeFailureIfNeeded``)."""
-    node.pong_ms, node.ping_pending_since_ms = cluster.now_ms, None
+    node.pong_ms = cluster.now_ms
+    node.ping_pending_since_ms = None
     flagged_ms = cluster.now_ms - node.health_since_ms
+    # A primary with slots keeps FAIL for a while, so that an election to replace it can finish.
+    may_be_replaced = node.is_voter and flagged_ms <= 2 * cluster.node_timeout_ms
     if node.health is Health.PFAIL:
         cluster.emit(events.PfailCleared(node.id, flagged_ms))
         set_health(cluster, node, Health.OK)
-    # A replica may be taking over this primary's slots: give the election time to finish. Nodes
-    # without slots are never replaced, so they are cleared at once.
-    elif node.health is Health.FAIL and (
-        not node.slots or flagged_ms > 2 * cluster.node_timeout_ms
-    ):
+    elif node.health is Health.FAIL and not may_be_replaced:
         cluster.emit(events.FailCleared(node.id, flagged_ms))
         set_health(cluster, node, Health.OK)
 
@@ -105,19 +99,20 @@ def count_reports(cluster: Cluster, node: KnownNode) -> int:
     # Reports expire, so that unrelated outages do not add up to a majority.
     oldest_ms = cluster.now_ms - 2 * cluster.node_timeout_ms
     return sum(
-        since_ms >= oldest_ms and cluster.nodes[voter_id].is_voter
-        for voter_id, since_ms in node.failure_reports.items()
+        reported_ms >= oldest_ms and cluster.nodes[voter_id].is_voter
+        for voter_id, reported_ms in node.failure_reports.items()
     )
 
 
 def count_agreeing_voters(cluster: Cluster, node: KnownNode) -> int:
     """Return how many voters, including this node, flag ``node`` PFAIL or FAIL."""
-    return count_reports(cluster, node) + (cluster.myself.is_voter and node.health is not Health.OK)
+    has_own_report = cluster.myself.is_voter and node.health is not Health.OK
+    return count_reports(cluster, node) + (1 if has_own_report else 0)
 
 
 def has_failed(cluster: Cluster, node: KnownNode) -> bool:
     """Return whether this node flags ``node`` PFAIL, and a majority of the voters agrees."""
-    # Reports alone are not enough: this node must be unable to reach the node too.
+    # Reports alone are not enough: we must be unable to reach the node ourselves.
     if node.health is not Health.PFAIL:
         return False
     # A minority must not declare failures: it may be the side that is cut off.
@@ -128,8 +123,8 @@ def check_fail(cluster: Cluster, node: KnownNode) -> None:
     """Raise PFAIL to FAIL if a majority agrees, and tell all (``markNodeAsFailingIfNeeded``)."""
     if node.health is Health.FAIL or not has_failed(cluster, node):
         return
-    reports, needed = count_agreeing_voters(cluster, node), majority(len(cluster.voters()))
-    cluster.emit(events.MarkedFail(node.id, reports, needed))
+    needed = majority(len(cluster.voters()))
+    cluster.emit(events.MarkedFail(node.id, count_agreeing_voters(cluster, node), needed))
     set_health(cluster, node, Health.FAIL)
     cluster.send(cluster.nodes.values(), messages.FAIL, messages.Failure(node.id))
 

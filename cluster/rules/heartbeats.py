@@ -6,33 +6,28 @@ extensions* (since Redis 7): the sender's names and shard, and the nodes that it
 Redis: ``clusterSendPing``.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from pyredis.cluster.model import messages
+from pyredis.cluster.model.bus import Link
 from pyredis.cluster.model.messages import Heartbeat, PingExtension
 from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
-from pyredis.cluster.rules import gossip
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from pyredis.cluster.model.bus import Link
-    from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.rules import gossip, members
 
 
 def ping(cluster: Cluster, peer: Peer) -> None:
     """Send a PING (or a MEET, for CLUSTER MEET), and start waiting for the PONG.
 
-    The wait starts even if the link is not open, or a node that cannot be reached would never
-    be flagged. Every link begins with a PING of its own.
+    The wait starts even if the link is not open; otherwise an unreachable node would never be
+    flagged. The PING is then sent when the link opens.
     """
     if peer.ping_pending_since_ms is None:
         peer.ping_pending_since_ms = cluster.now_ms
     if peer.link is not None and peer.link.is_open:
-        kind = messages.MEET if isinstance(peer, Handshake) and peer.sends_meet else messages.PING
-        send(cluster, peer.link, peer if isinstance(peer, KnownNode) else None, kind)
+        is_meeting = isinstance(peer, Handshake) and peer.sends_meet
+        receiver = peer if isinstance(peer, KnownNode) else None
+        send(cluster, peer.link, receiver, messages.MEET if is_meeting else messages.PING)
 
 
 def announce(cluster: Cluster, nodes: Iterable[KnownNode]) -> None:
@@ -54,17 +49,20 @@ def send(cluster: Cluster, link: Link, receiver: KnownNode | None, kind: int) ->
 
 
 def _ping_extensions(cluster: Cluster, receiver: KnownNode) -> tuple[PingExtension, ...]:
-    settings, found = cluster.settings, []
+    settings = cluster.settings
+    found = []
     if name := settings.cluster_announce_hostname:
         found.append(messages.text_extension(messages.HOSTNAME, name))
     if name := settings.cluster_announce_human_nodename:
         found.append(messages.text_extension(messages.HUMAN_NAME, name))
     for node_id, until_ms in cluster.forgotten.items():
-        if (left_s := (until_ms - cluster.now_ms) // 1000) > 0:
-            data = node_id.encode() + left_s.to_bytes(8, "big")
+        left_s = (until_ms - cluster.now_ms) // 1000
+        if left_s > 0:
+            data = members.BAN.pack(node_id.encode("latin-1"), left_s)
             found.append(messages.extension(messages.FORGOTTEN, data))
     found.append(messages.extension(messages.SHARD_ID, cluster.myself.shard_id.encode()))
-    # Valkey would take the secret for an address.
-    if receiver.is_pyredis or any(map(messages.is_internal_secret, receiver.ping_extensions)):
+    # In Valkey this type of extension holds an address, so Valkey must not get the secret.
+    sends_secret = any(messages.is_internal_secret(each) for each in receiver.ping_extensions)
+    if receiver.is_pyredis or sends_secret:
         found.append(messages.extension(messages.INTERNAL_SECRET, cluster.internal_secret))
     return tuple(found)

@@ -1,39 +1,30 @@
-"""Manual failover (CLUSTER FAILOVER).
+"""Manual failover: CLUSTER FAILOVER makes a replica replace its primary, through these states.
 
-    replica   IDLE --CLUSTER FAILOVER: send MFSTART--> REQUESTED --final offset received-->
-              CATCHING_UP --offset reached--> ELECTION --votes--> primary
-              IDLE --CLUSTER FAILOVER FORCE--> ELECTION
-    primary   IDLE --MFSTART--> PAUSING --the replica claims the slots--> replica
-    any state --five seconds, or a change of role--> IDLE
+    REQUESTED     the replica has sent its primary the message MFSTART
+    PAUSING       the primary has paused writes, and sends its final offset with the flag PAUSED
+    CATCHING_UP   the replica knows that offset, and waits until it has applied the stream up to it
+    ELECTION      the replica holds the usual election (``election.py``), without the delay
 
-No write is lost. The primary first pauses writes and sets the PAUSED flag in its messages, which
-tells the replica that their replication offset is final. The replica requests votes only when it
-has reached that offset. FORCE skips this exchange, for a primary that is unreachable. TAKEOVER also
-skips the vote. The election is the usual one (``election.py``), without its delay.
+So no write is lost. Both nodes return to IDLE when their role changes, or after five seconds.
+FORCE, for a primary that is unreachable, begins with ELECTION. TAKEOVER skips the election too.
 
 Redis: ``clusterHandleManualFailover``. Specification: the page of CLUSTER FAILOVER.
 """
-
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
 
 from pyredis.cluster.model import events, messages
 from pyredis.cluster.model.actions import PauseWrites
 from pyredis.cluster.model.events import FailoverMode
 from pyredis.cluster.model.failover import ManualState
+from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs, heartbeats, roles
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import KnownNode
-    from pyredis.cluster.model.view import Cluster
 
 
 def request(cluster: Cluster, primary: KnownNode, mode: FailoverMode) -> None:
     """Start a manual failover on a replica of ``primary``."""
     cluster.emit(events.ManualFailoverStarted(primary.id, mode))
     if mode is FailoverMode.TAKEOVER:
-        # No voter has confirmed this epoch. A node beyond a partition may take the same.
+        # No voter has confirmed this epoch. A node beyond a partition may take the same number.
         roles.replace_primary(cluster, epochs.largest(cluster) + 1, events.RoleReason.COMMAND)
     elif mode is FailoverMode.FORCE:
         cluster.manual_failover.begin(cluster, ManualState.ELECTION, primary)
@@ -65,17 +56,18 @@ def on_paused_offset(cluster: Cluster, primary: KnownNode, offset: int) -> None:
 
 
 def check_offset(cluster: Cluster) -> bool:
-    """Return whether the election may begin: we have applied all that the primary has written."""
-    failover, offset = cluster.manual_failover, cluster.server.offset
-    if failover.state is ManualState.CATCHING_UP and offset() == failover.offset:
-        cluster.emit(events.ManualFailoverCaughtUp(offset()))
+    """Move on to ELECTION once we have the primary's last write. Return whether we are there."""
+    failover = cluster.manual_failover
+    if failover.state is ManualState.CATCHING_UP and cluster.server.offset() == failover.offset:
+        cluster.emit(events.ManualFailoverCaughtUp(cluster.server.offset()))
         failover.transition(cluster, ManualState.ELECTION)
     return failover.is_electing
 
 
 def check_timeout(cluster: Cluster) -> None:
     """Abort a manual failover that has taken too long. Both nodes keep their roles."""
-    failover, limit_ms = cluster.manual_failover, cluster.settings.cluster_manual_failover_timeout
+    failover = cluster.manual_failover
+    limit_ms = cluster.settings.cluster_manual_failover_timeout
     if failover.state is not ManualState.IDLE and cluster.now_ms > failover.since_ms + limit_ms:
         cluster.emit(events.ManualFailoverTimedOut(limit_ms))
         failover.end(cluster)

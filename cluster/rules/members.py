@@ -2,12 +2,12 @@
 
 There is no central member list. A node is a member if the other nodes know it.
 
-    CLUSTER MEET --> connect to the address --> MEET --> the peer starts a handshake of its own
-                                                     --> its PONG carries its ID: it is a member
+CLUSTER MEET starts a *handshake*: this node connects to an address and sends MEET. The PONG in
+reply carries the peer's ID, which makes the peer a member. The peer starts a handshake in return,
+and the other nodes learn of it by gossip.
 
-The other nodes then learn of the new one by gossip. For the same reason, a deleted node would come
-back with the next gossip. So CLUSTER FORGET also bans its ID for a minute, and asks the other nodes
-to do the same.
+Gossip would also bring a removed node back. So CLUSTER FORGET bans the node's ID for a minute, and
+asks the other nodes to do the same.
 
 A node's address is the one that it announces, or else the one that its link comes from. It may
 change at any time. If a different node answers there, the expected node has no address (NOADDR)
@@ -16,22 +16,20 @@ until it announces one.
 Specification: "Node handshake" and "Removing nodes from a cluster".
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+import struct
+from typing import Final
 
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import DropData, ReplicateFrom, StopReplicating
+from pyredis.cluster.model.bus import Link
 from pyredis.cluster.model.events import RoleChanged, RoleReason
+from pyredis.cluster.model.messages import Header, Message, PingExtension
 from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs
 
-if TYPE_CHECKING:
-    from pyredis.cluster.model.bus import Link
-    from pyredis.cluster.model.messages import Header, Message, PingExtension
-    from pyredis.cluster.model.view import Cluster
-
 HANDSHAKE_MIN_MS: Final = 1000
+BAN: Final = struct.Struct(">40sQ")  # a forgotten node's ID, and the seconds left of its ban
 
 
 def add(cluster: Cluster, node: KnownNode) -> None:
@@ -81,17 +79,22 @@ def update_address(
 def on_ping(cluster: Cluster, link: Link, sender: KnownNode | None, message: Message) -> None:
     """Learn addresses from a PING or MEET on an inbound link, and accept a MEET."""
     header, myself = message.header, cluster.myself
-    # Our own address is the one that others connect to. It is outdated if none of them does.
-    is_outdated = myself.host != link.local_host and not any(
-        each.local_host == myself.host != "" for each in cluster.bus.links.values()
-    )
-    if link.local_host and (message.type == messages.MEET or is_outdated):
+    # A node learns its own address from the links that others open to it.
+    if link.local_host and (message.type == messages.MEET or _has_moved(cluster, link)):
         myself.host = cluster.settings.cluster_announce_ip or link.local_host
     host = header.host or link.host
     if sender is not None:
         update_address(cluster, sender, host, header.port, header.other_port, header.bus_port)
     elif message.type == messages.MEET and header.node_id != myself.id:
         start_handshake(cluster, host, header.port, header.bus_port)
+
+
+def _has_moved(cluster: Cluster, link: Link) -> bool:
+    """Return whether ``link`` reaches us at a new address, and no link uses the one we know."""
+    own_host = cluster.myself.host
+    if link.local_host == own_host:
+        return False
+    return not own_host or all(each.local_host != own_host for each in cluster.bus.links.values())
 
 
 def on_wrong_id(cluster: Cluster, link: Link, peer: Peer) -> None:
@@ -107,20 +110,22 @@ def apply_ping_extensions(
 ) -> None:
     """Apply a node's ping extensions, which differ from its previous ones, ``before``."""
     texts = {each.type: each.text for each in sender.ping_extensions if messages.is_word(each.text)}
-    # A restarted node sends none until it knows that we support them. Only Redis 7.0, which has no
-    # shard IDs, removes its host name by sending none.
-    if sender.ping_extensions or all(each.type != messages.SHARD_ID for each in before):
+    # A restarted node sends no extensions until it knows that we support them, so we keep its
+    # names. Only for Redis 7.0, which sends no shard ID, does their absence mean "no host name".
+    has_sent_shard_id = any(each.type == messages.SHARD_ID for each in before)
+    if sender.ping_extensions or not has_sent_shard_id:
         sender.hostname = texts.get(messages.HOSTNAME, "")
         sender.human_name = texts.get(messages.HUMAN_NAME, "")
     sender.shard_id = texts.get(messages.SHARD_ID, sender.shard_id)
-    if sender is cluster.myself.primary:  # it may not have been known when we began to follow
+    if sender is cluster.myself.primary:  # A replica has the shard ID of its primary.
         cluster.myself.shard_id = sender.shard_id or cluster.myself.shard_id
     for each in sender.ping_extensions:
         if messages.is_internal_secret(each):
+            # All nodes adopt the smallest secret, and so end up with the same one.
             cluster.internal_secret = min(cluster.internal_secret, each.data)
-        elif each.type == messages.FORGOTTEN and len(each.data) == 48:  # an ID, then seconds left
-            left_ms = 1000 * int.from_bytes(each.data[40:], "big")
-            on_ban(cluster, each.data[:40].decode("latin-1"), left_ms)
+        elif each.type == messages.FORGOTTEN and len(each.data) == BAN.size:
+            raw_id, left_s = BAN.unpack(each.data)
+            on_ban(cluster, raw_id.decode("latin-1"), 1000 * left_s)
     cluster.changed()
 
 
@@ -136,7 +141,7 @@ def start_handshake(
     """
     for other in cluster.handshakes.values():
         if (other.host, other.port, other.bus_port) == (host, port, bus_port):
-            other.sends_meet |= sends_meet
+            other.sends_meet = other.sends_meet or sends_meet
             return
     end_ms = cluster.now_ms + max(HANDSHAKE_MIN_MS, cluster.node_timeout_ms)
     handshake = Handshake(cluster.new_id(), host, port, bus_port, end_ms, sends_meet)
@@ -161,22 +166,23 @@ def end_handshake(cluster: Cluster, handshake: Handshake) -> None:
 
 def complete_handshake(cluster: Cluster, handshake: Handshake, header: Header) -> KnownNode | None:
     """Complete a handshake. Return the new node, or None if its ID is already known."""
-    link, host = handshake.link, handshake.host
-    address = (header.host or host, header.port, header.other_port, header.bus_port)
+    host = header.host or handshake.host
     known = cluster.nodes.get(header.node_id)
     if known is not None:
         end_handshake(cluster, handshake)
         if known is not cluster.myself and not known.is_connected:
-            update_address(cluster, known, *address)
+            update_address(cluster, known, host, header.port, header.other_port, header.bus_port)
         return None
-    assert link is not None
-    node = KnownNode(header.node_id, address[0], header.port, header.bus_port)
+    assert handshake.link is not None
+    node = KnownNode(header.node_id, host, header.port, header.bus_port)
     node.other_port = header.other_port
-    node.link, link.peer, handshake.link = link, node, None
+    node.link = handshake.link  # The new member takes over the handshake's link.
+    node.link.peer = node
+    handshake.link = None
     end_handshake(cluster, handshake)
     cluster.forgotten.pop(node.id, None)
     add(cluster, node)
-    cluster.save(is_urgent=True)  # the MEET would not be repeated after a crash
+    cluster.save(is_urgent=True)  # After a crash, nobody would repeat the MEET.
     return node
 
 
@@ -219,7 +225,8 @@ def on_ban(cluster: Cluster, node_id: str, left_ms: int) -> None:
 def leave_shard(cluster: Cluster) -> None:
     """Turn this replica into an empty primary with a shard of its own."""
     myself = cluster.myself
-    myself.is_replica, myself.primary, myself.former_primary = False, None, None
+    myself.is_replica = False
+    myself.primary = myself.former_primary = None
     myself.shard_id = cluster.new_id()
     cluster.transit_slots = 0
     cluster.role_changed(StopReplicating())

@@ -1,6 +1,7 @@
 """Redirection: whether a command is served here, or which error sends the client elsewhere.
 
-The first matching line decides:
+A slot is *open* while it moves: MIGRATING on its owner, and IMPORTING on the target. The first
+matching line decides:
 
     the command has no key                           served
     the slot has no owner                            CLUSTERDOWN Hash slot not served
@@ -19,17 +20,13 @@ as one command with all of its keys.
 Redis: ``getNodeByQuery``. Specification: "Redirection and resharding".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from pyredis.cluster.model.slots import of, slot_of
+from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.slots import of, slot_of, without
+from pyredis.cluster.model.view import Cluster
 from pyredis.protocol.resp import Error
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.nodes import KnownNode
-    from pyredis.cluster.model.view import Cluster
 
 CROSSSLOT: Final = "CROSSSLOT Keys in request don't hash to the same slot"
 TRYAGAIN: Final = "TRYAGAIN Multiple keys request during rehashing of slot"
@@ -58,7 +55,7 @@ def redirect(
     ``count_missing`` returns how many of the given keys do not exist here. It is called only for
     open slots.
     """
-    keys, myself = request.keys, cluster.myself
+    keys = request.keys
     if not keys:
         return None
     slot = slot_of(keys[0])
@@ -69,7 +66,8 @@ def redirect(
         return Error(CROSSSLOT)
     if not cluster.is_ok and (text := _refusal(cluster, request)):
         return Error(text)
-    target, is_importing = cluster.migrating.get(slot), slot in cluster.importing
+    target = cluster.migrating.get(slot)  # None unless the slot is MIGRATING
+    is_importing = slot in cluster.importing
     if target is not None or is_importing:
         if request.is_migrate:
             return None
@@ -77,16 +75,15 @@ def redirect(
         if target is not None and missing:
             # A missing key may have moved already, and new keys must be created on the target. If
             # only some are missing, neither node can run the command until the rest have moved.
-            is_mixed = missing < len(keys)
-            return (
-                Error(TRYAGAIN) if is_mixed else redirection(cluster, "ASK", slot, target, request)
-            )
+            if missing < len(keys):
+                return Error(TRYAGAIN)
+            return redirection(cluster, "ASK", slot, target, request)
         # ASKING shows that the source has sent the client here. Without it the key may still be on
         # the source, and a write here would create a second copy.
         if is_importing and request.is_asking:
-            is_one = all(key == keys[0] for key in keys)  # a transaction may repeat one key
-            return Error(TRYAGAIN) if missing and not is_one else None
-    if owner is myself or _may_read(cluster, request, owner):
+            has_several_keys = len(set(keys)) > 1  # A transaction may repeat one key.
+            return Error(TRYAGAIN) if has_several_keys and missing else None
+    if owner is cluster.myself or _may_read(cluster, request, owner):
         return None
     return redirection(cluster, "MOVED", slot, owner, request)
 
@@ -102,7 +99,7 @@ def stable_slots(cluster: Cluster, for_reads: bool = False) -> int:
         return 0
     if myself.is_replica:
         return myself.shard.slots if for_reads and myself.primary is not None else 0
-    return myself.slots & ~of(cluster.migrating) & ~of(cluster.importing)
+    return without(myself.slots, of([*cluster.migrating, *cluster.importing]))
 
 
 def _refusal(cluster: Cluster, request: Request) -> str | None:

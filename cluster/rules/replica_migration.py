@@ -8,22 +8,18 @@ five seconds, a replica of another primary moves to it if
 3. its primary has the most replicas, and among such replicas it has the smallest ID. All nodes
    compute the same, so only one moves, without any agreement.
 
-A primary *should have replicas* if it has some, or got its first slot while another primary had. No
-message carries this flag, so the nodes may disagree on it.
+A primary *should have replicas* (``had_replicas``) if it has some, or if another primary had some
+when it got its first slot. No message carries this flag, so the nodes may disagree on it.
 
 Redis: ``clusterHandleSlaveMigration``. Specification: "Replica migration algorithm".
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyredis.cluster.model.events import ReplicaMigrated, RoleReason
 from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import roles
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.view import Cluster
 
 DELAY_MS: Final = 5000  # lets the replicas of a newly promoted primary find it first
 
@@ -31,25 +27,30 @@ DELAY_MS: Final = 5000  # lets the replicas of a newly promoted primary find it 
 def migrate(cluster: Cluster) -> None:
     """Move to an orphaned primary if this replica is the one that should."""
     myself, settings = cluster.myself, cluster.settings
-    healthy = sum(node.health is Health.OK for node in cluster.replicas(myself.shard))
-    # Rule 2. The last replica of a primary stays, even with a barrier of 0.
-    is_spare = healthy > max(1, settings.cluster_migration_barrier)
-    if not (cluster.is_ok and settings.cluster_allow_replica_migration and is_spare):
+    if not cluster.is_ok or not settings.cluster_allow_replica_migration:  # Rule 1
         return
-    working: dict[KnownNode, list[KnownNode]] = {}
+    # Rule 2. The last replica of a primary stays, even with a barrier of 0.
+    healthy = [node for node in cluster.replicas(myself.shard) if node.health is Health.OK]
+    if len(healthy) <= max(1, settings.cluster_migration_barrier):
+        return
+    working: dict[KnownNode, list[KnownNode]] = {}  # each primary's replicas that are not FAIL
     for node in cluster.nodes.values():
         if node.primary is not None and node.health is not Health.FAIL:
             working.setdefault(node.primary, []).append(node)
-    since = cluster.orphaned_ms = {
+    orphaned_ms = {  # since when each orphaned primary has been so
         node: cluster.orphaned_ms.get(node, cluster.now_ms)
         for node in cluster.voters()
         if node.had_replicas and node.health is not Health.FAIL and node not in working
     }
-    if not since:
+    cluster.orphaned_ms = orphaned_ms
+    if not orphaned_ms:
         return
-    _, first_id = min((-len(nodes), node.id) for nodes in working.values() for node in nodes)
-    orphan = min(since, key=since.__getitem__)
-    if first_id == myself.id and (waited_ms := cluster.now_ms - since[orphan]) > DELAY_MS:
+    # Rule 3.
+    most = max(len(replicas) for replicas in working.values())
+    spare_ids = [node.id for nodes in working.values() if len(nodes) == most for node in nodes]
+    orphan = min(orphaned_ms, key=lambda node: orphaned_ms[node])
+    waited_ms = cluster.now_ms - orphaned_ms[orphan]
+    if myself.id == min(spare_ids) and waited_ms > DELAY_MS:
         cluster.emit(ReplicaMigrated(myself.shard.id, orphan.id, waited_ms))
         cluster.orphaned_ms.clear()
         roles.become_replica(cluster, orphan, RoleReason.REPLICA_MIGRATION)

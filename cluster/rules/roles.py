@@ -1,29 +1,23 @@
 """Role changes: which nodes are primaries, and which primary each replica follows.
 
-A *shard* is a primary with its replicas. There are no replicas of replicas: if a node's primary
-becomes a replica, the node follows that replica's primary instead. A node announces a change of its
-own role to all others at once.
+A *shard* is a primary with its replicas, and ``node.shard`` is that primary. There are no replicas
+of replicas: if a node's primary becomes a replica, the node follows that replica's primary instead.
+A node announces a change of its own role to all others at once.
 """
-
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
 
 from pyredis.cluster.model.actions import ReplicateFrom, StopReplicating
 from pyredis.cluster.model.events import RoleChanged, RoleReason
+from pyredis.cluster.model.messages import Header
+from pyredis.cluster.model.nodes import KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.messages import Header
-    from pyredis.cluster.model.nodes import KnownNode
-    from pyredis.cluster.model.view import Cluster
 
 
 def become_replica(
     cluster: Cluster, primary: KnownNode, reason: RoleReason = RoleReason.COMMAND
 ) -> None:
     """Make this node a replica of ``primary``, which replaces its data (``clusterSetMaster``)."""
-    cluster.assign(cluster.myself.slots, None)
+    cluster.assign(cluster.myself.slots, None)  # A replica owns no slots.
     cluster.importing.clear()
     set_primary_of(cluster, cluster.myself, primary)
     cluster.role_changed(ReplicateFrom(*cluster.data_address(primary)))
@@ -50,12 +44,15 @@ def replace_primary(cluster: Cluster, config_epoch: int, reason: RoleReason) -> 
 
 def set_primary_of(cluster: Cluster, node: KnownNode, primary: KnownNode | None) -> None:
     """Record ``node`` as a replica of ``primary``, or as a primary if that is None."""
-    if node.is_replica == (primary is not None) and node.primary is primary:
+    is_replica = primary is not None
+    if node.is_replica == is_replica and node.primary is primary:
         return
-    old, node.primary, node.is_replica = node.primary, primary, primary is not None
-    node.former_primary = old
+    old = node.former_primary = node.primary
+    node.primary = primary
+    node.is_replica = is_replica
+    # A primary whose last replica has left on purpose needs no new one (``replica_migration.py``).
     if old is not None and not cluster.replicas(old):
-        old.had_replicas = False  # its last one has left on purpose (``replica_migration.py``)
+        old.had_replicas = False
     if primary is not None:
         primary.had_replicas = True
         node.shard_id = primary.shard_id or node.shard_id
@@ -68,20 +65,22 @@ def apply_role(cluster: Cluster, node: KnownNode, header: Header) -> bool:
         set_primary_of(cluster, node, None)
         return True
     primary = cluster.nodes.get(header.primary_id)
-    # A primary says that it now follows a node of its own shard: there has been a failover.
-    if node.slots and primary and primary is not node and primary.shard_id == node.shard_id != "":
+    if primary is None or primary is node:  # The node is a replica, but we do not know whose.
+        cluster.assign(node.slots, None)
+        if not node.is_replica or node.primary is not None:
+            node.is_replica, node.primary = True, None
+            cluster.changed()
+        return True
+    # If an owner of slots now follows a node of its own shard, that node has replaced it.
+    if node.slots and node.shares_shard_id(primary):
         if header.config_epoch < node.config_epoch:
-            return False  # no: it sent this before it was promoted itself
+            return False  # The header is from the time before the sender's own promotion.
         if primary is not cluster.myself:
             set_primary_of(cluster, primary, None)
             epochs.observe_config_epoch(cluster, primary, header.config_epoch)
             cluster.assign(node.slots, primary)
     cluster.assign(node.slots, None)
-    if primary is not None and primary is not node:
-        set_primary_of(cluster, node, primary)
-        if node is cluster.myself.primary and primary is not cluster.myself:
-            become_replica(cluster, primary, RoleReason.PRIMARY_DEMOTED)
-    elif not node.is_replica or node.primary is not None:
-        node.is_replica, node.primary = True, None
-        cluster.changed()
+    set_primary_of(cluster, node, primary)
+    if node is cluster.myself.primary and primary is not cluster.myself:
+        become_replica(cluster, primary, RoleReason.PRIMARY_DEMOTED)
     return True

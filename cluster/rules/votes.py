@@ -19,24 +19,17 @@ and one of them takes the next config epoch when it learns of the other (``epoch
 Redis: ``clusterSendFailoverAuthIfNeeded``. Specification: "Masters reply to replica vote request".
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.events import Refusal, VoteGranted, VoteRefused
-from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.messages import Message
+from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs
-
-if TYPE_CHECKING:
-    from pyredis.cluster.model.messages import Message
-    from pyredis.cluster.model.nodes import KnownNode
-    from pyredis.cluster.model.view import Cluster
 
 
 def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> VoteRefused | None:
     """Return the refusal of ``candidate``'s request, with its reason; None to grant the vote."""
-    primary, header, epoch = candidate.primary, request.header, request.current_epoch
+    primary, epoch = candidate.primary, request.current_epoch
 
     def refuse(
         reason: Refusal, wait_ms: int | None = None, owner_id: str | None = None
@@ -46,7 +39,7 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     # Rule 1. The majority is counted among the primaries with slots.
     if not cluster.myself.is_voter:
         return refuse(Refusal.NOT_A_VOTER)
-    # Rule 2. A larger epoch was adopted on receipt, so past this check the two are equal.
+    # Rule 2. ``dispatch.py`` has already adopted the request's epoch if it was larger than ours.
     if epoch < cluster.current_epoch:
         return refuse(Refusal.OLD_EPOCH)
     if cluster.last_vote_epoch == epoch:
@@ -55,29 +48,33 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     # failover sets FORCEACK, because it replaces a healthy primary on purpose.
     if primary is None:
         return refuse(Refusal.PRIMARY_UNKNOWN if candidate.is_replica else Refusal.NOT_A_REPLICA)
-    if primary.health is not Health.FAIL and not request.message_flags & messages.FORCEACK:
+    is_manual = bool(request.message_flags & messages.FORCEACK)
+    if primary.health is not Health.FAIL and not is_manual:
         return refuse(Refusal.PRIMARY_NOT_FAILED)
-    # Rule 4. Give the winner time to announce itself before a sibling replaces it in turn.
+    # Rule 4. The winner needs time to announce itself, or another replica could replace it.
     if primary.voted_ms is not None:
         wait_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
-        if wait_ms > 0 and not any(
-            extension.waives_vote_interval(candidate) for extension in cluster.extensions
-        ):
+        if wait_ms > 0 and not _is_interval_waived(cluster, candidate):
             return refuse(Refusal.VOTED_FOR_SIBLING, wait_ms=wait_ms)
-    # Rule 5. The winner gets the largest config epoch. With an outdated slot set, it would take
-    # slots back from their newer owner.
+    # Rule 5. The winner gets the largest config epoch. If its list of slots is outdated, it would
+    # take slots back from their newer owner.
     for owner in cluster.voters():
-        if owner.claimed & header.slots and owner.config_epoch > header.config_epoch:
+        if owner.outranks(request.header.config_epoch, request.header.slots):
             return refuse(Refusal.OUTDATED_CLAIM, owner_id=owner.id)
     return None
 
 
+def _is_interval_waived(cluster: Cluster, candidate: KnownNode) -> bool:
+    return any(each.waives_vote_interval(candidate) for each in cluster.extensions)
+
+
 def on_vote_request(cluster: Cluster, candidate: KnownNode, request: Message) -> None:
     """Handle a FAILOVER_AUTH_REQUEST. A refusal is not sent: the candidate times out."""
-    if (refusal := why_refused(cluster, candidate, request)) is not None:
+    refusal = why_refused(cluster, candidate, request)
+    if refusal is not None:
         cluster.emit(refusal)
         return
     epochs.record_vote(cluster, candidate)
-    candidate.shard.voted_ms = cluster.now_ms
+    candidate.shard.voted_ms = cluster.now_ms  # for rule 4
     cluster.emit(VoteGranted(candidate.id, cluster.current_epoch))
     cluster.send_after_save(candidate, messages.AUTH_ACK)
