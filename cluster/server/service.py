@@ -39,7 +39,7 @@ from pyredis.cluster.server import admin, foreign_stream, keys
 from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.notices import Notices
 from pyredis.cluster.server.secret import Authenticator
-from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
+from pyredis.cluster.server.shutdown_failover import ShutdownFailover
 from pyredis.cluster.server.slot_usage import SlotUsage
 from pyredis.commands.data.databases import flush
 from pyredis.config.config import TABLE
@@ -406,7 +406,8 @@ class ClusterNode(DataNode):
         super().__init__(engine)
         self.service = Service(self, shell)
         self.link_users.append(self.service)
-        self.shutdown_failover = ClusterShutdownFailover(self, self.service)
+        self.shutdown_failover = ShutdownFailover(self, self.service)
+        self.replication.hands_over_on_shutdown = self.shutdown_failover.is_enabled
         engine.ctx = ClusterContext(engine, self)
         self.replication.primary.may_full_sync = self._may_full_sync
         self.replication.replica.may_full_sync = self._may_copy_primary
@@ -417,6 +418,23 @@ class ClusterNode(DataNode):
         super().start()
         self.service.start()
 
+    def delays_shutdown(self) -> bool:
+        """Return whether the failover on shutdown is still pending, or a replica is lagging."""
+        return self.shutdown_failover.is_pending() or super().delays_shutdown()
+
+    def begin_shutdown(self) -> None:
+        """Begin the failover on shutdown if it is enabled, and request the replicas' offsets."""
+        self.shutdown_failover.begin()
+        super().begin_shutdown()
+
+    def continue_shutdown(self) -> None:
+        """Advance the failover on shutdown."""
+        self.shutdown_failover.advance()
+
+    def cancel_shutdown(self) -> None:
+        """Cancel the failover on shutdown."""
+        self.shutdown_failover.stop()
+
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Persist the data. Raises Error on failure, or for SHUTDOWN SAFE on a voter."""
         if wanted.safe and self.service.cluster.myself.is_voter:
@@ -424,6 +442,7 @@ class ClusterNode(DataNode):
             self.engine.log("warning", f"The cluster may go down without this primary. {outcome}")
             if not wanted.force:
                 raise Error(FAILED)
+        self.shutdown_failover.log_failure()
         return super().prepare_exit(wanted)
 
     def _may_copy_primary(self) -> str | None:

@@ -426,10 +426,10 @@ class Settings:
     startup_guard: bool = yes_no(  # see replication/guard.py
         False, note="A primary that has started empty does not empty its replicas."
     )
-    auto_failover_on_shutdown: bool = yes_no(  # see node/shutdown_failover.py
+    auto_failover_on_shutdown: bool = yes_no(  # see cluster/server/shutdown_failover.py
         False,
-        note="A primary hands over to a replica before it exits; if it has save or appendonly, "
-        "only to one whose AOF has all data.",
+        note="Only in a cluster: a primary hands over to a replica before it exits; if it has "
+        "save or appendonly, only to one whose AOF has all data.",
     )
     import_mode: bool = yes_no(False)  # from Valkey: see CLIENT IMPORT-SOURCE
     min_replicas_to_write: int = number(0, aliases=("min-slaves-to-write",))

@@ -24,7 +24,6 @@ from pyredis.node.context import DataContext, NodeContext
 from pyredis.node.info import COMMON_SECTIONS, DATA_SECTIONS, Section
 from pyredis.node.rates import Metrics
 from pyredis.node.shutdown import Shutdown, ShutdownOptions
-from pyredis.node.shutdown_failover import ShutdownFailover
 from pyredis.persistence.child import ChildManager
 from pyredis.persistence.saver import Saver
 from pyredis.protocol.resp import Error
@@ -131,8 +130,6 @@ class DataNode(Node):
         self.sampler = CompatibilitySampler(engine, self.scripting)
         self.replication = Replication(engine, self.saver)
         self.link_users.append(self.replication)
-        self.shutdown_failover = ShutdownFailover(self)
-        self.replication.hands_over_on_shutdown = self.shutdown_failover.is_enabled
         self.sections = DATA_SECTIONS
         primary = self.replication.primary
         self.memory.reporters += [
@@ -184,9 +181,7 @@ class DataNode(Node):
         self.aof.flush()
 
     def delays_shutdown(self) -> bool:
-        """Return whether a replica is lagging, or a failover on shutdown is still pending."""
-        if self.shutdown_failover.is_pending():
-            return True
+        """Return whether a replica is lagging."""
         offset = self.replication.history.offset
         return any(
             not each.rdb_only and each.acked_offset != offset
@@ -194,22 +189,12 @@ class DataNode(Node):
         )
 
     def begin_shutdown(self) -> None:
-        """Request the replicas' offsets at once, and begin the failover on shutdown if enabled."""
-        self.shutdown_failover.begin()
+        """Request the replicas' offsets at once."""
         self.replication.request_acks(urgent=True)
-
-    def continue_shutdown(self) -> None:
-        """Advance the failover on shutdown."""
-        self.shutdown_failover.advance()
-
-    def cancel_shutdown(self) -> None:
-        """Cancel the failover on shutdown."""
-        self.shutdown_failover.stop()
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Persist the data and return the exit status. Raises Error on failure, unless forced."""
         self.replication.primary.log_lagging_replicas()
-        self.shutdown_failover.log_failure()
         self.saver.prepare_exit(wanted.save, wanted.nosave, wanted.force)
         # An AOF write failure that broke the fsync guarantee has already stopped the server.
         return int(self.aof.has_unsynced_writes)

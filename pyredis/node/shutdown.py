@@ -33,7 +33,7 @@ class ShutdownOptions(NamedTuple):
     now: bool = False  # do not wait for replicas
     force: bool = False  # exit even if saving fails, or if it is not safe
     safe: bool = False  # keep running if the cluster needs this node
-    failover: bool = False  # hand over to a replica first
+    failover: bool = False  # in a cluster: hand over to a replica first
 
     @classmethod
     def of(cls, words: Iterable[str]) -> ShutdownOptions:

@@ -247,9 +247,8 @@ def test_a_second_request_changes_nothing() -> None:
     assert primary.engine.exit_status == 0
 
 
-def test_shutdown_failover_hands_over_without_a_cluster() -> None:
-    group = Group()
-    primary, replica = group.pair(save="")
-    primary.client.send("SHUTDOWN", "FAILOVER")
-    group.wait(500)
-    assert (primary.engine.exit_status, replica.info()["role"]) == (0, "master")
+def test_shutdown_failover_is_refused_without_a_cluster() -> None:
+    primary, _ = Group().pair()
+    reply = primary("SHUTDOWN", "FAILOVER")
+    assert reply == b"ERR SHUTDOWN FAILOVER is only supported in cluster mode."
+    assert primary.engine.exit_status is None

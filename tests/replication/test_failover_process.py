@@ -72,9 +72,7 @@ def test_planned_failovers_cause_no_client_errors(pair: list[Process]) -> None:
             assert primary("FAILOVER") == b"OK"
             until(lambda node=primary: is_replica(node), 20, "it has handed over")
             primary, replica = replica, primary
-        assert primary("CONFIG", "SET", "auto-failover-on-shutdown", "yes") == b"OK"
-        assert primary.stop() == 0
-        primary, before = replica, list(written)
+        before = list(written)
         until(lambda: all(map(int.__gt__, written, before)), 20, "all go on")
     finally:
         is_over.set()

@@ -123,21 +123,6 @@ def test_notified_client_that_returns_to_resp2_gets_the_usual_error() -> None:
         assert client("SET", "a", 1) == ReplyError(READONLY)
 
 
-@pytest.mark.parametrize("wanted", ["yes", "no"])
-def test_shutdown_fails_over_first_if_configured(wanted: str) -> None:
-    group = Group()
-    primary, replica = group.pair(auto_failover_on_shutdown=wanted)
-    client = listener(primary)
-    primary("SET", "a", 1)
-    primary.client.send("SHUTDOWN")
-    group.wait(1000)
-    assert primary.engine.exit_status == 0
-    assert replica("GET", "a") == b"1"
-    assert replica("ROLE")[0] == (b"master" if wanted == "yes" else b"slave")
-    assert primary.client.replies() == [], "SHUTDOWN has succeeded: no error"
-    assert (MOVING in notices(client)) == (wanted == "yes")
-
-
 @pytest.mark.parametrize("request_", ["HELLO 2", "RESET"])
 def test_client_that_returns_to_resp2_gets_no_notifications(request_: str) -> None:
     primary, _ = Group().pair()
@@ -169,18 +154,3 @@ def test_node_that_is_primary_again_redirects_no_client() -> None:
 def test_invalid_maint_notifications_requests_are_rejected(words: str, reply: bytes) -> None:
     client = Group().add("node").connect()
     assert client("CLIENT", "MAINT_NOTIFICATIONS", *words.split()) == ReplyError(reply)
-
-
-@pytest.mark.parametrize("appendonly", ["yes", "no"])
-def test_persistent_primary_fails_over_only_to_a_replica_with_an_aof(appendonly: str) -> None:
-    group = Group()
-    primary, replica = group.pair(auto_failover_on_shutdown="yes", appendonly=appendonly)
-    primary("CONFIG", "SET", "save", "3600 1")
-    primary("SET", "a", 1)
-    group.wait(1100)
-    primary.client.send("SHUTDOWN")
-    for _ in range(30):
-        group.wait(100)
-        replica.disk.finish_syncs()
-    assert primary.engine.exit_status == 0
-    assert replica("ROLE")[0] == (b"master" if appendonly == "yes" else b"slave")

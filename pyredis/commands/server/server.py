@@ -128,7 +128,8 @@ def shutdown(ctx: NodeContext, *options: bytes) -> Reply | Block:
 
     The dataset is saved if save points are configured; SAVE and NOSAVE override that. NOW skips
     waiting for replicas, FORCE exits even if saving fails, and ABORT cancels a pending shutdown.
-    FAILOVER hands over to a replica first. With SAFE, a cluster node that still has slots stays up.
+    In a cluster, FAILOVER hands over to a replica first, and with SAFE a node that still has slots
+    stays up.
     """
     given = {option.upper() for option in options}
     if not given <= {b"NOSAVE", b"SAVE", b"NOW", b"FORCE", b"SAFE", b"FAILOVER", b"ABORT"}:
@@ -138,6 +139,8 @@ def shutdown(ctx: NodeContext, *options: bytes) -> Reply | Block:
     if b"ABORT" in given:
         ctx.node.shutdown.abort()
         return OK
+    if b"FAILOVER" in given and not ctx.engine.config.cluster_enabled:
+        raise Error("ERR SHUTDOWN FAILOVER is only supported in cluster mode.")
     if ctx.engine.busy and b"NOSAVE" not in given:
         raise Error(ctx.engine.busy)
     wanted = ShutdownOptions.of(word.decode().lower() for word in given)

@@ -28,7 +28,7 @@ from pyredis.cluster.rules import (
     manual_failover,
     votes,
 )
-from pyredis.cluster.server.shutdown_failover import ClusterShutdownFailover
+from pyredis.cluster.server.shutdown_failover import ShutdownFailover
 from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ def send_no_update(cluster: Cluster, sender: KnownNode, config_epoch: int, claim
     return False
 
 
-def always_fail_over(successor: ClusterShutdownFailover) -> bool:
+def always_fail_over(successor: ShutdownFailover) -> bool:
     """Enable failover on shutdown always, whatever the replica has on disk."""
     return True
 
@@ -211,8 +211,8 @@ SAFEGUARDS: Final = (
     Safeguard(
         "no-shutdown-failover",
         "A shutdown promotes no replica without persistence, whose restart would empty the shard.",
-        *(ClusterShutdownFailover, "is_enabled", always_fail_over),
-        also=((ClusterShutdownFailover, "needs_disk", lambda successor: False),),
+        *(ShutdownFailover, "is_enabled", always_fail_over),
+        also=((ShutdownFailover, "needs_disk", lambda successor: False),),
     ),
     Safeguard(
         "pause",
