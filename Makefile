@@ -8,7 +8,7 @@ VENV := .venv
 ifeq ($(OS),Windows_NT)
 BIN := $(VENV)/Scripts
 # The tests read and write text files without naming their encoding.
-test test-all: export PYTHONUTF8 := 1
+test: export PYTHONUTF8 := 1
 else
 BIN := $(VENV)/bin
 endif
@@ -21,13 +21,11 @@ PLUGINS := xdist.plugin pytest_timeout hypothesispytest pyredis.testing.plugin
 PYTEST := -m pytest --disable-plugin-autoload $(addprefix -p ,$(PLUGINS)) -n 2
 
 .DEFAULT_GOAL := help
-.PHONY: help run up shop docs site test test-all test-versions rewrite style style-js check dist \
-    wheels bench bench-results bench-failover bench-cluster profile compat suites programs today \
-    deploy-check wine soak campaign command-matrix coverage mutation clean
+.PHONY: help run up shop docs test test-long rewrite style style-js check dist bench clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
-	@awk -F ':.*  ## ' '/^[a-z-]+:.*  ## / { printf "  %-17s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*  ## ' '/^[a-z-]+:.*  ## / { printf "  %-10s %s\n", $$1, $$2 }' Makefile
 
 # The first Python that is new enough. Most systems have older ones, too.
 PYTHONS := $(PYTHON) python3.14 python3.13 python3.12 python3.11 python
@@ -99,23 +97,17 @@ docs: $(VENV)/.docs  ## build the manual, in build/manual
 	$(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
 	@echo "Open in a browser: build/manual/index.html"
 
-site: docs  ## add the lab's static site to the manual, in build/manual/sandbox; needs npm
-	$(BIN)/pyredis lab site build/manual/sandbox
-
 # Tests start hundreds of servers, and the two workers share the compilation of the test modules.
 # Both need Python to write bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
+MARKERS ?= not slow
 test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
 	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
-	$(BIN)/python $(PYTEST) -m "not slow" $(ARGS)
+	$(BIN)/python $(PYTEST) -m "$(MARKERS)" $(ARGS)
 
-test-all: $(VENV)/.frameworks  ## run all tests; only those that `test` leaves out: ARGS="-m slow"
-	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
-	$(BIN)/python $(PYTEST) $(ARGS)
-
-test-versions: $(VENV)/.release  ## run the quick tests with other versions: ARGS="--python 3.12 --oldest"
-	$(BIN)/python -m compat.release.versions $(ARGS)
+test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the slow tests and the other long checks; see .ci/long
+	bash .ci/long
 
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py
@@ -138,62 +130,8 @@ check: style test  ## run style and test, as before a commit
 dist: $(VENV)/.release  ## build the sdist and the wheel, in dist, and check them; needs git
 	$(BIN)/python -m compat.release.dist
 
-wheels: $(VENV)/.release  ## check that no platform needs a compiler; with extras: ARGS=testing
-	$(BIN)/python -m compat.release.wheels $(ARGS)
-
 bench: $(VENV)/.dev  ## measure speed beside redis-server
 	$(BIN)/python -m bench $(ARGS)
-
-bench-results: $(VENV)/.dev  ## measure the figures of bench/RESULTS.md again
-	$(BIN)/python -m bench --only programs cpu commands memory pauses --output bench/RESULTS.md $(ARGS)
-
-bench-failover: $(VENV)/.dev  ## measure failover time beside redis-sentinel: ARGS="--trials 5"
-	$(BIN)/python -m bench.failover $(ARGS)
-
-bench-cluster: $(VENV)/.dev  ## measure cluster failover time beside redis-server
-	$(BIN)/python -m bench.cluster_failover $(ARGS)
-
-profile: $(VENV)/.dev  ## profile a SET command
-	$(BIN)/python -m bench.profile $(ARGS)
-
-compat: $(VENV)/.dev  ## compare the replies to random commands with those of redis-server
-	$(BIN)/python -m compat $(ARGS)
-
-suites: $(VENV)/.dev  ## run redis-py's tests against redis-server and pyredis
-	$(BIN)/python -m compat.suites $(ARGS)
-
-programs: $(VENV)/.dev  ## run job queues, Django's cache and Node.js clients against pyredis
-	$(BIN)/python -m compat.programs $(ARGS)
-
-today: $(VENV)/.dev  ## run the commands in examples/README.md: ARGS=cluster
-	$(BIN)/python -m compat.today $(ARGS)
-
-deploy-check: $(VENV)/.dev  ## run and validate the files in deploy/; as root on Linux: ARGS=compose-host
-	$(BIN)/python -m compat.deploy $(ARGS)
-
-wine: $(VENV)/.dev  ## run the servers, `up` and the lab on a Windows Python; needs wine, micromamba
-	$(BIN)/python -m compat.wine $(ARGS)
-
-soak: $(VENV)/.dev  ## run a long check, or list them: ARGS="crash --runs 200"
-	$(BIN)/python -m tests.soak $(ARGS)
-
-campaign: $(VENV)/.dev  ## run simulations with random faults: ARGS="--cluster --seeds 1..200"
-	$(BIN)/pyredis lab campaign --seeds 1..1000 --jobs 2 $(ARGS)
-
-command-matrix: $(VENV)/.dev  ## print the state of every command of Redis
-	@$(BIN)/python -m compat.command_matrix
-
-coverage: $(VENV)/.dev  ## measure which lines the quick tests run, in build/coverage
-	@rm -rf build/coverage
-	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
-	$(BIN)/coverage run $(PYTEST) -m "not slow" $(ARGS)
-	@$(BIN)/coverage combine --quiet
-	@$(BIN)/coverage html --quiet
-	@$(BIN)/python -m tests.line_coverage
-	@echo "Open in a browser: build/coverage/html/index.html"
-
-mutation: $(VENV)/.dev  ## count the planted faults that the quick tests catch: ARGS=--help
-	$(BIN)/python -m tests.soak mutation --jobs 2 $(ARGS)
 
 clean:  ## delete the virtual environment, caches, and the data of all nodes
 	rm -rf $(VENV) data build dist *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

@@ -93,7 +93,7 @@ def page() -> str:
         "# Command matrix",
         "",
         "The state of every command and subcommand of Redis, computed from the command table and",
-        "the differential test. `make command-matrix` prints this page.",
+        "the differential test. `python -m compat.command_matrix` prints this page.",
         "*Differs* is from Redis 8.8. Commands of Sentinel and of bundled modules are not listed.",
         "",
         "| new in | done | differs | missing |",

@@ -4,6 +4,8 @@ Third-party programs (redis-py's test suite, job queues, Node.js clients) are in
 package registries into a cache folder, ``~/.cache/pyredis-compat`` or under ``XDG_CACHE_HOME``.
 Each set has its own environment, which is kept so that later runs start immediately. None of them
 is imported into this process.
+
+``python -m compat.environments`` installs the release of Redis with which replies are compared.
 """
 
 from __future__ import annotations
@@ -45,10 +47,13 @@ def new_server(program: local.Program, *options: str) -> local.RealServer:
     return local.RealServer("--save", "", *options, program=program, env={"TZ": "UTC"})
 
 
+def _cache_path() -> Path:
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "pyredis-compat")
+
+
 def cache() -> Path:
     """Return the cache folder for downloads, creating it if necessary."""
-    base = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
-    folder = Path(base, "pyredis-compat")
+    folder = _cache_path()
     folder.mkdir(parents=True, exist_ok=True)
     return folder
 
@@ -136,11 +141,27 @@ def pytest_outcomes(
     return {name: (outcome, reason) for name, outcome, reason in map(json.loads, lines)}
 
 
+def installed_reference() -> str | None:
+    """Return the path of the reference if it is in the cache or on PATH. Installs nothing."""
+    folder = _cache_path() / f"redis-server-{REFERENCE}"
+    if is_installed(folder, [f"redis-server={REFERENCE}"]):
+        return str(folder / "bin" / "redis-server")
+    path = shutil.which("redis-server")
+    if path is None:
+        return None
+    version = subprocess.run([path, "--version"], capture_output=True, text=True).stdout
+    series = REFERENCE.rpartition(".")[0]
+    # pyredis announces the same release, and may be installed under the name of redis-server.
+    return path if f" v={series}." in version and "pyredis" not in version else None
+
+
 def redis_server(version: str = REFERENCE) -> str:
-    """Install conda-forge's redis-server of a version such as "7.4.7", and return its path.
+    """Return the path of redis-server of a version such as "7.4.7", from conda-forge if need be.
 
     Raises subprocess.CalledProcessError, or FileNotFoundError without micromamba.
     """
+    if version == REFERENCE and (path := installed_reference()):
+        return path
     folder = conda_environment(f"redis-server-{version}", [f"redis-server={version}"])
     return str(folder / "bin" / "redis-server")
 
@@ -194,3 +215,10 @@ def is_installed(folder: Path, packages: Sequence[str]) -> bool:
 def mark_installed(folder: Path, packages: Sequence[str]) -> None:
     """Record that the installation of these packages into a folder is complete."""
     (folder / "made-of").write_text("\n".join(packages))
+
+
+if __name__ == "__main__":
+    try:
+        print(redis_server())
+    except FileNotFoundError:
+        sys.exit(f"Install micromamba, or put redis-server {REFERENCE} on PATH.")

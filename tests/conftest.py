@@ -1,13 +1,20 @@
-"""Fixtures shared by all tests, and the selection of the tests that ``make test`` runs.
+"""Fixtures shared by all tests, and the markers that decide where a test runs.
 
 ``make test`` runs the tests that are not marked ``slow``. It needs nothing but Python and must
-finish within four minutes on two cores. A test is slow if
+finish within three minutes on two cores. A test is slow if
 
 - it is marked ``slow``, because it takes more than about a second, or is one of many simulations
   of its kind and takes more than a quarter of one;
-- it needs another program, declared by ``needs("redis-cli")`` or by using the ``redis_server`` or
-  ``reference_server`` fixture, directly or through another fixture;
+- it starts other programs, declared by ``needs("redis-cli")`` or by the fixture ``redis_server``;
 - it is a case of a parametrized test marked ``sample(n)`` and not one of the n sampled cases.
+
+A test gets the marker ``redis`` if it compares with Redis 8.8 through the fixture
+``reference_server``, directly or through another fixture. That does not make it slow. It is skipped
+unless that release is installed, which ``python -m compat.environments`` does.
+
+``.ci/run`` adds the tests with the marker ``gate``: those that carry it, all that are marked
+``redis``, and a fixed sample of each file's other slow tests. ``make test-long`` runs all slow
+tests.
 
 A quick test that cannot run on every system is marked ``linux`` or ``unix``, with the reason.
 """
@@ -17,10 +24,12 @@ from __future__ import annotations
 import contextlib
 import gc
 import importlib
+import math
 import os
 import shutil
 import signal
 import sys
+import zlib
 from collections import defaultdict
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -33,7 +42,7 @@ from pyredis.base.system.usage import raise_descriptor_limit
 from pyredis.lab.simulator import reduced_gc
 from tests.support import ROOT, EngineClient, Node, RealRedis, Twin, new_client
 
-_SERVERS = {"redis_server", "reference_server"}
+GATE_ONE_IN = 5
 
 # Test machines vary in speed and load, so no Hypothesis example fails for being slow.
 settings.register_profile("patient", deadline=None)
@@ -85,17 +94,43 @@ def _freeze_survivors() -> Iterator[None]:
 
 @pytest.hookimpl(tryfirst=True)  # before -m deselects by marker
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    for item in items:
+        if item.get_closest_marker("needs") or "redis_server" in item.fixturenames:
+            item.add_marker("slow")
+        if "reference_server" in item.fixturenames:
+            item.add_marker("redis")
+        if item.get_closest_marker("redis"):
+            item.add_marker("gate")
+    _mark_unsampled_cases(items)
+    _mark_gate_sample(items)
+
+
+def _mark_unsampled_cases(items: list[pytest.Function]) -> None:
+    """Mark as slow all cases of a ``sample(n)`` test but n evenly spaced ones."""
     sampled: defaultdict[tuple[str, int], list[pytest.Function]] = defaultdict(list)
     for item in items:
-        if item.get_closest_marker("needs") or not _SERVERS.isdisjoint(item.fixturenames):
-            item.add_marker("slow")
-        elif sample := item.get_closest_marker("sample"):
+        if sample := item.get_closest_marker("sample"):
             sampled[item.nodeid.partition("[")[0], sample.args[0]].append(item)
     for (_, size), cases in sampled.items():
         quick = {number * len(cases) // size for number in range(size)}
         for index, case in enumerate(cases):
             if index not in quick:
                 case.add_marker("slow")
+
+
+def _mark_gate_sample(items: list[pytest.Function]) -> None:
+    """Mark one in ``GATE_ONE_IN`` of each file's other slow tests for the gate, and at least one.
+
+    A checksum of the names chooses them, so that a new test displaces at most one other.
+    """
+    by_file: defaultdict[Path, list[pytest.Function]] = defaultdict(list)
+    for item in items:
+        if item.get_closest_marker("slow") and not item.get_closest_marker("gate"):
+            by_file[item.path].append(item)
+    for tests in by_file.values():
+        tests.sort(key=lambda test: zlib.crc32(test.name.encode()))
+        for test in tests[: math.ceil(len(tests) / GATE_ONE_IN)]:
+            test.add_marker("gate")
 
 
 def _require(program: str) -> str:
@@ -147,10 +182,8 @@ def system_redis(redis_server: str) -> Iterator[RealRedis]:
 @pytest.fixture(scope="session")
 def reference_server() -> str:
     """The path of the release of redis-server with which replies are compared."""
-    try:
-        return environments.redis_server()
-    except (FileNotFoundError, ImportError):
-        pytest.skip(f"installing Redis {environments.REFERENCE} needs micromamba, on Unix")
+    reason = f"needs Redis {environments.REFERENCE}; python -m compat.environments installs it"
+    return environments.installed_reference() or pytest.skip(reason)
 
 
 @pytest.fixture(scope="module")

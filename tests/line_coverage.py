@@ -1,7 +1,13 @@
-"""``python -m tests.line_coverage``: print by package the lines that ``make coverage`` has run."""
+"""``python -m tests.line_coverage``: run the quick tests, and print the lines that they reach.
+
+Further arguments go to pytest. The lines of each file are in build/coverage/html/index.html.
+"""
 
 from __future__ import annotations
 
+import shutil
+import subprocess
+import sys
 from collections import Counter
 from pathlib import Path
 
@@ -10,7 +16,16 @@ from coverage import Coverage
 from tests.soak.mutation.faults import modules, package_of
 
 
-def main() -> None:
+def measure(arguments: list[str]) -> None:
+    """Run the quick tests under coverage.py. Exits with the status of a step that fails."""
+    shutil.rmtree("build/coverage", ignore_errors=True)
+    tests = ["run", "-m", "pytest", "-n", "2", "-m", "not slow", *arguments]
+    for step in tests, ["combine", "--quiet"], ["html"]:
+        if status := subprocess.call([sys.executable, "-m", "coverage", *step]):
+            sys.exit(status)
+
+
+def print_table() -> None:
     """Print a table from the combined data of coverage.py."""
     coverage = Coverage()
     coverage.load()
@@ -27,4 +42,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    measure(sys.argv[1:])
+    print_table()

@@ -73,6 +73,7 @@ def broken_links(page: Path) -> Iterator[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.gate
 def test_links_lead_to_files_and_definitions() -> None:
     pages = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")]
     assert not [f"{page.name}: {link}" for page in pages for link in broken_links(page)]

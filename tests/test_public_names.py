@@ -18,7 +18,7 @@ from pyredis.testing import plugin
 from pyredis.tools import cli
 from tests.support import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.gate]
 
 
 def public_names() -> dict[str, Iterable[str]]:

@@ -207,6 +207,7 @@ def test_type_import_cycles_are_small() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.gate
 def test_every_module_is_imported() -> None:
     used: set[str] = set()
     for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").rglob("*.py")]:

@@ -14,7 +14,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from tests.support import ROOT, calls
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.gate]
 
 TOURS = {
     section.partition("\n")[0]: section

@@ -52,14 +52,16 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
-      - run: make test-versions ARGS="${{ matrix.options }} -n 2"
+      - run: make .venv/.release
+      - run: .venv/bin/python -m compat.release.versions ${{ matrix.options }} -n 2
 
   dist:
     runs-on: ubuntu-latest
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v4
-      - run: make dist wheels
+      - run: make dist
+      - run: .venv/bin/python -m compat.release.wheels
       - run: pipx install dist/*.whl && pyredis lab run first-failover
       - uses: actions/upload-artifact@v4
         with:
@@ -71,7 +73,8 @@ jobs:
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v4
-      - run: make site
+      - run: make docs
+      - run: .venv/bin/pyredis lab site build/manual/sandbox
       - uses: actions/upload-pages-artifact@v3
         with:
           path: build/manual
@@ -79,7 +82,7 @@ jobs:
   # In the repository's settings, the source of Pages must be "GitHub Actions".
   publish:
     if: github.event_name == 'push'
-    needs: [check, site]
+    needs: [check, gate, site]
     runs-on: ubuntu-latest
     timeout-minutes: 10
     concurrency: pages
@@ -92,6 +95,20 @@ jobs:
     steps:
       - id: pages
         uses: actions/deploy-pages@v4
+
+  gate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    container:
+      image: python:3.11-bookworm
+      options: --privileged --init # some tests create namespaces
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: bash .ci/run
 
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -106,6 +123,6 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: bash .ci/run
-      - run: make campaign
-      - run: make mutation ARGS="--seed ${{ github.run_number }}"
+      - run: bash .ci/install long
+      - run: make test-long
+      - run: .venv/bin/python -m tests.soak mutation --jobs 2 --seed ${{ github.run_number }}

@@ -24,6 +24,7 @@ def redirection(reply: Any) -> str:
     return str(reply) if "MOVED " in str(reply) or "CROSSSLOT " in str(reply) else ""
 
 
+@pytest.mark.slow
 def test_a_node_without_slots_redirects_as_redis_does(
     tmp_path: Path, reference_server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -35,7 +35,7 @@ from pyredis.server.inmemory.children import InlineChildren
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import ServerProcess, Twin, new_client
 
-pytestmark = pytest.mark.needs("micromamba")
+pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
 
 OWN_FIELDS = {"pyredis_version", "acl_access_denied_db"}
 

@@ -85,6 +85,7 @@ def test_wrong_propagated_command_is_detected(judge: Judge) -> None:
 
 
 @pytest.mark.usefixtures("reference_server")
+@pytest.mark.slow
 def test_a_run_that_is_stopped_leaves_no_server_behind() -> None:
     command = [sys.executable, "-m", "compat", "--seconds", "100"]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as run:

@@ -13,7 +13,7 @@ from compat.wire import WireClient
 from pyredis import local
 from tests.support import ServerProcess, new_client
 
-pytestmark = pytest.mark.needs("micromamba")
+pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
 
 BEFORE = """
     XADD s 1 a 1|XADD s 2 a 2|XADD s 3 a 3|XGROUP CREATE s g 0|XREADGROUP GROUP g c STREAMS s >

@@ -38,7 +38,8 @@ class Plugin:
     """Runs the quick tests of some files, in a way that can be repeated."""
 
     def run(self, files: list[str]) -> int:
-        options = ["--assert=plain", "--tb=no", "-p", "no:cacheprovider", "-m", "not slow"]
+        options = ["--assert=plain", "--tb=no", "-p", "no:cacheprovider", "-m"]
+        options += ["not slow and not redis"]  # the score must not depend on what is installed
         options += ["--continue-on-collection-errors", f"--basetemp={os.environ['TMPDIR']}/t"]
         return pytest.main([*files, *options], plugins=[self])
 

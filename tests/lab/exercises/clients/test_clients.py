@@ -230,6 +230,7 @@ async def increment():
 
 
 @pytest.mark.skipif(not IS_LINUX, reason="real runs need Linux")
+@pytest.mark.slow
 def test_a_solution_passes_a_failover_of_real_redis(reference_server: str, tmp_path: Path) -> None:
     path = tmp_path / "own.py"
     path.write_text(CORRECT["client-counter", "script"])
