@@ -11,8 +11,9 @@
 ``now_ms`` comes from a monotonic clock. If the deadline has passed, the driver must also tick
 before it serves clients, so that a node whose process was stalled notices that first.
 
-Client commands call the functions of ``admin.py``, ``status.py`` and ``redirects.py``. These can
-produce actions too, which must be performed before the reply is sent:
+Client commands call the functions of ``server/admin.py``, ``server/status.py`` and
+``rules/redirects.py``. These can produce actions too, which must be performed before the reply is
+sent:
 
     reply = admin.meet(machine.at(now_ms), host, port)
     perform(machine.finish())
@@ -202,7 +203,7 @@ class Machine:
             if extension.intercept(link, sender, message):
                 return
         dispatch.receive(cluster, link, sender, message)
-        # Our primary is shutting down, and asks us to take over (``shutdown_failover.py``).
+        # Our primary is shutting down, and asks us to take over (``server/shutdown_failover.py``).
         # The role in the header decides: it may be an old request from its time as our replica.
         is_request = message.type == messages.MFSTART and not message.header.is_replica
         if is_request and sender is not None and sender is myself.primary:

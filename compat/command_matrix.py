@@ -5,8 +5,8 @@ The manual has the same page.
 The command names come from ``redis-commands.txt``. Each status is computed:
 
 1. *missing*: neither the standalone nor the cluster command table has the command.
-2. *differs*: a row of ``differences.py`` names it (all HELP subcommands share one row), or
-   ``MISSING_REASONS`` lists functionality that it lacks.
+2. *differs*: a row of ``differential/differences.py`` names it (all HELP subcommands share one
+   row), or ``MISSING_REASONS`` lists functionality that it lacks.
 3. *done*: everything else.
 
 The third column says how the command is tested: by the harness, if the generator produces it (or

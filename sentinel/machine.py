@@ -2,8 +2,8 @@
 
 A driver (``server/service.py``, in a real process and in the simulator) runs it; see the README.
 ``now_ms`` comes from a monotonic clock. Client commands are calls of methods here and of functions
-in ``admin.py``. They can queue actions too, so the driver performs ``take()`` before it sends
-their replies.
+in ``server/admin.py``. They can queue actions too, so the driver performs ``take()`` before it
+sends their replies.
 
 Each step runs the rules of the groups that are due (``scheduler.py``).
 """
@@ -169,7 +169,7 @@ class Sentinel:
     def check_clocks(self, now_ms: int) -> None:
         """Detect time in which this process did not run, or did not read its links.
 
-        Call this before checking any timeout. A long gap starts TILT mode (``tilt.py``).
+        Call this before checking any timeout. A long gap starts TILT mode (``rules/tilt.py``).
 
         The gap is also subtracted from each server's silence: its replies may be waiting unread.
         """

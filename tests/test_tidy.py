@@ -7,6 +7,7 @@ import re
 import tomllib
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import grimp
 import pytest
@@ -76,6 +77,22 @@ PLATFORM_SPECIFIC = (
     "pyredis/server/net/poller.py",  # has a portable poller beside the one for epoll
     "pyredis/lab/real/processes.py",  # used only if ``system.IS_LINUX``
 )
+
+# A path in backticks. A name without a folder counts only if it is that of a source file, since
+# others, such as nodes.conf, are files of a running server.
+QUOTED_PATH = re.compile(r"`([\w-]+\.(?:py|js|lua|md)|(?:[\w.-]+/)+(?:[\w-]+\.\w+)?)`")
+LISTED_PATH = re.compile(r"(?m)^ +([\w/]+(?:\.py|/))  ")  # in the list of a package's files
+PLACEHOLDER = re.compile(r"\b(NAME|STUDENT)\b")
+# By document: the paths in it that are not those of this repository.
+FOREIGN_PATHS = {
+    "compat/release/dist.py": {"dist/"},
+    "docs/evidence.md": {"nemesis.py"},
+    "docs/lecturers.md": {"lessons/", "pitfalls/", "exercises/"},
+    "docs/lessons.md": {"readonly.md"},
+    "docs/site/hooks.py": {"repository/"},
+    "docs/testing.md": {"conftest.py"},
+    "pyredis/lab/exercises/gradescope.py": {"source/", "submission/", "results/results.json"},
+}
 
 
 def statements(node: ast.AST) -> Iterator[ast.AST]:
@@ -226,19 +243,48 @@ def test_every_module_is_imported() -> None:
             assert any(each == name or each.startswith(f"{name}.") for each in used), name
 
 
-def test_referenced_files_exist() -> None:
-    """File names in comments and documents must be updated when a file moves."""
-    folders = ("pyredis", "sentinel", "cluster", "tests", "bench", "compat")
-    paths = [path for folder in folders for path in (ROOT / folder).rglob("*.py")]
-    names = {path.name for path in (*paths, *ROOT.glob("*.py"))}
-    stale = [
-        f"{path.relative_to(ROOT)}: {name}"
-        for path in [*paths, *ROOT.glob("*.md"), *(ROOT / "pyredis").rglob("*.md")]
-        if path.name != "suites.py"  # it names files of another project
-        for name in re.findall(r"`(?:\w+/)*(\w+\.py)`", path.read_text())
-        if name not in names
+def missing_paths(document: Path, text: str) -> list[str]:
+    """Return the paths in a text that lead nowhere.
+
+    A path may start in the document's folder, in a folder above it, or in the package ``pyredis``.
+    """
+    starts = [ROOT / folder for folder in document.relative_to(ROOT).parents] + [ROOT / "pyredis"]
+    paths = QUOTED_PATH.findall(text)
+    if document.name == "__init__.py":
+        paths += LISTED_PATH.findall(text)
+    return [
+        path
+        for path in paths
+        if not PLACEHOLDER.search(path) and not any((start / path).exists() for start in starts)
     ]
-    assert not stale
+
+
+@pytest.mark.parametrize(
+    ("text", "missing"),
+    [
+        ("`cli.py`, `files/`, ``tools/up/load.py``, `engine/README.md`, `tests/layers.py`", []),
+        ("`check_aof.py` and `files/check_aof.py`", ["check_aof.py"]),
+        ("`up/check_aof.py`, `nothing/`", ["up/check_aof.py", "nothing/"]),
+        ("`deploy/node.conf`, but `node.conf` and `NAME/commands.py`", ["deploy/node.conf"]),
+        ("Files:\n    cli.py   the command\n    load.py  the load", ["load.py"]),
+    ],
+)
+def test_missing_paths_are_found(text: str, missing: list[str]) -> None:
+    assert missing_paths(ROOT / "pyredis/tools/__init__.py", text) == missing
+
+
+def test_referenced_files_exist() -> None:
+    """The paths in comments and documents must be updated when a file moves."""
+    folders = "pyredis sentinel cluster tests bench compat deploy docs examples".split()
+    paths = [*ROOT.iterdir(), *(path for name in folders for path in (ROOT / name).rglob("*"))]
+    missing: dict[str, set[str]] = {}
+    for path in paths:
+        if path.suffix in (".py", ".md") and "node_modules" not in path.parts:
+            name = path.relative_to(ROOT).as_posix()
+            found = set(missing_paths(path, path.read_text("utf-8")))
+            missing[name] = found - FOREIGN_PATHS.get(name, set())
+    del missing["tests/test_tidy.py"]  # its examples are wrong on purpose
+    assert not {name: found for name, found in missing.items() if found}
 
 
 @pytest.mark.parametrize("folder", ["bench", "compat"])

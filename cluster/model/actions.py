@@ -1,4 +1,4 @@
-"""The actions of the cluster state machine, beyond those of ``interfaces/machine.py``.
+"""The actions of the cluster state machine, beyond those of ``pyredis/base/interfaces/machine.py``.
 
 Actions are performed in order. ``Persist`` is requested separately (``Machine.take_persist``) and
 precedes every send: a vote must be on disk before it is given, or a restarted node could vote twice
@@ -44,7 +44,7 @@ class ResumeWrites(NamedTuple):
 
 
 class DeferWrites(NamedTuple):
-    """An action: start or stop holding back writes after a process stall (``fencing.py``)."""
+    """An action: start or stop holding back writes after a stall (``extensions/fencing.py``)."""
 
     is_on: bool
 

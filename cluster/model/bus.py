@@ -4,7 +4,7 @@ Every node opens an outbound link to every other and sends its messages on it, s
 has two links. Only a PONG is sent back on the link that its PING arrived on.
 
 Only this module knows how messages are transported. The rules call ``cluster.send`` and get
-messages from ``dispatch.py``, so they would work with another transport.
+messages from ``rules/dispatch.py``, so they would work with another transport.
 """
 
 from __future__ import annotations

@@ -183,7 +183,7 @@ class ElectionWon(ClusterDecision):
 
 
 class Refusal(Enum):
-    """Why a vote is refused, in the order of the checks. The numbers are those of ``votes.py``."""
+    """Why a vote is refused, in the order and with the numbers of ``rules/votes.py``."""
 
     NOT_A_VOTER = auto()  # rule 1
     OLD_EPOCH = auto()  # rule 2

@@ -29,7 +29,7 @@ class Election:
 
 
 class ManualState(Enum):
-    """The state of a manual failover; ``manual_failover.py`` explains them."""
+    """The state of a manual failover; ``rules/manual_failover.py`` explains them."""
 
     IDLE = "idle"
     REQUESTED = "requested"

@@ -4,7 +4,7 @@ A ``Peer`` is a peer address with our outbound link to it. It is a ``Handshake``
 node ID is known, and a ``KnownNode`` afterwards.
 
 ``ping_pending_since_ms`` corresponds to ``ping-sent`` in CLUSTER NODES: the time of the oldest
-unanswered PING. One ``cluster-node-timeout`` later the node is flagged PFAIL (``health.py``).
+unanswered PING. One ``cluster-node-timeout`` later the node is flagged PFAIL (``rules/health.py``).
 *Voters* are the primaries that own slots.
 
 Times are on the monotonic clock, and None if the event has not happened.

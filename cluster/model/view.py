@@ -207,7 +207,7 @@ class Cluster:
         myself, shard = self.myself, self.myself.shard
         before = shard.slots
         if node is not None and not node.slots:
-            # See ``replica_migration.py``.
+            # See ``rules/replica_migration.py``.
             node.had_replicas |= any(each.primary is not None for each in self.nodes.values())
             if (old := node.former_primary) is not None and old.slots & slots:
                 self.actions.append(Switched(old, node))

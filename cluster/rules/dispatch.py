@@ -105,7 +105,7 @@ def apply_header(cluster: Cluster, sender: KnownNode, message: Message) -> None:
     """Apply the role and the slot claim in a heartbeat, unless they are unchanged or outdated."""
     header = message.header
     # There is nothing to do if neither the header nor our view has changed since they last agreed.
-    # ``is`` suffices, because ``packets.py`` decodes equal headers to the same object.
+    # ``is`` suffices, because ``model/packets.py`` decodes equal headers to the same object.
     if header is sender.header and sender.checked_version == cluster.version:
         return
     if message.current_epoch < sender.current_epoch:

@@ -1,6 +1,6 @@
 """The slot check that every client command passes in cluster mode before it runs.
 
-``redirects.py`` makes the decision. This module collects its inputs from the command and the
+``rules/redirects.py`` makes the decision. This module collects its inputs from the command and the
 client:
 
     keys        those of the command, or of all queued commands for EXEC; sharded channels count too

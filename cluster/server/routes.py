@@ -1,8 +1,8 @@
 """The fast path of the slot check: accepts ordinary requests with a table lookup.
 
-``redirects.py`` checks one request against every rule. But nearly all requests use keys of a single
-slot that this node owns and is not migrating. ``Routes`` accepts those with a table lookup. It
-never rejects a request: the rest go through the full check. It is immutable; when slots change,
+``rules/redirects.py`` checks one request against every rule. But nearly all requests use keys of a
+single slot that this node owns and is not migrating. ``Routes`` accepts those with a table lookup.
+It never rejects a request: the rest go through the full check. It is immutable; when slots change,
 ``admission.py`` builds a new one.
 """
 

@@ -3,7 +3,7 @@
 ``execute`` is the outline, and corresponds to Redis' ``processCommand`` and ``call``:
 
 1. ``admit`` looks the command up and runs the admission checks (``gates.py``).
-2. ``call`` runs its handler, and records its statistics and effects (``keyspace/unit.py``).
+2. ``call`` runs its handler, and records its statistics and effects (``data/keyspace/unit.py``).
 3. ``conclude`` sends the reply or blocks the client, and then has the effects propagated.
 
 Start reading the engine here. Sessions in a special mode take this path, and so does input that

@@ -2,7 +2,8 @@
 
 Core code may not read ``/proc`` or exit by itself, so a host object is passed in at startup. The
 base class `Host` is for a server without a process of its own, in a test or a simulation: it
-reports zeros and refuses operations that need a process. ``process/host.py`` has the real one.
+reports zeros and refuses operations that need a process. ``server/process/host.py`` has the real
+one.
 """
 
 from __future__ import annotations

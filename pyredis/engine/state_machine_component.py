@@ -1,8 +1,9 @@
 """The base class of components that communicate with other nodes.
 
-Replication, Sentinel and the cluster each contain a state machine (``interfaces/machine.py``). This
-module has what they share: ``perform``, the one loop over a state machine's actions; the buffer in
-which link actions wait for the end of the batch; and the ``Tick`` at the state machine's deadline.
+Replication, Sentinel and the cluster each contain a state machine (``base/interfaces/machine.py``).
+This module has what they share: ``perform``, the one loop over a state machine's actions; the
+buffer in which link actions wait for the end of the batch; and the ``Tick`` at the state machine's
+deadline.
 """
 
 from __future__ import annotations

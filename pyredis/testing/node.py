@@ -1,7 +1,7 @@
 """A server inside the process of a test: the unchanged engine, with channels instead of sockets.
 
-This is the counterpart of ``net/server.py``. All work is queued with ``later`` and executed by
-``run_batch``, under the runtime's lock. The disk and the configuration file are in memory and
+This is the counterpart of ``server/net/server.py``. All work is queued with ``later`` and executed
+by ``run_batch``, under the runtime's lock. The disk and the configuration file are in memory and
 outlive the engine, so a node can be killed and started again.
 """
 

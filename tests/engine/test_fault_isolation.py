@@ -73,7 +73,7 @@ def called(frame: FrameType) -> str:
 
 
 class World:
-    """A busy server, and an I/O layer that mimics ``net/server.py``."""
+    """A busy server, and an I/O layer that mimics ``pyredis/server/net/server.py``."""
 
     def __init__(self, table: Table, **settings: object) -> None:
         self.server = SimServer(SimDisk(), table=table, **settings)

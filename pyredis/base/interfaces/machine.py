@@ -7,8 +7,8 @@ A state machine uses no sockets and reads no clock. It receives an event and ret
 
 Replication, Sentinel and the cluster all follow this contract. The component around a state machine
 (``engine/state_machine_component.py``) performs its actions in order. It queues the link actions
-for its driver (``net/driver.py`` for real sockets, ``lab/nodes/links.py`` in simulation), which
-performs them at the end of the batch (one event loop iteration).
+for its driver (``server/net/driver.py`` for real sockets, ``lab/nodes/links.py`` in simulation),
+which performs them at the end of the batch (one event loop iteration).
 
 A ``Persist`` is complete before the next action is performed. Since link actions and replies are
 sent only at the end of the batch, no other node can learn of a vote that a restart could lose.

@@ -1,9 +1,9 @@
 """Commands on whole databases: DBSIZE, FLUSHDB, FLUSHALL and SWAPDB.
 
 A flush replaces the database's dicts with empty ones, which is instant. Freeing the old dicts is
-slow and is left to ``lazyfree.py``. With ASYNC the reply is immediate. With SYNC the client blocks
-until the memory is freed, while the server keeps serving other clients. Only inside a transaction
-or script, or for a command from the primary or the AOF, does SYNC free it inline.
+slow and is left to ``data/keyspace/lazyfree.py``. With ASYNC the reply is immediate. With SYNC the
+client blocks until the memory is freed, while the server keeps serving other clients. Only inside a
+transaction or script, or for a command from the primary or the AOF, does SYNC free it inline.
 
 FLUSHDB and FLUSHALL are propagated even if nothing was deleted: a replica might have keys.
 """

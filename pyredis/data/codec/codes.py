@@ -12,7 +12,10 @@ from typing import Final
 VERSION_MIN: Final = 9
 """The oldest version that can be written (Redis 5.0 to 6.2): those before have no streams."""
 VERSION_MAX: Final = 12
-"""The newest version that can be written (Redis 7.4). See ``dialects.py`` for what can be read."""
+"""The newest version that can be written (Redis 7.4).
+
+See ``persistence/rdb/dialects.py`` for what can be read.
+"""
 VERSION_DEFAULT: Final = 10
 """The version that Redis 7.0 writes."""
 VERSION_LISTPACK: Final = 10

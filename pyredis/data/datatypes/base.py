@@ -170,7 +170,10 @@ class DataType(ABC, Generic[V]):
 
 
 class Collection(Protocol):
-    """A data structure that can keep a running total of its elements' memory (``weight.py``)."""
+    """A structure that can keep a running total of its elements' memory.
+
+    ``structures/weight.py`` measures the elements.
+    """
 
     payload: int | None
 

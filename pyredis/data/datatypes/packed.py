@@ -4,7 +4,8 @@ A hash of five fields takes about 700 bytes as a dict of byte strings, and 130 w
 serves the purpose of Redis' listpacks, but commands never work on a packed value:
 ``keyspace/packing.py`` decides when a value is packed, and a lookup unpacks it.
 
-A packed value is one byte for ``packing.py`` (the *stamp*), followed by the value's RDB form:
+A packed value is one byte for ``keyspace/packing.py`` (the *stamp*), followed by the value's RDB
+form:
 
     stamp  count  length string  length string ...                   list, set, hash
     stamp  count  length string double  length string double ...     sorted set

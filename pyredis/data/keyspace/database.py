@@ -100,7 +100,7 @@ class Database(AccessTracker):
         # Hashes with expiring fields, each with a lower bound of its next field expiry. An
         # overwritten key may stay listed until that time.
         self.field_deadlines = Deadlines()
-        # The memory accounting of ``memory/ledger.py``, or None while it is off.
+        # The memory accounting of ``engine/memory/ledger.py``, or None while it is off.
         self.ledger: Any = None
         self.packer = Packer()
 

@@ -1,11 +1,11 @@
 """Detection of a replica's local writes, which are not part of its replication history.
 
 A (replication ID, offset) pair claims that a server holds exactly the result of the first
-``offset`` bytes of the replication stream (``history.py``). A replica can deviate from that through
-client writes (``replica-read-only no``), a transaction that changed the server's role, or local
-eviction or loading. No other server receives those changes. That is harmless while it stays a
-replica. After its promotion, however, a replica that partially resynchronized from it would differ
-permanently. Local writes are therefore remembered, with these effects:
+``offset`` bytes of the replication stream (``replication/history.py``). A replica can deviate from
+that through client writes (``replica-read-only no``), a transaction that changed the server's role,
+or local eviction or loading. No other server receives those changes. That is harmless while it
+stays a replica. After its promotion, however, a replica that partially resynchronized from it would
+differ permanently. Local writes are therefore remembered, with these effects:
 
 * on promotion, the server starts a new history instead of continuing the old one, so all other
   servers need a full synchronization;

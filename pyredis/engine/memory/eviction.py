@@ -6,8 +6,8 @@ batch. Each check computes the *headroom*, which is the distance to the limit. W
 takes from it, and the command that uses it up is followed by the next check. Only what grows
 without a write, such as a client's buffers or the backlog, is noticed later, by the cron.
 
-If usage is too high, all small collections are packed first (``keyspace/packing.py``). Then keys
-are evicted, which ``sampling.py`` chooses.
+If usage is too high, all small collections are packed first (``data/keyspace/packing.py``). Then
+keys are evicted, which ``sampling.py`` chooses.
 
 One eviction cycle runs for at most the time allowed by ``maxmemory-eviction-tenacity``. Commands
 then run again, and eviction continues in the next iteration of the event loop. If no eligible key

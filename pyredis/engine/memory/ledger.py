@@ -11,7 +11,8 @@ with a constant number of keys it is rebuilt at three to six times that number. 
 counted, a single insertion could cause a third of all keys to be evicted. Each key is instead
 charged a constant from the middle of the measured range.
 
-A value is measured in O(1), because collections track their payload (``weight.py``).
+A value is measured in O(1), because collections track their payload
+(``data/structures/weight.py``).
 
 Incremental accounting: a server without ``maxmemory`` does no accounting and has no overhead;
 ``counted_bytes`` then measures a small dataset on demand. With ``maxmemory``, each database reports

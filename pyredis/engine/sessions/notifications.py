@@ -1,6 +1,7 @@
 r"""Keyspace notifications: the Pub/Sub messages that announce a change of a key.
 
-``notify-keyspace-events`` selects classes of events (``keyspace/unit.py``) and kinds of channels:
+``notify-keyspace-events`` selects classes of events (``data/keyspace/unit.py``) and kinds of
+channels:
 
     K   __keyspace@<db>__:<key>                   <event>
     E   __keyevent@<db>__:<event>                 <key>

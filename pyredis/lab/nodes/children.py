@@ -2,8 +2,8 @@
 
 A forked child sees the data as of the fork. In the simulator no data changes during a call, so the
 job is simply called when the child starts. Its disk writes are recorded and applied when the child
-exits, after a random time (see ``storage.py``). Its output to a pipe becomes readable in pieces. A
-pipe holds 64 KB; when it is full, the child waits for the reader.
+exits, after a random time (see ``world/storage.py``). Its output to a pipe becomes readable in
+pieces. A pipe holds 64 KB; when it is full, the child waits for the reader.
 """
 
 from __future__ import annotations

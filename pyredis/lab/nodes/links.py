@@ -1,4 +1,4 @@
-"""Simulated connections between nodes: the simulator's counterpart of ``net/driver.py``.
+"""Simulated connections between nodes: the simulator's counterpart of ``server/net/driver.py``.
 
 A state machine (``pyredis/base/interfaces/machine.py``) returns the actions ``Connect``, ``Send``,
 ``Hold``, ``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and

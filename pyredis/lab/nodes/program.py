@@ -1,8 +1,8 @@
 """The code shared by all simulated servers: an engine with its clients, output and timer.
 
-This is the simulator's counterpart of ``net/server.py`` and ``net/driver.py``. An ``EngineProgram``
-feeds network input to the engine, one batch for each event, and sends the output. The engine runs
-unchanged. Commands take no virtual time.
+This is the simulator's counterpart of ``server/net/server.py`` and ``server/net/driver.py``. An
+``EngineProgram`` feeds network input to the engine, one batch for each event, and sends the output.
+The engine runs unchanged. Commands take no virtual time.
 
 A process does not exit as soon as the engine has shut down. Its event loop runs a little longer,
 and input still reaches the engine. So a run tests that the engine ignores such input.

@@ -1,8 +1,8 @@
 """The data server as a simulated program: loading, child processes and replication.
 
 A ``DataProgram`` is one incarnation of the process, and the simulator's counterpart of
-``net/startup.py``. ``program.py`` has the code that it shares with other kinds of server. Child
-processes take a random time.
+``server/net/startup.py``. ``program.py`` has the code that it shares with other kinds of server.
+Child processes take a random time.
 
 A ``SimDataNode`` is the host on which it runs. The host keeps what outlives the process: the
 checkers' callbacks and the synchronization counters.

@@ -6,7 +6,7 @@ a few long ones. Each server has its own persistence settings. A run has three p
 1. Faults and, in most runs, operator actions: manual failovers (FAILOVER) that may fail, rolling
    restarts, erased disks.
 2. The faults are over. Within a bound that follows from the settings, each replica must have the
-   data of its primary again (``recovery.py``), without any repair by the operator.
+   data of its primary again (``checks/recovery.py``), without any repair by the operator.
 3. The operator gives every server a new role. Then all data must become equal, and be saved.
 
 In one seed of twenty (17, 37, ...) the clients also use the types of ``pyredis.commands.modules``.

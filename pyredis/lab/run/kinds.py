@@ -1,7 +1,7 @@
 """Kinds of deployment: the parts of a run that differ between replication, Sentinel and cluster.
 
 ``DeploymentKind`` itself describes plain replication. ``lab/sentinel/kind.py`` and
-``lab/cluster/kind.py`` derive from it, and ``lab/runner.py`` selects the kind of a scenario.
+``lab/cluster/kind.py`` derive from it, and ``lab/simulator.py`` selects the kind of a scenario.
 """
 
 from __future__ import annotations

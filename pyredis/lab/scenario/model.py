@@ -53,7 +53,7 @@ CHECKS: Final = (
     *("equal-data", "same-stream", "wait", "lost-write", "full-sync", "restart", "defect"),
     *("takeover", "down", "client"),
 )
-"""The kinds of checks that are made in every run: see ``checkers.py``."""
+"""The kinds of checks that are made in every run: see ``checks/checkers.py``."""
 GROUP_CHECKS: Final = (
     *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
     *("candidacy", "majority", "failover-time", "liveness", "agreement", "never-worse"),

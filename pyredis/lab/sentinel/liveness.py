@@ -14,13 +14,14 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
                    + 1.5 s            the election, the promotion, and their disk writes
 
     liveness       INFO period (10 s)                   a primary is seen to report the wrong role
-                   + down-after + 2 INFO periods (20 s) it is SDOWN for that (``detection.py``)
+                   + down-after + 2 INFO periods (20 s) it is SDOWN for that
                    + election timeout (at most 10 s)    an election in progress ends without result
                    + 1.5 s                              as above
 
     agreement      liveness + failover-timeout          a replica that follows the wrong server is
-                                                        corrected after that (``reconfigure.py``)
+                                                        corrected after that
 
+These waits are those of ``sentinel/rules/detection.py`` and ``sentinel/rules/reconfigure.py``.
 A second primary is demoted after an INFO period and four hello periods (18 s), concurrently.
 
 Only TILT postpones the start of a bound, and only on a Sentinel that the scenario has stalled or

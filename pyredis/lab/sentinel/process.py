@@ -1,8 +1,8 @@
 """A Sentinel process on a simulated host.
 
 It is an ordinary simulated server (``pyredis/lab/nodes/program.py``) that drives the state machine
-of ``machine.py``. Its configuration file is on a simulated disk, which loses unsynced data in a
-power failure. Messages leave at the end of a batch, after every sync, so a vote that a power
+of ``sentinel/machine.py``. Its configuration file is on a simulated disk, which loses unsynced data
+in a power failure. Messages leave at the end of a batch, after every sync, so a vote that a power
 failure erases was never sent.
 """
 

@@ -8,8 +8,8 @@ other records intervene. Aux fields after a key may refer to it: KeyDB stores fi
 
 A tight loop reads keys with the usual prefixes into a dict, and consecutive keys form one
 ``KeyBatch`` event. A short string costs a fraction of a microsecond. Small collections are returned
-packed (``datatypes/packed.py``), which takes only a validation, whether we or Redis wrote them.
-Whatever the loop cannot validate, it passes to the type's decoder, the only source of errors.
+packed (``data/datatypes/packed.py``), which takes only a validation, whether we or Redis wrote
+them. Whatever the loop cannot validate, it passes to the type's decoder, the only source of errors.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ _MEMBER_EXPIRY: Final = b"keydb-subexpire-when"
 _MEMCACHED: Final = 2  # Dragonfly key flag: four bytes of memcached flags follow
 _time_at: Final = Struct("<q").unpack_from
 _LOADERS: Final = {kind.rdb_type: kind.load for kind in KINDS}
-# The validation of a listpack is not complete in one respect: see ``codec/validation.py``.
+# The validation of a listpack is not complete in one respect: see ``data/codec/validation.py``.
 _STRICT_LOADERS: Final = {
     kind.rdb_type: kind.load for kind in KINDS if not issubclass(kind, Listpack)
 }

@@ -5,5 +5,6 @@
     failovers.py   the number, duration and reason of failovers, which INFO does not have
     endpoint.py    the HTTP listener; the only module that needs prometheus_client
 
-Sentinel and the cluster add samples of their own, each in its ``server/metrics.py``.
+Sentinel and the cluster add samples of their own, in ``sentinel/server/metrics.py`` and
+``cluster/server/metrics.py``.
 """

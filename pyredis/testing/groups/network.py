@@ -1,9 +1,9 @@
 """The network between the nodes of a group: connections in memory, partitions and lag.
 
-This is the counterpart of ``net/driver.py``. It performs the link actions of each node's state
-machines (``interfaces/machine.py``) by queueing the bytes for the other node's next batch. So all
-traffic that a command causes has been handled when ``Runtime.run`` returns. Only clients use
-sockets, and TLS settings do not apply to these connections.
+This is the counterpart of ``server/net/driver.py``. It performs the link actions of each node's
+state machines (``base/interfaces/machine.py``) by queueing the bytes for the other node's next
+batch. So all traffic that a command causes has been handled when ``Runtime.run`` returns. Only
+clients use sockets, and TLS settings do not apply to these connections.
 
 Faults behave like TCP. Across a partition nothing is lost and nothing arrives, not even a refusal
 or the end of a connection; it all arrives when the partition heals. Only data whose sender is

@@ -1,4 +1,4 @@
-"""The invariants of ``checkers.py``, each at its limit."""
+"""The invariants of ``pyredis/lab/checks/checkers.py``, each at its limit."""
 
 from __future__ import annotations
 
