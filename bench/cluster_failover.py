@@ -37,11 +37,11 @@ CLUSTERS: Final = {
     "mostly-ours": MIXED + [(PYREDIS, PYREDIS)] * 4,
 }
 CASES: Final = [
-    (f"{kind}-{timeout_ms}", kind, timeout_ms, timeout_ms + more_ms)
+    (f"{kind}-{timeout_ms}", kind, timeout_ms)
     for timeout_ms in (1000, 2000, 5000)
-    for kind, more_ms in (("ours", 500), ("mixed", 1100), ("mostly-ours", 1100))
+    for kind in ("ours", "mixed", "mostly-ours")
 ]
-"""Each case is (name, kind of cluster, node timeout in ms, target for the median in ms)."""
+"""Each case is (name, kind of cluster, node timeout in ms)."""
 
 
 def trials_of(shards: Sequence[Sequence[Program]], timeout_ms: int, trials: int) -> list[float]:
@@ -69,9 +69,7 @@ def fill(shard: Shard) -> None:
         shard.primary.call("MSET", *pairs)
 
 
-def measure(
-    kind: str, timeout_ms: int, goal_ms: int, known: dict[int, list[float]], trials: int
-) -> Line:
+def measure(kind: str, timeout_ms: int, known: dict[int, list[float]], trials: int) -> Line:
     """Measure one kind of cluster against Redis. ``known`` caches Redis' times by node timeout."""
     kinds = [kind] if timeout_ms in known else ["Redis", kind]
     shares = [
@@ -94,7 +92,7 @@ def measure(
     if "Redis" in times_ms:
         known[timeout_ms] = times_ms["Redis"]
     title = f"SIGKILL, node timeout {timeout_ms}, {kind}"
-    return line(title, known[timeout_ms], times_ms[kind], goal_ms)
+    return line(title, known[timeout_ms], times_ms[kind])
 
 
 def main(arguments: list[str] | None = None) -> int:

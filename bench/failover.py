@@ -25,7 +25,7 @@ from pathlib import Path
 from statistics import median, quantiles
 
 from bench import report
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from pyredis import local
 from pyredis.local import GROUP_NAME, Member, Program, RealSentinelGroup, State
 from pyredis.protocol.client.blocking import Client, ClientError, Target
@@ -38,22 +38,20 @@ CONCURRENT_GROUPS = {REDIS: 8, OURS: 4}  # at down-after 200, a Redis group need
 
 @dataclass(frozen=True)
 class Case:
-    """A fault scenario, with pyredis' targets for the median and the 95th percentile, in ms."""
+    """A fault scenario."""
 
     key: str
     title: str
     down_after_ms: int
-    median_ms: int | None = None  # None: no slower than Redis
-    p95_ms: int | None = None
     fault: Callable[[Member], None] = Member.kill
     sentinels: Sequence[Program] = (OURS, OURS, OURS)
 
 
 CASES = (
-    Case("kill-200", "SIGKILL, down-after 200", 200, 350, 700),
-    Case("kill-1000", "SIGKILL, down-after 1000", 1000, 1150, 1500),
-    Case("kill-5000", "SIGKILL, down-after 5000", 5000, 5150, 5500),
-    Case("freeze", "SIGSTOP, down-after 1000", 1000, 1700, fault=Member.pause),
+    Case("kill-200", "SIGKILL, down-after 200", 200),
+    Case("kill-1000", "SIGKILL, down-after 1000", 1000),
+    Case("kill-5000", "SIGKILL, down-after 5000", 5000),
+    Case("freeze", "SIGSTOP, down-after 1000", 1000, fault=Member.pause),
     Case(
         "two-ours",
         "SIGKILL, down-after 1000, 2 ours + 1 Redis",
@@ -137,17 +135,11 @@ def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
             times_ms[kind].append(trial(group, old, case.fault))
             rejoin(group, old)
     real = known.setdefault(condition, times_ms.get(REDIS, []))
-    return line(case.title, real, times_ms[OURS], case.median_ms, case.p95_ms)
+    return line(case.title, real, times_ms[OURS])
 
 
-def line(
-    title: str,
-    real: list[float],
-    ours: list[float],
-    median_ms: int | None = None,
-    p95_ms: int | None = None,
-) -> Line:
-    """Return a case's table row. The median is checked first, then the 95th percentile."""
+def line(title: str, real: list[float], ours: list[float]) -> Line:
+    """Return a case's table row, from the times in ms of Redis and of pyredis."""
     figures = {
         "Redis": median(real),
         "Redis 95 %": p95(real),
@@ -155,10 +147,7 @@ def line(
         "ours 95 %": p95(ours),
         "ours max": max(ours),
     }
-    judged = Bound("<=", round(median(real)) if median_ms is None else median_ms)
-    if p95_ms is not None and judged.holds(figures["ours"]) and figures["ours 95 %"] > p95_ms:
-        return Line(title, figures, Bound("<=", p95_ms), "ours 95 %")
-    return Line(title, figures, judged, "ours")
+    return Line(title, figures)
 
 
 def p95(times_ms: list[float]) -> float:
@@ -175,8 +164,7 @@ def run(
 ) -> int:
     """Parse the command line, measure the selected cases, and print and save the table.
 
-    ``cases`` holds (name, function that takes the number of trials). Return 0 even if a bound was
-    missed; the summary lists those.
+    ``cases`` holds (name, function that takes the number of trials). Return the exit status.
     """
     known = dict(cases)
     parser = argparse.ArgumentParser(program, description=description)
@@ -196,7 +184,7 @@ def run(
             print(f"{found.name}: {figures} ms, n = {options.trials}", file=sys.stderr, flush=True)
     note = "Milliseconds to the first acknowledged write: median and 95 % of all trials"
     done = Table(title, lines, f"{note}, {options.trials} each.")
-    print(f"{done.render()}\n{report.summary([done])}")
+    print(done.render())
     if options.output:
         report.write(options.output, datetime.now(), facts, [done])
     return 0

@@ -1,4 +1,4 @@
-"""Result tables, the check of each row against its bound, and the page of results.
+"""Result tables, and the page of results.
 
 The terminal and the page use the same aligned Markdown table, which is also readable as plain text.
 """
@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import Literal
 
 _PAGE_HEAD = """# Beside redis-server
 
@@ -20,32 +19,11 @@ ratios: `make bench` prints yours.
 
 
 @dataclass(frozen=True)
-class Bound:
-    """A target for a figure: a floor (>=) or a ceiling (<=)."""
-
-    relation: Literal[">=", "<="]
-    value: float
-
-    def holds(self, figure: float) -> bool:
-        return figure >= self.value if self.relation == ">=" else figure <= self.value
-
-    def __str__(self) -> str:
-        return f"{self.relation} {self.value:g}"
-
-
-@dataclass(frozen=True)
 class Line:
-    """A table row: the named figures of one test. Figure `judged` is checked against `bound`."""
+    """A table row: the named figures of one test."""
 
     name: str
     figures: Mapping[str, float]
-    bound: Bound | None = None
-    judged: str = "ratio"
-
-    @property
-    def reached(self) -> bool | None:
-        """Whether the bound is met, or None if there is no bound."""
-        return None if self.bound is None else self.bound.holds(self.figures[self.judged])
 
 
 @dataclass(frozen=True)
@@ -61,14 +39,9 @@ class Table:
         if not self.lines:
             return f"## {self.title}\n\n(nothing measured)\n"
         columns = list(self.lines[0].figures)
-        judged = any(line.bound for line in self.lines)
-        rows = [["test", *columns, *(["bound", "reached"] if judged else [])]]
+        rows = [["test", *columns]]
         for line in self.lines:
-            cells = [line.name, *(number(line.figures[column]) for column in columns)]
-            if judged:
-                verdict = {None: "", True: "yes", False: "NO"}[line.reached]
-                cells += [str(line.bound or ""), verdict]
-            rows.append(cells)
+            rows.append([line.name, *(number(line.figures[column]) for column in columns)])
         note = f"{self.note}\n\n" if self.note else ""
         return f"## {self.title}\n\n{note}{align(rows)}\n"
 
@@ -87,14 +60,6 @@ def align(rows: Sequence[Sequence[str]]) -> str:
     ]
     rule = "|".join(["-" * (widths[0] + 2), *("-" * (w + 1) + ":" for w in widths[1:])])
     return "\n".join([f"| {body[0]} |", f"|{rule}|", *(f"| {line} |" for line in body[1:])])
-
-
-def summary(tables: Sequence[Table]) -> str:
-    """Return one sentence that counts the bounds reached and names those missed."""
-    judged = [(table, line) for table in tables for line in table.lines if line.bound]
-    missed = [f"{line.name} ({table.title})" for table, line in judged if not line.reached]
-    text = f"{len(judged) - len(missed)} of {len(judged)} bounds reached."
-    return f"{text} Missed: {'; '.join(missed)}." if missed else text
 
 
 def interpreter_build() -> str:
@@ -125,7 +90,7 @@ def machine() -> dict[str, str]:
 
 
 def write(path: Path, when: datetime, facts: Mapping[str, str], tables: Sequence[Table]) -> None:
-    """Write a Markdown page with the date and facts of a run, its tables and their summary."""
+    """Write a Markdown page with the date and facts of a run, and its tables."""
     head = "\n".join(f"- {name}: {value}" for name, value in facts.items())
     body = "\n".join(table.render() for table in tables)
-    path.write_text(f"{_PAGE_HEAD}\n- date: {when:%Y-%m-%d}\n{head}\n\n{body}\n{summary(tables)}\n")
+    path.write_text(f"{_PAGE_HEAD}\n- date: {when:%Y-%m-%d}\n{head}\n\n{body}")

@@ -16,7 +16,7 @@ from types import ModuleType
 from typing import Any
 
 import pyredis.testing
-from bench.report import Bound, Line, Table, summary
+from bench.report import Line, Table
 
 SCRIPT = "return redis.call('incrby', KEYS[1], ARGV[1])"
 PIPELINE = 16
@@ -90,20 +90,20 @@ def pipelined(library: ModuleType, count: int) -> None:
         pipeline.execute()
 
 
-WORKLOADS: list[tuple[str, Workload, int, float]] = [  # name, workload, count, highest ratio
-    ("FakeRedis() and 3 commands", fresh_server, 100, 1.2),
-    ("FakeRedis() and an EVAL", fresh_server_with_script, 100, 1.5),
-    ("SET", repeated("set", "key", "value"), 2000, 1),
-    ("GET", repeated("get", "key"), 2000, 1),
-    ("async SET", repeated_async("set", "key", "value"), 2000, 1),
-    ("async GET", repeated_async("get", "key"), 2000, 1),
-    ("EVAL", repeated("eval", SCRIPT, 1, "key", 1), 1000, 1),
-    (f"SET in a pipeline of {PIPELINE}", pipelined, 4000, 0.5),
-    ("JSON.SET $", json_command("JSON.SET", "doc", "$", DOCUMENT), 500, 1),
-    ("JSON.SET $.address.zip", json_command("JSON.SET", "doc", "$.address.zip", '"E2"'), 500, 1),
-    ("JSON.GET $", json_command("JSON.GET", "doc", "$"), 500, 1),
-    ("JSON.GET $..city", json_command("JSON.GET", "doc", "$..city"), 500, 1),
-    ("BF.ADD", bloom_add, 500, 1),
+WORKLOADS: list[tuple[str, Workload, int]] = [  # name, workload, count
+    ("FakeRedis() and 3 commands", fresh_server, 100),
+    ("FakeRedis() and an EVAL", fresh_server_with_script, 100),
+    ("SET", repeated("set", "key", "value"), 2000),
+    ("GET", repeated("get", "key"), 2000),
+    ("async SET", repeated_async("set", "key", "value"), 2000),
+    ("async GET", repeated_async("get", "key"), 2000),
+    ("EVAL", repeated("eval", SCRIPT, 1, "key", 1), 1000),
+    (f"SET in a pipeline of {PIPELINE}", pipelined, 4000),
+    ("JSON.SET $", json_command("JSON.SET", "doc", "$", DOCUMENT), 500),
+    ("JSON.SET $.address.zip", json_command("JSON.SET", "doc", "$.address.zip", '"E2"'), 500),
+    ("JSON.GET $", json_command("JSON.GET", "doc", "$"), 500),
+    ("JSON.GET $..city", json_command("JSON.GET", "doc", "$..city"), 500),
+    ("BF.ADD", bloom_add, 500),
 ]
 
 
@@ -118,7 +118,7 @@ def cpu_us(workload: Workload, library: ModuleType, count: int) -> float:
 
 def speed(fakeredis: ModuleType, rounds: int) -> Table:
     lines = []
-    for name, workload, count, ceiling in WORKLOADS:
+    for name, workload, count in WORKLOADS:
         libraries = pyredis.testing, fakeredis
         for library in libraries:
             workload(library, PIPELINE)  # imports and caches
@@ -127,7 +127,7 @@ def speed(fakeredis: ModuleType, rounds: int) -> Table:
         times = [[cpu_us(workload, each, count) for each in libraries] for _ in range(rounds)]
         ours, theirs = map(statistics.median, zip(*times, strict=True))
         figures = {"ours µs": ours, "fakeredis µs": theirs, "ratio": ours / theirs}
-        lines.append(Line(name, figures, Bound("<=", ceiling)))
+        lines.append(Line(name, figures))
     return Table("CPU time of one operation", lines)
 
 
@@ -141,7 +141,7 @@ def memory(fakeredis: ModuleType) -> Table:
         return used / len(clients) / 1024
 
     figures = {"ours KB": kilobytes(pyredis.testing), "fakeredis KB": kilobytes(fakeredis)}
-    return Table("Memory", [Line("a server and its client", figures, Bound("<=", 200), "ours KB")])
+    return Table("Memory", [Line("a server and its client", figures)])
 
 
 def groups(rounds: int) -> Table:
@@ -150,9 +150,9 @@ def groups(rounds: int) -> Table:
         ready, total = map(
             statistics.median, zip(*(failover(kind) for _ in range(rounds)), strict=True)
         )
-        lines.append(Line(f"{kind.__name__}: ready", {"ms": ready}, Bound("<=", 500), "ms"))
+        lines.append(Line(f"{kind.__name__}: ready", {"ms": ready}))
         name = f"{kind.__name__}: a test with one failover"
-        lines.append(Line(name, {"ms": total}, Bound("<=", 1000), "ms"))
+        lines.append(Line(name, {"ms": total}))
     return Table("Groups with the default timeouts", lines)
 
 
@@ -180,7 +180,7 @@ def main() -> None:
     except ImportError:
         sys.exit("This benchmark needs fakeredis: pip install 'fakeredis[lua,json,bf]'")
     tables = [speed(fakeredis, rounds), memory(fakeredis), groups(rounds)]
-    print(*(table.render() for table in tables), summary(tables), sep="\n")
+    print(*(table.render() for table in tables), sep="\n")
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from bench.cpu import measure, replay, sweep
 from bench.cpu.recording import PROGRAMS
 from bench.cpu.settings import SETTINGS
 from bench.cpu.workloads import WORKLOADS
-from bench.report import Table, summary
+from bench.report import Table
 from bench.servers import OURS, REDIS, Target, cores
 
 
@@ -70,16 +70,13 @@ def main() -> None:
         works, settings = options.work or measure.BASICS, options.setting or ()
         cases = [(work, setting) for setting in ("plain", *settings) for work in works]
         costs = measure.measure_cases(plan, cases)
-        tables = [measure.ratio_table(costs, [(work, "plain") for work in works], None)]
+        tables = [measure.ratio_table(costs, [(work, "plain") for work in works])]
         if settings:
             tables = [*tables, measure.penalty_table(costs, costs)]
     else:
         tables = [measure.typical_table(plan), measure.settings_table(plan)]
-    done = []
     for table in tables:
         print(table.render(), flush=True)
-        done.append(table)
-    print(summary(done))
 
 
 if __name__ == "__main__":

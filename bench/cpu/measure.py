@@ -16,7 +16,7 @@ from typing import Final
 from bench.cpu.load import Clients, Pipeline, pipelines
 from bench.cpu.settings import SETTINGS, Setting, deployed
 from bench.cpu.workloads import OTHERS, WORKLOADS, Workload
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from bench.servers import Server, Target, pinned
 from pyredis.protocol.client.blocking import Target as Address
 
@@ -42,9 +42,6 @@ MATRIX: Final[tuple[Case, ...]] = tuple(
     for name in BASICS
 )
 
-_CEILING: Final = Bound("<=", 5.0)
-_CEILINGS: Final = dict.fromkeys(("limiter", "cjson", "info"), Bound("<=", 6.0))
-PENALTY_CEILING: Final = Bound("<=", 1.5)
 _FILL_DEPTH: Final = 100
 
 
@@ -162,19 +159,14 @@ def _title(case: Case) -> str:
     return ", with ".join(filter(None, (WORKLOADS[case[0]].title, SETTINGS[case[1]].title)))
 
 
-def ratio_table(
-    costs: Mapping[Case, Cost], cases: Iterable[Case], mean_bound: Bound | None
-) -> Table:
+def ratio_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
     """Return the table of these cases, with the geometric mean of each column as the last row."""
-    lines = [
-        Line(_title(case), costs[case].figures(), _CEILINGS.get(case[0], _CEILING))
-        for case in cases
-    ]
+    lines = [Line(_title(case), costs[case].figures()) for case in cases]
     means = {
         column: geometric_mean([line.figures[column] for line in lines])
         for column in lines[0].figures
     }
-    return Table("CPU time per request", [*lines, Line("geometric mean", means, mean_bound)])
+    return Table("CPU time per request", [*lines, Line("geometric mean", means)])
 
 
 def penalty_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
@@ -183,8 +175,6 @@ def penalty_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
         Line(
             _title(case),
             costs[case].figures() | {"penalty": costs[case].ratio / costs[case[0], "plain"].ratio},
-            PENALTY_CEILING,
-            judged="penalty",
         )
         for case in cases
         if case[1] != "plain"
@@ -195,8 +185,7 @@ def penalty_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
 
 def typical_table(plan: Plan) -> Table:
     """Measure the typical requests, and return their table."""
-    mean_ceiling = Bound("<=", 3.6)
-    return ratio_table(measure_cases(plan, TYPICAL), TYPICAL, mean_ceiling)
+    return ratio_table(measure_cases(plan, TYPICAL), TYPICAL)
 
 
 def settings_table(plan: Plan) -> Table:

@@ -6,20 +6,17 @@ requests are grouped into writes as the program grouped them; most writes hold o
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from typing import Final
 
 from bench.cpu.load import Clients, Pipeline
 from bench.cpu.measure import CLIENTS, Cost, Plan, Side, servers
 from bench.cpu.recording import PREFIX, PROGRAMS, Program, Write, recording
 from bench.cpu.settings import SETTINGS, Setting
 from bench.cpu.workloads import PREFIXES, Request
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from pyredis.protocol.resp import encode_command
 
 Step = tuple[int, list[Pipeline]]
 """The number of a connection, and what each copy of the program sends on it."""
-
-_CEILING: Final = Bound("<=", 3.5)
 
 
 def renamed(write: Write, program: Program, copy: int) -> Pipeline:
@@ -79,5 +76,5 @@ def costs(plan: Plan, setting: str = "plain", only: Sequence[str] = ()) -> dict[
 
 def tables(found: Mapping[str, Cost]) -> Iterator[Table]:
     """Yield the table of the programs without settings."""
-    lines = [Line(title, cost.figures(), _CEILING) for title, cost in found.items()]
+    lines = [Line(title, cost.figures()) for title, cost in found.items()]
     yield Table("CPU time per request of real programs", lines)

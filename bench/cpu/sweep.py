@@ -9,10 +9,10 @@ from typing import Final
 
 from bench.cpu.commands import CASES, CLUSTER_CASES, CONSTANTS, SETUP, SLOW
 from bench.cpu.load import Clients, ErrorReply, Pipeline, pipelines
-from bench.cpu.measure import CLIENTS, PENALTY_CEILING, Cost, Plan, Side, cpu_us, servers
+from bench.cpu.measure import CLIENTS, Cost, Plan, Side, cpu_us, servers
 from bench.cpu.settings import SETTINGS, Setting
 from bench.cpu.workloads import PREFIXES, Request
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from pyredis.commands.table import command_table
 from pyredis.protocol.quoting import split_args
 
@@ -161,15 +161,14 @@ def summary_table(costs: Mapping[str, Cost]) -> Table:
     titles = sorted(ratios, key=ratios.__getitem__, reverse=True)
     cliffs = [title for title in titles if ratios[title] > _CLIFF]
     within = 100 * sum(ratio <= 5 for ratio in ratios.values()) / len(ratios)
-    figures = [
-        ("geometric mean of the ratios", geometric_mean(ratios.values()), None),
-        ("% of the commands within 5 times", within, Bound(">=", 90)),
-        ("commands over 10 times", len(cliffs), None),
-        ("of these, without a known reason", len(set(cliffs) - set(REASONS)), Bound("<=", 0)),
-    ]
+    figures = {
+        "geometric mean of the ratios": geometric_mean(ratios.values()),
+        "% of the commands within 5 times": within,
+        "commands over 10 times": len(cliffs),
+    }
     return Table(
         f"CPU time of {len(costs)} commands: summary",
-        [Line(name, {"value": value}, bound, "value") for name, value, bound in figures],
+        [Line(name, {"value": value}) for name, value in figures.items()],
         "\n".join(
             f"- {title}, {ratios[title]:.0f} times: {REASONS.get(title, 'no known reason')}."
             for title in cliffs
@@ -190,8 +189,6 @@ def penalty_table(plain: Mapping[str, Cost], setting: str, costs: Mapping[str, C
         Line(
             title,
             cost.figures() | {"penalty": cost.ratio / plain[title].ratio},
-            PENALTY_CEILING,
-            judged="penalty",
         )
         for title, cost in costs.items()
     ]

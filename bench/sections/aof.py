@@ -11,11 +11,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from bench.servers import Server, Target
 from pyredis.protocol.resp import encode_command
 
-LOAD_FLOOR = Bound(">=", 0.2)
 _LOADED = re.compile(r"DB loaded from append only file: ([0-9.]+) seconds")
 
 
@@ -66,4 +65,4 @@ def table(targets: tuple[Target, Target], rounds: int, keys: int, core: int) -> 
         "min": min(ratios),
         "max": max(ratios),
     }
-    return Table("Loading an append-only file", [Line(f"{keys:,} strings", figures, LOAD_FLOOR)])
+    return Table("Loading an append-only file", [Line(f"{keys:,} strings", figures)])

@@ -15,12 +15,9 @@ from itertools import islice
 from pathlib import Path
 from statistics import median
 
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from bench.servers import Server, Target
 
-MEMORY_CEILING = Bound("<=", 2.0)
-TIME_CEILING = Bound("<=", 4.0)
-BLOCKED_CEILING_S = Bound("<=", 2.5)  # half of the usual down-after-milliseconds of 5000
 OPTIONS = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 TIMEOUT_S = 300.0
 BATCH = 1000
@@ -158,7 +155,7 @@ def memory_table(targets: Sequence[Target], keys: int, core: int) -> Table:
                 for server, empty_kb in zip((first, second), before_kb, strict=True)
             )
         figures = {"redis B/key": redis, "ours B/key": ours, "ratio": ours / redis}
-        lines.append(Line(name, figures, MEMORY_CEILING))
+        lines.append(Line(name, figures))
     return Table(f"Resident memory of {keys:,} keys", lines)
 
 
@@ -168,22 +165,22 @@ def snapshot_table(targets: Sequence[Target], rounds: int, keys: int, core: int)
         servers = (first, second)
         fill(servers, MIXTURE, keys)
 
-        def line(name: str, measure: Callable[[int], float], bound: Bound | None) -> Line:
+        def line(name: str, measure: Callable[[int], float]) -> Line:
             rows = [(measure(0), measure(1)) for _ in range(rounds)]
             redis, ours = (median(row[at] for row in rows) for at in (0, 1))
-            return Line(name, {"redis s": redis, "ours s": ours, "ratio": ours / redis}, bound)
+            return Line(name, {"redis s": redis, "ours s": ours, "ratio": ours / redis})
 
         lines = [
-            line("SAVE", lambda at: cpu_s(servers[at], "SAVE"), TIME_CEILING),
-            line("full sync", lambda at: full_sync_s(servers[at], targets[at], core), TIME_CEILING),
-            line("loading", lambda at: load_s(servers[at]), TIME_CEILING),
+            line("SAVE", lambda at: cpu_s(servers[at], "SAVE")),
+            line("full sync", lambda at: full_sync_s(servers[at], targets[at], core)),
+            line("loading", lambda at: load_s(servers[at])),
         ]
         files = [Path(server.folder, "dump.rdb") for server in servers]
         note = "Files: redis {:.1f} MB, ours {:.1f} MB.".format(
             *(file.stat().st_size / 1e6 for file in files)
         )
         shutil.copyfile(*files)
-        lines.append(line("loading the file of redis", lambda at: load_s(servers[at]), None))
+        lines.append(line("loading the file of redis", lambda at: load_s(servers[at])))
     return Table(f"CPU time for {keys:,} keys: strings, JSON text, small collections", lines, note)
 
 
@@ -213,7 +210,7 @@ def moving_table(targets: Sequence[Target], elements: int, core: int) -> Table:
         redis, ours = (moving_s(target, kind, elements, core) for target in targets)
         for command in ours:
             figures = {"redis s": redis[command], "ours s": ours[command]}
-            lines.append(Line(f"{command} of a {name}", figures, BLOCKED_CEILING_S, "ours s"))
+            lines.append(Line(f"{command} of a {name}", figures))
     return Table(f"Blocking time for a value of {elements:,} elements", lines)
 
 

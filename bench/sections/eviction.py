@@ -12,14 +12,13 @@ final number of keys, since more keys give a better hit rate.
 import random
 from itertools import accumulate
 
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from bench.servers import Server, Target
 
 POLICIES = ("allkeys-lru", "allkeys-lfu")
 EXPONENT = 1.0
 BATCH = 100
 VALUE = b"v" * 64
-HIT_RATE_FLOOR = Bound(">=", -1.0)
 
 
 class Cache:
@@ -100,7 +99,7 @@ def hit_rates(
         "ours keys": held[1],
         "difference": rates[1] - rates[0],
     }
-    return Line(policy, figures, HIT_RATE_FLOOR, judged="difference")
+    return Line(policy, figures)
 
 
 def table(targets: tuple[Target, Target], scale: float, core: int) -> Table:

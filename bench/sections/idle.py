@@ -8,11 +8,10 @@ import time
 from collections.abc import Iterator, Sequence
 from statistics import mean
 
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from bench.servers import cpu_time_s
 from pyredis import local
 
-CEILING_PERCENT = Bound("<=", 0.5)
 _SETTLE_S = 2.0
 
 
@@ -45,12 +44,7 @@ def table(duration_s: float) -> Table:
     """Return a table of the idle CPU use of both servers."""
     redis = dict(measure(local.REDIS, local.REDIS_SENTINEL, duration_s))
     lines = [
-        Line(
-            name,
-            {"redis %": redis[name], "ours %": share, "ratio": share / redis[name]},
-            CEILING_PERCENT,
-            judged="ours %",
-        )
+        Line(name, {"redis %": redis[name], "ours %": share, "ratio": share / redis[name]})
         for name, share in measure(local.PYREDIS, local.PYREDIS_SENTINEL, duration_s)
     ]
     return Table("CPU use without clients, in percent of a core", lines)

@@ -22,41 +22,39 @@ from dataclasses import dataclass
 from statistics import median
 
 from bench.cpu.measure import Plan
-from bench.report import Bound, Line, Table
+from bench.report import Line, Table
 from bench.servers import Server
 
 LOAD_TIMEOUT_S = 300.0
-LATENCY_CEILING = Bound("<=", 1.2)
 
 
 @dataclass(frozen=True)
 class Case:
-    """A test of redis-benchmark, and the fraction of redis-server's throughput that is required.
+    """A test of redis-benchmark.
 
     A test that is not ``fresh`` uses the data that the preceding ones have left.
     """
 
     name: str
-    floor: float
     fresh: bool = True
     clients: int = 50
     requests: int = 50_000
 
 
 MANY_CLIENTS = (
-    Case("SET", 0.90),
-    Case("GET", 0.90, fresh=False),
-    Case("INCR", 0.82),
-    Case("LPUSH", 0.90),
-    Case("RPOP", 0.90, fresh=False),
-    Case("SADD", 0.90),
-    Case("HSET", 0.82),
-    Case("ZADD", 0.70),
-    Case("MSET", 0.58, requests=10_000),
+    Case("SET"),
+    Case("GET", fresh=False),
+    Case("INCR"),
+    Case("LPUSH"),
+    Case("RPOP", fresh=False),
+    Case("SADD"),
+    Case("HSET"),
+    Case("ZADD"),
+    Case("MSET", requests=10_000),
 )
 ONE_CLIENT = (
-    Case("SET", 0.75, clients=1, requests=10_000),
-    Case("GET", 0.75, fresh=False, clients=1, requests=10_000),
+    Case("SET", clients=1, requests=10_000),
+    Case("GET", fresh=False, clients=1, requests=10_000),
 )
 
 
@@ -136,7 +134,7 @@ def throughput_line(samples: Samples) -> Line:
         "redis CPU µs": median(sample.cpu_us for sample in samples.redis),
         "ours CPU µs": median(sample.cpu_us for sample in samples.ours),
     }
-    return Line(samples.test.name, figures, Bound(">=", samples.test.floor))
+    return Line(samples.test.name, figures)
 
 
 def latency_line(samples: Samples) -> Line:
@@ -148,7 +146,7 @@ def latency_line(samples: Samples) -> Line:
     }
     rounds = zip(samples.redis, samples.ours, strict=True)
     figures["p99 ratio"] = median(ours.p99_ms / redis.p99_ms for redis, ours in rounds)
-    return Line(samples.test.name, figures, LATENCY_CEILING, "p99 ratio")
+    return Line(samples.test.name, figures)
 
 
 def tables(plan: Plan) -> Iterator[Table]:

@@ -1,4 +1,4 @@
-"""The pure parts of the benchmarks: parsing, ratios, bounds, tables and plans. Nothing is timed."""
+"""The pure parts of the benchmarks: parsing, ratios, tables and plans. Nothing is timed."""
 
 import dataclasses
 from collections import Counter
@@ -12,7 +12,7 @@ from bench.cpu import commands, measure, recording, replay, sweep
 from bench.cpu.load import pipelines, skip_values
 from bench.cpu.workloads import WORKLOADS
 from bench.profile import batches, filling
-from bench.report import Bound, Line, Table, align, number, summary, write
+from bench.report import Line, Table, align, number, write
 from bench.sections import aof, pauses
 from bench.sections.throughput import (
     Case,
@@ -50,7 +50,7 @@ def test_csv_without_figures_is_an_error(text: str) -> None:
 
 def samples(redis: list[float], ours: list[float]) -> Samples:
     return Samples(
-        Case("SET", floor=0.85),
+        Case("SET"),
         [Sample(rate, 0.2, 0.4, 8.0) for rate in redis],
         [Sample(rate, 0.3, 0.9, 10.0) for rate in ours],
     )
@@ -60,7 +60,6 @@ def test_ratio_is_the_median_of_the_rounds_not_the_ratio_of_medians() -> None:
     line = throughput_line(samples([100, 200, 100], [90, 90, 80]))
     assert line.figures["ratio"] == pytest.approx(0.8)
     assert (line.figures["min"], line.figures["max"]) == pytest.approx((0.45, 0.9))
-    assert line.reached is False
 
 
 def test_latency_names_both_percentiles_of_both_servers() -> None:
@@ -68,17 +67,11 @@ def test_latency_names_both_percentiles_of_both_servers() -> None:
     assert list(line.figures.values()) == [0.2, 0.3, 0.4, 0.9, 2.25]
 
 
-def test_bounds_compare_figures() -> None:
-    assert [Bound(">=", 0.85).holds(figure) for figure in (0.85, 0.849)] == [True, False]
-    assert [Bound("<=", 1.6).holds(figure) for figure in (1.6, 1.61)] == [True, False]
-    assert str(Bound("<=", 1.42)) == "<= 1.42"
-
-
 def test_table_is_aligned_markdown() -> None:
     rows = [["test", "x"], ["SET", "1,000"]]
     assert align(rows) == "| test |     x |\n|------|------:|\n| SET  | 1,000 |"
-    text = Table("T", [Line("SET", {"ratio": 0.5}, Bound(">=", 0.85)), Line("X", {"ratio": 1})])
-    assert "| SET  |  0.50 | >= 0.85 |      NO |" in text.render()
+    text = Table("T", [Line("SET", {"ratio": 0.5}), Line("X", {"ratio": 1})])
+    assert "| SET  |  0.50 |" in text.render()
     assert len({len(line) for line in text.render().splitlines() if "|" in line}) == 1
 
 
@@ -87,12 +80,11 @@ def test_numbers_are_formatted_compactly() -> None:
     assert numbers == ["0.12", "12.50", "123.2", "12,346"]
 
 
-def test_page_holds_facts_lines_and_verdicts(tmp_path: Path) -> None:
-    tables = [Table("T", [Line("SET", {"ratio": 0.5}, Bound(">=", 0.85))])]
+def test_page_holds_facts_and_lines(tmp_path: Path) -> None:
+    tables = [Table("T", [Line("SET", {"ratio": 0.5})])]
     write(tmp_path / "page.md", datetime(2024, 5, 6), {"cpu": "c"}, tables)
     text = (tmp_path / "page.md").read_text()
     assert f"- date: 2024-05-06\n- cpu: c\n\n{tables[0].render()}" in text
-    assert summary(tables) == "0 of 1 bounds reached. Missed: SET (T)." in text
 
 
 def test_target_needs_a_port() -> None:
@@ -166,7 +158,7 @@ def test_workloads_run_without_errors(name: str) -> None:
 def test_penalty_is_relative_to_the_plain_ratio() -> None:
     costs = {("get", "plain"): measure.Cost([(1, 3)]), ("get", "acl"): measure.Cost([(2, 12)])}
     (line,) = measure.penalty_table(costs, costs).lines
-    assert (line.figures["penalty"], line.reached) == (2, False)
+    assert line.figures["penalty"] == 2
 
 
 def test_every_command_has_a_case_or_a_reason() -> None:
