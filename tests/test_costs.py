@@ -10,10 +10,10 @@ import pytest
 from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.protocol.specs.releases import RELEASES
-from tests.cluster.test_lost_slots import serving
 from tests.commands.modules.examples import EXAMPLES
 from tests.soak.costs import Scale, Side, compare_servers
 from tests.support import EngineClient, new_client
+from tests.support.cluster_node import serving
 from tests.support.hostile import Input, case, populate, targets
 
 SEED = 1

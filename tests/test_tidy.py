@@ -107,9 +107,10 @@ def imports(tree: ast.AST) -> Iterator[str]:
     for node in statements(tree):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom) and node.module:
-            yield node.module
-            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            module = node.module or ""  # "from . import name" has none
+            yield module
+            yield from (f"{module}.{alias.name}" for alias in node.names)
 
 
 def platform_dependencies(tree: ast.AST) -> set[str]:
@@ -207,6 +208,35 @@ def test_modules_follow_the_architecture_rules() -> None:
 def test_no_test_file_is_too_long() -> None:
     lengths = {path: path.read_text().count("\n") for path in (ROOT / "tests").rglob("*.py")}
     assert not {path.name: length for path, length in lengths.items() if length > 700}
+
+
+def imported_test_modules(text: str) -> set[str]:
+    """Return the modules named ``test_*`` that a source text imports, or imports from."""
+    parts = {part for name in imports(ast.parse(text)) for part in name.split(".")}
+    return {part for part in parts if part.startswith("test_")}
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "import tests.lab.test_x",
+        "from tests.lab import test_x",
+        "from tests.lab.test_x import helper",
+        "from .test_x import helper",
+        "from . import test_x",
+        "def f():\n from tests.test_x import helper",
+    ],
+)
+def test_imports_of_test_modules_are_found(code: str) -> None:
+    assert imported_test_modules(f"import tests.testing.helpers\n{code}") == {"test_x"}
+
+
+@pytest.mark.slow
+def test_no_module_imports_a_test_module() -> None:
+    """A test module can then be deleted or moved without breaking another."""
+    paths = (ROOT / "tests").rglob("*.py")
+    imported = {path: imported_test_modules(path.read_text("utf-8")) for path in paths}
+    assert not {path: names for path, names in imported.items() if names}
 
 
 def test_no_folder_has_more_than_20_modules() -> None:

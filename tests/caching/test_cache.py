@@ -24,20 +24,8 @@ from pyredis.caching import (
     UnavailableError,
     cached,
 )
-from pyredis.local import wait_until
+from tests.caching.helpers import assert_second_tier_follows, broken, counter, eventually
 from tests.support import ROOT
-
-
-def counter():
-    return itertools.count(1).__next__
-
-
-def broken(*_):
-    raise OSError("the database is down")
-
-
-def eventually(condition):
-    wait_until(condition, what="the condition", timeout_s=15)
 
 
 @pytest.fixture
@@ -301,19 +289,6 @@ def test_write_behind_survives_20_kills_of_a_worker_process(server):
     assert cache.drain(write) == 10
     rows = database.lrange("rows", 0, -1)
     assert [int(row) for row, _ in itertools.groupby(rows)] == list(range(30))
-
-
-def assert_second_tier_follows(cache, other):
-    def is_local(value):
-        before = cache.stats["local_hits"]
-        return cache.get("k", lambda: "loaded") == value and cache.stats["local_hits"] > before
-
-    for value in ("first", "second"):
-        other.set("k", value)
-        eventually(lambda: is_local(value))  # noqa: B023
-    cache.set("k", "own")
-    assert cache.get("k", broken) == "own"
-    eventually(lambda: is_local("own"))
 
 
 def test_second_tier_follows_changes_and_reconnects(server, new_cache):

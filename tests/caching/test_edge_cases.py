@@ -8,21 +8,7 @@ from redis.retry import Retry
 
 from pyredis.caching import Cache, cached, changes, scripts, write_queue
 from pyredis.testing import Server
-from tests.caching.test_cache import assert_second_tier_follows, broken, eventually
-
-
-def after_script(client, script, action):
-    """Call ``action(command)`` once, as soon as the client has run a script."""
-    execute = client.execute_command
-
-    def intercept(*command, **options):
-        reply = execute(*command, **options)
-        if command[1] in (script.digest, script.source):
-            client.execute_command = execute
-            action(command)
-        return reply
-
-    client.execute_command = intercept
+from tests.caching.helpers import after_script, assert_second_tier_follows, broken, eventually
 
 
 def test_queued_write_stays_cached_if_its_command_is_repeated(pyredis_server):

@@ -17,8 +17,7 @@ from pyredis.caching import (
     logic,
     scripts,
 )
-from tests.caching.test_cache import broken, counter
-from tests.caching.test_edge_cases import after_script
+from tests.caching.helpers import after_script, broken, counter
 
 FAILURE = "ERR injected failure"
 

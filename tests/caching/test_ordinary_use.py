@@ -16,7 +16,7 @@ from prometheus_client import REGISTRY
 
 from pyredis.caching import AsyncCache, Cache, cached
 from pyredis.caching.steps import Scheduler, TaskDriver
-from tests.caching.test_cache import broken, counter, eventually
+from tests.caching.helpers import broken, counter, eventually
 
 
 @pytest.fixture

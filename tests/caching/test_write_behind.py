@@ -13,8 +13,7 @@ from pyredis.caching import (
     write_queue,
 )
 from tests.caching.doubles import NOW_MS
-from tests.caching.test_cache import broken
-from tests.caching.test_edge_cases import after_script
+from tests.caching.helpers import after_script, broken
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.world.network import SimNetwork
-from tests.cluster.test_lab import run
+from tests.cluster.scenes import run
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import span
 from pyredis.cluster.rules import claims
 from pyredis.cluster.rules.redirects import stable_slots
-from tests.cluster.test_commands import run
+from tests.cluster.commands import run
 from tests.cluster.world import StubNode, World
 
 SLOT = 1  # as a set: slot 0, of the first member

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -11,44 +11,10 @@ import pytest
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.redirects import stable_slots
-from pyredis.cluster.server import admin, status
 from pyredis.protocol.client.info import parse_info
-from pyredis.protocol.resp import Error, encode
-from tests.cluster.world import StubNode, World
-from tests.support import RealRedis, free_port, parse_reply
-
-COMMANDS: dict[str, Callable[..., Any]] = {
-    **{
-        name.upper().replace("_", "-"): getattr(admin, name)
-        for name in (
-            *("addslots", "addslotsrange", "bumpepoch", "delslots", "delslotsrange", "failover"),
-            *("flushslots", "forget", "meet", "replicate", "reset", "saveconfig"),
-            *("set_config_epoch", "setslot"),
-        )
-    },
-    **{
-        name.upper().replace("_", "-"): getattr(status, name)
-        for name in (
-            *("count_failure_reports", "countkeysinslot", "getkeysinslot", "info", "links", "myid"),
-            *("myshardid", "nodes", "replicas", "shards", "slot_stats"),
-        )
-    },
-    "SLOTS": status.slot_ranges,
-    "KEYSLOT": lambda _, key: slots.slot_of(key),
-}
-
-
-def run(member: StubNode, *words: Any, resp3: bool = False) -> Any:
-    """Run a CLUSTER subcommand, and return the reply as a client would parse it."""
-    name, *arguments = words
-    handler = COMMANDS[name]
-    raw = [str(word).encode() for word in arguments]
-    try:
-        reply = member.command(lambda: handler(member.cluster, *raw))
-    except Error as error:
-        reply = error
-    return parse_reply(encode(reply, resp3))[0]
-
+from tests.cluster.commands import run
+from tests.cluster.world import World
+from tests.support import RealRedis, free_port
 
 ID = "a" * 40
 ALONE = [

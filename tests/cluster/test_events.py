@@ -12,8 +12,8 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import claims, epochs, health
 from pyredis.cluster.server import admin
 from tests.cluster.rig import Rig
-from tests.cluster.test_service import make_node
 from tests.cluster.world import World
+from tests.support.cluster_node import make_node
 
 
 @pytest.fixture

@@ -13,8 +13,8 @@ from compat.specs import in_reference
 from pyredis.cluster.server.commands import command_table
 from pyredis.local import HOST
 from tests.cluster.groups import nodes, settle
-from tests.cluster.test_routes import ONE, OTHER, start
 from tests.sentinel.groups import DATA, OURS, REDIS
+from tests.support.cluster_node import ONE, OTHER, start
 
 ENTRIES = {entry.spec.name: entry for entry in command_table().all()}
 

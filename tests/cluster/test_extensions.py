@@ -35,7 +35,7 @@ from pyredis.cluster.server import explain
 from pyredis.config import ha_extensions
 from pyredis.replication.copies import Holding
 from tests.cluster.rig import A, Rig, candidate, fail
-from tests.cluster.test_lab import run
+from tests.cluster.scenes import run
 from tests.cluster.world import formed
 
 ROOT = Path(cluster.__file__).parent

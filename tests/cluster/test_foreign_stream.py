@@ -11,9 +11,8 @@ from pyredis.cluster import configuration
 from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.rules import roles
 from pyredis.protocol.resp import encode_command
-from tests.cluster.test_lost_slots import record_stream, serving
-from tests.cluster.test_service import add_known_node, make_node
 from tests.support import EngineClient
+from tests.support.cluster_node import add_known_node, make_node, record_stream, serving
 
 SLOT = slot_of(b"b")
 

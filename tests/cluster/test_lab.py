@@ -14,16 +14,7 @@ from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
-
-CLUSTER = "cluster 3 x 2\nconfig *: cluster-node-timeout 1000\n"
-
-
-def run(text: str, seed: int = 1, cluster: str = CLUSTER) -> Simulation:
-    """Run a scenario, and assert that it has no violation."""
-    simulation = Simulation(parse_scenario(cluster + text), seed, kind=CLUSTERS)
-    outcome = simulation.run()
-    assert outcome.succeeded, outcome.violations[0]
-    return simulation
+from tests.cluster.scenes import CLUSTER, run
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_S
-from tests.cluster.test_lab import CLUSTER, run
+from tests.cluster.scenes import CLUSTER, run
 
 ERASED = "at 3s kill a1\nat 3s erase a1\nat 3100ms start a1\nat 4s repair\n"
 REPAIRED = "eventually within 20s checks of repair == 1\nexpect served\nend 5s\n"

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from random import Random
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.cluster.model.events import RoleReason
 from pyredis.cluster.model.slots import ALL, describe, of, parse, slot_of
 from pyredis.cluster.rules import roles
@@ -16,8 +13,8 @@ from pyredis.cluster.rules.claims import accept
 from pyredis.cluster.server import keys
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.protocol.resp import encode_command
-from tests.cluster.test_service import add_known_node, make_node
 from tests.support import EngineClient, NullArray
+from tests.support.cluster_node import add_known_node, record_stream, serving
 
 
 def fill(node: ClusterNode, count: int) -> None:
@@ -26,33 +23,10 @@ def fill(node: ClusterNode, count: int) -> None:
         db.store(b"{%d}key" % number, b"%d" % number, "set")
 
 
-def run_batch(node: ClusterNode) -> None:
-    node.engine.begin_batch()
-    node.engine.end_batch()
-
-
-def serving() -> tuple[ClusterNode, ManualClock]:
-    node, clock = make_node()
-    node.service.cluster.assign(ALL, node.service.cluster.myself)
-    node.service.start()
-    clock.advance(2001)
-    run_batch(node)
-    return node, clock
-
-
 def lose(node: ClusterNode, slots: int) -> None:
     cluster = node.service.cluster
     accept(cluster, add_known_node(node, "a"), 7, slots)
     node.service.finish()
-
-
-def record_stream(node: ClusterNode, kind: str = "replicas") -> list[bytes]:
-    """Return a list that receives all that the node propagates from now on."""
-    stream: list[bytes] = []
-    feed: Any = SimpleNamespace(kind=kind, take=lambda _, data, head=b"": stream.append(data))
-    node.engine.feeds.append(feed)
-    node.engine.update_observers()
-    return stream
 
 
 @pytest.mark.parametrize("has_index", [False, True])

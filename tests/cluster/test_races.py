@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cluster.test_lab import run
+from tests.cluster.scenes import run
 
 WRITERS = """
 load x to slot 0 rate 20 from 2s until 7s mix none

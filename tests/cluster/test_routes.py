@@ -6,49 +6,17 @@ must give the same replies and hold the same data, however the slots change mean
 
 from __future__ import annotations
 
-from random import Random
 from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.base.interfaces.system import ManualClock
-from pyredis.cluster.model.nodes import KnownNode
-from pyredis.cluster.model.slots import ALL, slot_of
-from pyredis.cluster.rules import roles
 from pyredis.cluster.server.admission import Admission
-from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.routes import Routes
-from pyredis.cluster.server.service import ClusterNode
-from pyredis.config.config import Config
 from pyredis.data.keyspace.digest import data_digest
-from pyredis.engine.engine import Engine
 from pyredis.protocol.resp import encode_command
-from tests.cluster.test_service import Shell
-from tests.support import EngineClient
-
-OTHER = "b" * 40
-
-
-def start(is_replica: bool = False) -> EngineClient:
-    """Return a client of a node that owns all slots, or of a replica of such a node."""
-    config, clock = Config(), ManualClock()
-    config.cluster_enabled = True
-    node = ClusterNode(Engine(config, clock, Random(1), command_table()), Shell())
-    node.engine.begin_batch()
-    service, cluster = node.service, node.service.cluster
-    other = KnownNode(OTHER, "10.0.0.2", 7001, 17001)
-    other.shard_id = OTHER
-    cluster.nodes[other.id] = other
-    cluster.assign(ALL, other if is_replica else cluster.myself)
-    if is_replica:
-        roles.become_replica(cluster, other)
-    service.start()
-    clock.advance(2001)
-    node.engine.begin_batch()
-    assert cluster.is_ok
-    return EngineClient(node, clock)
+from tests.support.cluster_node import ONE, OTHER, TWO, start
 
 
 class NoRoutes(Routes):
@@ -66,7 +34,6 @@ class FullCheck(Admission):
 
 
 KEYS = ("a", "{a}1", "{a}{b}", "b", "c{a}", "}{a}", "{}", "{}a", "{b", "foo", "{a}\r\n{a}")
-ONE, TWO = slot_of(b"a"), slot_of(b"b")
 key = st.sampled_from(KEYS)
 slot = st.sampled_from((ONE, ONE, TWO))
 several = st.lists(key, min_size=1, max_size=3)

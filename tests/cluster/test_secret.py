@@ -20,7 +20,7 @@ from pyredis.base.interfaces.machine import (
     Tick,
 )
 from pyredis.cluster.server.secret import HEAD_BYTES, HELLO_BYTES, PROOF_MS, Authenticator
-from tests.cluster.test_lab import run
+from tests.cluster.scenes import run
 
 SECRET = "correct-horse-battery-staple"
 ADDRESS = Address("10.0.0.9:1", "10.0.0.1:2")

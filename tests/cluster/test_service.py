@@ -2,60 +2,18 @@
 
 from __future__ import annotations
 
-import errno
-from random import Random
-
 import pytest
 
 from pyredis.base.interfaces.machine import Send
-from pyredis.base.interfaces.system import ManualClock
 from pyredis.cluster.model import slots
-from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS
 from pyredis.cluster.rules import members, roles
 from pyredis.cluster.server import admin, status
-from pyredis.cluster.server.commands import command_table
-from pyredis.cluster.server.service import ClusterNode
-from pyredis.config.config import Config
-from pyredis.engine.engine import Engine
 from pyredis.engine.memory.eviction import Outcome
 from pyredis.protocol.resp import encode
 from tests.support import EngineClient, parse_reply
-
-
-class Shell:
-    text = ""
-    writes = 0
-    is_full = is_synced = False
-
-    def save(self, text: str, is_synced: bool) -> None:
-        if self.is_full:
-            raise OSError(errno.ENOSPC, "No space left on device")
-        self.text, self.is_synced = text, is_synced
-        self.writes += 1
-
-    def unsent_bytes(self, link: int) -> int:
-        return 0
-
-    def give_up(self, link: int, reason: str) -> None:
-        raise AssertionError(reason)
-
-
-def make_node() -> tuple[ClusterNode, ManualClock]:
-    config, clock = Config(), ManualClock()
-    config.cluster_enabled = True
-    engine = Engine(config, clock, Random(1), command_table())
-    node = ClusterNode(engine, Shell())
-    engine.begin_batch()
-    return node, clock
-
-
-def add_known_node(node: ClusterNode, letter: str) -> KnownNode:
-    other = KnownNode(letter * 40, "127.0.0.1", 1 + ord(letter), 1)
-    other.shard_id, other.pong_ms = letter * 40, node.engine.monotonic_ms
-    node.service.cluster.nodes[other.id] = other
-    return other
+from tests.support.cluster_node import Shell, add_known_node, make_node
 
 
 def test_no_client_is_served_in_the_first_two_seconds() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.cluster.rules import manual_failover
-from tests.cluster.test_lab import run
+from tests.cluster.scenes import run
 
 ON = 'config *: auto-failover-on-shutdown yes\nconfig *: save ""\n'
 WRITER = "load w to slot 0 rate 50 from 2500ms until 4s mix none\n"

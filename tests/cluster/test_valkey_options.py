@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyredis.testing import Cluster
-from tests.cluster.test_lab import run
+from tests.cluster.scenes import run
 
 
 def test_shutdown_safe_needs_a_failover_first() -> None:

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.commands.test_zsets import events, follow, select_protocol, zset_of
+from tests.commands.zsets import events, follow, select_protocol, zset_of
 from tests.support import EngineClient, Twin, new_client
 
 INPUTS = [

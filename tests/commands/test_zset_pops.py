@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.commands.test_zsets import A_TO_D, events, follow, select_protocol
+from tests.commands.zsets import A_TO_D, events, follow, select_protocol
 from tests.support import EngineClient, NullArray, Twin, new_client
 
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from tests.commands.test_zsets import events, follow, select_protocol, zset_of
+from tests.commands.zsets import events, follow, select_protocol, zset_of
 from tests.support import EngineClient, Twin, new_client
 
 SCORED = ("1", "a", "2", "b", "2", "c", "3", "d", "4", "e", "inf", "f", "-inf", "g")

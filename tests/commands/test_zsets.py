@@ -2,31 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
-from pyredis.data.structures.zset import ZSet
-from tests.support import EngineClient, Listener, NullArray, ReplyError, Twin, new_client
-
-A_TO_D = ("1", "a", "2", "b", "3", "c", "4", "d")
-
-
-def zset_of(client: EngineClient, key: bytes) -> ZSet:
-    """Return the stored set after checking its invariants."""
-    zset = client.session.db.data[key]
-    assert isinstance(zset, ZSet)
-    zset._check()
-    return zset
-
-
-def follow(client: EngineClient) -> list[tuple[bytes, ...]]:
-    """Return a list that collects the commands propagated from now on."""
-    seen: list[tuple[bytes, ...]] = []
-    client.engine.feeds.append(Listener(lambda commands: seen.extend(argv for _, argv in commands)))
-    client.engine.update_observers()
-    return seen
-
+from tests.commands.zsets import A_TO_D, events, follow, select_protocol, zset_of
+from tests.support import EngineClient, NullArray, ReplyError, Twin, new_client
 
 # ZADD and ZINCRBY
 
@@ -201,13 +180,6 @@ def test_read_commands_match_redis(twin: Twin, read: tuple[str, ...], protocol: 
         twin(read[0], key, *read[1:])
 
 
-def select_protocol(twin: Twin, protocol: int) -> None:
-    """Switch both servers to a version of the protocol."""
-    if protocol == 3:
-        twin.real("HELLO", 3)
-        twin.ours.session.resp3 = True
-
-
 def test_zrank_can_return_the_score(client: EngineClient) -> None:
     client("ZADD", "z", *A_TO_D)
     assert client("ZRANK", "z", "b", "WITHSCORE") == [1, b"2"]
@@ -275,17 +247,6 @@ def test_zrem_matches_redis(twin: Twin) -> None:
 
 
 # Effects
-
-
-def events(client: EngineClient, *request: Any) -> list[bytes]:
-    """Return the keyspace events of a command, in order."""
-    listener = client.another()
-    listener.engine.pubsub.psubscribe(listener.session, b"__keyevent@0__:*")
-    listener.replies()
-    client(*request)
-    found = [push[2].partition(b":")[2] for push in listener.replies()]
-    client.engine.disconnect(listener.session)
-    return found
 
 
 def test_zset_commands_emit_events() -> None:

@@ -1,7 +1,6 @@
 """Reading configuration files and command lines, and CONFIG REWRITE."""
 
 import errno
-import fnmatch
 import os
 import subprocess
 from pathlib import Path
@@ -20,29 +19,10 @@ from pyredis.config.file import (
     rewrite_file,
 )
 from pyredis.config.kinds import decode, quoted
+from tests.config.doubles import Disk
 from tests.support import REDIS_SERVER, WireClient, free_port
 
 TITLE = "*** FATAL CONFIG FILE ERROR (Redis 7.2.4) ***\n"
-
-
-class Disk(dict[str, str]):
-    """An in-memory file system in which /locked is not writable."""
-
-    def read(self, path: str) -> bytes:
-        if path not in self:
-            raise FileNotFoundError(2, "No such file or directory")
-        return self[path].encode()
-
-    def find(self, pattern: str) -> list[str]:
-        return sorted(path for path in self if fnmatch.fnmatch(path, pattern))
-
-    def open_log(self, path: str) -> None:
-        if path.startswith("/locked/"):
-            raise PermissionError(13, "Permission denied")
-        self.setdefault(path, "")
-
-    def replace(self, path: str, content: bytes) -> None:
-        self[path] = content.decode()
 
 
 def loaded(text: str, *args: str, stdin: bytes = b"", disk: Disk | None = None) -> Config:

@@ -13,7 +13,7 @@ from pyredis.config.config import Config
 from pyredis.config.file import Loader, parse_command_line, rewrite_file
 from pyredis.config.kinds import encode
 from pyredis.engine.acl.users import Acl
-from tests.config.test_file import Disk
+from tests.config.doubles import Disk
 from tests.support import REDIS_SERVER, WireClient, free_port
 from tests.support.processes import until
 

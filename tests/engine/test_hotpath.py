@@ -13,6 +13,7 @@ from pyredis.engine import general
 from pyredis.engine.hotpath import reraise, serve
 from pyredis.engine.sessions.session import Session
 from pyredis.protocol.resp import encode_command
+from tests.engine.helpers import Recorder, calls
 from tests.support import EngineClient, new_client
 
 keys = st.sampled_from([b"a", b"b", b"c\r\n", b""])
@@ -43,14 +44,6 @@ def _plain(value: object) -> object:
     raise AssertionError(value)
 
 
-def calls(client: EngineClient) -> dict[str, tuple[int, int, int]]:
-    return {
-        entry.name: (entry.calls, entry.failed, entry.rejected)
-        for entry in client.engine.table.all()
-        if entry.calls or entry.rejected
-    }
-
-
 @pytest.mark.slow
 @given(runs, st.randoms(use_true_random=False))
 @settings(max_examples=150)
@@ -67,18 +60,6 @@ def test_whole_and_bytewise_input_have_the_same_outcome(
     assert calls(whole) == calls(bytewise)
     assert whole.engine.ks.dirty == bytewise.engine.ks.dirty
     whole.engine.ks._check()
-
-
-class Recorder:
-    """A stand-in for the AOF or a replica that records the propagated commands."""
-
-    kind = "aof"
-
-    def __init__(self) -> None:
-        self.wire = b""
-
-    def take(self, db_index: int, wire: bytes, *more: object) -> None:
-        self.wire += wire
 
 
 modes = st.sampled_from(

@@ -10,7 +10,7 @@ from bench.cpu import commands, sweep
 from pyredis.engine import general
 from pyredis.engine.engine import Engine
 from pyredis.protocol.resp import encode_command
-from tests.engine.test_hotpath import Recorder, calls
+from tests.engine.helpers import Recorder, calls
 from tests.support import new_client
 
 KEYS = [b"app:%d" % number for number in (1, 2, 1, 3, 1)]

@@ -17,37 +17,7 @@ from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.course import with_course
 from pyredis.lab.web.worker import Worker
 from tests.lab.exercises.answers import ANSWERS
-
-MARKUP = "<img/src=x/onerror=console.log(1)>"
-OWN = f"""# Own {MARKUP}
-
-Summary {MARKUP}
-
-Text {MARKUP} [bad](javascript:console.log(1)) [file](app/x.js) ![alt](http://example.com/x.png)
-[good](https://redis.io/) `pyredis lab start vote-rule`
-
-```scenario one
-nodes a    # {MARKUP}
-at 1s a: ECHO "{MARKUP}" -> echo
-end 2s
-```
-
-```predict
-Does a reply? {MARKUP}
-* yes {MARKUP} | reply echo contains img
-* no
-```
-
-```watch
-on a replied
-  Caption {MARKUP}
-```
-
-```predict
-When?
-measure: time of a replied
-```
-"""
+from tests.lab.samples import MARKUP, OWN
 
 
 @pytest.fixture

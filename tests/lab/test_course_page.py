@@ -12,8 +12,8 @@ import pytest
 from pyredis.lab.cli.web import _sandbox
 from pyredis.lab.web.catalog import catalog
 from tests.lab.exercises.answers import ANSWERS
-from tests.lab.test_course_api import MARKUP, OWN
-from tests.lab.test_sandbox import click, looks, scenario
+from tests.lab.pages import click, grade, looks, scenario, watch
+from tests.lab.samples import MARKUP, OWN
 from tests.support.browser import serve_sandbox, wait_for_run, watched_page
 
 pytestmark = pytest.mark.needs("chromium")
@@ -36,24 +36,6 @@ def course(browser: Any) -> Iterator[Open]:
             return page
 
         yield open_page
-
-
-def watch(page: Any) -> str:
-    """Run the last scenario by keyboard, go through its captions, and return the verdicts."""
-    section = page.locator(".activity").nth(page.locator(".activity").count() - 1)
-    section.get_by_role("button", name="Run the").press("Enter")
-    section.locator(".scene, .verdict").first.wait_for()
-    while section.get_by_role("button", name="Next event").count():
-        page.keyboard.press("Enter")
-    return " ".join(section.locator(".verdict").all_inner_texts())
-
-
-def grade(page: Any, text: str | None = None) -> str:
-    """Grade a text, or the one in the editor, and return the verdict."""
-    if text is not None:
-        page.fill("textarea", text)
-    page.press("textarea", "Control+Enter")
-    return str(page.locator(".verdict").first.inner_text())
 
 
 def test_a_whole_lesson_is_taken_and_remembered(course: Open) -> None:

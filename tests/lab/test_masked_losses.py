@@ -11,7 +11,7 @@ import pytest
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
-from tests.lab.test_causes import (
+from tests.lab.losses import (
     CLUSTER,
     GROUP,
     PAIR,

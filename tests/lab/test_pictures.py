@@ -10,10 +10,9 @@ import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.recorder import record
-from tests.lab.test_story_data import FORK
-from tests.lab.test_viewer import UNREADABLE, Open, card, now, show, story
+from tests.lab.pages import UNREADABLE, Open, card, now
+from tests.lab.samples import FORK, story
 
-__all__ = ["show"]
 pytestmark = pytest.mark.needs("chromium")
 
 SMALLEST = """(selector) => Math.min(...[...document.querySelectorAll(selector)]

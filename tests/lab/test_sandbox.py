@@ -9,18 +9,17 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode
 
 import pytest
 
 from pyredis.lab.web.api import Experiment, Sandbox
-from tests.lab.test_viewer import UNREADABLE, card, now
+from tests.lab.pages import UNREADABLE, card, click, link, looks, now, scenario
+from tests.lab.samples import PAIR
 from tests.support.browser import choose, serve_sandbox, wait_for_run, watched_page
 
 pytestmark = pytest.mark.needs("chromium")
 
 Open = Callable[..., Any]
-PAIR = "nodes a b\nconfig b: replicaof {a}\nset repl-diskless-sync-delay 0\nend 9s\n"
 MARKUP = "</textarea><img/src=x/onerror=console.log(1)>"
 
 
@@ -38,22 +37,6 @@ def sandbox(browser: Any) -> Iterator[Open]:
             return page
 
         yield open_page
-
-
-def click(page: Any, label: str) -> None:
-    page.get_by_role("button", name=label, exact=True).click()
-
-
-def scenario(page: Any) -> str:
-    return str(page.get_by_role("textbox", name="Scenario").input_value())
-
-
-def looks(page: Any, name: str, look: str) -> None:
-    page.wait_for_selector(f'.card.{look}[data-node="{name}"]')
-
-
-def link(text: str, **more: str) -> str:
-    return "#" + urlencode({"seed": "1", "scenario": text, **more})
 
 
 def test_a_failover_by_clicking_stepping_and_going_back(sandbox: Open) -> None:

@@ -11,9 +11,8 @@ import pytest
 from pyredis.lab.cli import SHIPPED, main
 from tests.lab.exercises.answers import ANSWERS
 from tests.lab.exercises.clients import CORRECT
-from tests.lab.test_course_api import OWN
-from tests.lab.test_course_page import grade, watch
-from tests.lab.test_sandbox import PAIR, click, link, looks
+from tests.lab.pages import click, grade, link, looks, watch
+from tests.lab.samples import OWN, PAIR
 from tests.soak.site_stories import differences
 from tests.support.browser import choose, serve_directory, wait_for_run, watched_page
 

@@ -16,22 +16,8 @@ from pyredis.lab.story.data import set_bits
 from pyredis.lab.story.recorder import record
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import text
+from tests.lab.samples import FORK
 
-FORK = """nodes n1 n2 n3
-config {n2,n3}: replicaof {n1}
-config *: repl-diskless-sync-delay 0
-config *: repl-backlog-size 16kb
-load w1 to n1 rate 10 until 4s mix none
-at 2s n1: SETRANGE padding 0 PADDING
-at 2200ms n1: SETRANGE padding 0 PADDING
-at 2400ms n1: SET color red
-at 3s partition {n1,w1} from {n2,n3}
-at 5s n2: REPLICAOF NO ONE
-at 5s n3: REPLICAOF n2
-at 6s heal
-at 6s n1: REPLICAOF n2
-end 8s
-""".replace("PADDING", "x" * 17_000)
 QUESTIONS = {"info": "INFO everything", "ledger": "GET ledger:w1", "keys": "DBSIZE"}
 
 

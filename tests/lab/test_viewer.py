@@ -2,86 +2,19 @@
 
 from __future__ import annotations
 
-import functools
-from collections.abc import Callable, Iterator
-from pathlib import Path
-from typing import Any
-
 import pytest
 
-from pyredis.lab.cli import SHIPPED
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.recorder import record
-from pyredis.lab.web.page import render_page
+from tests.lab.pages import UNREADABLE, Open, card, now
+from tests.lab.samples import story
 
 pytestmark = pytest.mark.needs("chromium")
 
-Open = Callable[..., Any]
-TWELVE = """cluster 6 x 2
-config *: cluster-node-timeout 1000
-load w to cluster rate 20 from 2500ms until 6s
-at 3s kill a1
-end 6s
-"""
-# Returns the texts of the drawings that overlap another text, leave the window or are small.
-UNREADABLE = """(mayScroll) => {
-  const texts = [...document.querySelectorAll("svg text")]
-    .filter((text) => text.textContent && text.checkVisibility());
-  const boxes = texts.map((text) => text.getBoundingClientRect().toJSON());
-  const overlap = (a, b) => Math.min(a.right, b.right) - Math.max(a.left, b.left) > 0
-    && Math.min(a.bottom, b.bottom) - Math.max(a.top, b.top) > 3;
-  return texts.filter((text, index) => {
-    const box = boxes[index];
-    const size = parseFloat(getComputedStyle(text).fontSize) * text.getScreenCTM().a;
-    return size < (text.closest(".stage") ? 13.99 : 12) || box.left < 0 || box.right > innerWidth
-      || (box.bottom > innerHeight && !mayScroll)
-      || boxes.some((other) => other !== box && overlap(box, other));
-  }).map((text) => text.textContent);
-}"""
 UNREADABLE_WHILE_STEPPING = f"""(length) => Array.from({{ length }}).flatMap(() => {{
   document.body.dispatchEvent(new KeyboardEvent("keydown", {{ key: "ArrowRight", bubbles: true }}));
   return ({UNREADABLE})();
 }})"""
-
-
-@functools.cache
-def story(name: str, seed: int = 1) -> Any:
-    text = TWELVE if name == "twelve" else (SHIPPED / f"{name}.txt").read_text()
-    return record(parse_scenario(text, name), seed).story
-
-
-@pytest.fixture
-def show(browser: Any, tmp_path: Path) -> Iterator[Open]:
-    """A function that writes the HTML page for some recorded runs and opens it in the browser."""
-    page = browser.new_page(viewport={"width": 1280, "height": 720}, reduced_motion="reduce")
-    path = tmp_path / "page.html"
-    errors: list[object] = []
-    requests: list[str] = []
-    page.on("console", lambda message: errors.append(message.text))
-    page.on("pageerror", lambda error: errors.append(error))
-    page.on("request", lambda request: requests.append(request.url))
-
-    def open_page(*stories: Any, inspector: bool = True) -> Any:
-        path.write_text(render_page(stories), encoding="utf-8")
-        page.goto(path.as_uri())
-        page.wait_for_selector(".card, .problem")
-        if inspector:
-            page.keyboard.press("i")
-        return page
-
-    yield open_page
-    page.close()
-    assert errors == []
-    assert {url for url in requests if not url.startswith(("data:", "blob:"))} == {path.as_uri()}
-
-
-def card(page: Any, name: str) -> Any:
-    return page.locator(f'.card[data-node="{name}"]')
-
-
-def now(page: Any) -> list[float]:
-    """Return the current playback position of each timeline on the page, in seconds."""
-    return [float(each.get_attribute("aria-valuenow")) for each in page.get_by_role("slider").all()]
 
 
 def test_why_leads_from_the_promotion_back_to_the_fault(show: Open) -> None:

@@ -14,9 +14,9 @@ import pytest
 
 from compat.differential.generate import Template
 from pyredis.protocol.specs.registry import Entry
-from tests.cluster.test_routes import start as cluster_node
-from tests.sentinel.test_commands import NAME, new_sentinel
 from tests.support import EngineClient, new_client
+from tests.support.cluster_node import start as cluster_node
+from tests.support.sentinel_node import NAME, new_sentinel
 
 ENDS_THE_PROCESS: Final = {
     *("DEBUG SEGFAULT", "DEBUG PANIC", "DEBUG RESTART", "DEBUG CRASH-AND-RECOVER"),

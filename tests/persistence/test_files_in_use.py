@@ -11,8 +11,8 @@ from pyredis.persistence.saver import RdbFile
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.process.disk import Directory
-from tests.persistence.test_saver import loading_server
 from tests.support.group import Group, Member
+from tests.support.saving import loading_server
 from tests.support.simserver import SimServer
 
 LOADING = b"LOADING Redis is loading the dataset in memory"

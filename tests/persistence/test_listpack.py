@@ -16,6 +16,7 @@ from pyredis.data.codec.legacy import (
     encode_intset,
 )
 from pyredis.data.structures.lists import entry_bytes
+from tests.support.payloads import ziplist
 from tests.support.samples import EDGES, SIZES
 
 int64s = st.integers(-(1 << 63), (1 << 63) - 1)
@@ -89,17 +90,6 @@ def test_decoders_handle_arbitrary_bytes(body: bytes, count: int) -> None:
 
 
 # Ziplists
-
-
-def ziplist(*heads_and_data: bytes) -> bytes:
-    """Build a ziplist from entries given without their previous-length prefix."""
-    body, before = b"", 0
-    for entry in heads_and_data:
-        back = bytes((before,)) if before < 254 else b"\xfe" + before.to_bytes(4, "little")
-        body += back + entry
-        tail, before = len(body) - len(back + entry), len(back + entry)
-    head = (len(body) + 11).to_bytes(4, "little") + (10 + tail).to_bytes(4, "little")
-    return head + len(heads_and_data).to_bytes(2, "little") + body + b"\xff"
 
 
 def test_ziplist_is_decoded() -> None:

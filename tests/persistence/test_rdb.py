@@ -36,8 +36,8 @@ from pyredis.persistence.rdb.format import (
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.server.inmemory.disk import SimDisk
-from tests.persistence.test_listpack import ziplist
 from tests.support import EngineClient, RealRedis, new_client
+from tests.support.payloads import ziplist
 from tests.support.samples import VALUES
 from tests.support.simserver import SimServer
 

@@ -16,19 +16,17 @@ from pyredis.base.system.linux import private_dirty_bytes
 from pyredis.base.version import REDIS_VERSION
 from pyredis.persistence.loading import LoadError
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
-from pyredis.protocol.client.info import parse_info
 from pyredis.server.inmemory.disk import SimDisk
-from pyredis.server.inmemory.files import MemoryFiles
 from pyredis.server.process.children import ForkedChildren
 from pyredis.server.process.disk import Directory
 from tests.support import EngineClient, RealRedis
 from tests.support.disks import safe_bytes
+from tests.support.saving import Server, filled, loading_server, put
 from tests.support.simserver import SimServer
 from tests.support.systems import descriptors
 
 OK = b"OK"
 STARTED = b"Background saving started"
-LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
 
 
 class RecordingDisk(SimDisk):
@@ -43,26 +41,6 @@ class RecordingDisk(SimDisk):
     def act(self, action: str) -> None:
         super().act(action)
         self.done.append(action)
-
-
-def put(disk: SimDisk, name: str, data: bytes) -> None:
-    MemoryFiles(disk).install(name, data)
-
-
-class Server(SimServer):
-    """A server without an AOF, by default with save points."""
-
-    def __init__(self, save: str = "3600 1", **settings: Any) -> None:
-        super().__init__(SimDisk(), appendonly="no", **settings)
-        self.engine.config.set([("save", save)])
-
-    def info(self, name: str) -> str:
-        text = self("INFO", "everything")
-        fields = parse_info(text)
-        return fields[name]
-
-    def logged(self, text: str) -> bool:
-        return any(text in line for line in self.log)
 
 
 @pytest.fixture
@@ -411,16 +389,6 @@ def test_shutdown_kills_the_child(server: Server) -> None:
 # Loading
 
 
-def filled(**settings: Any) -> Server:
-    server = Server(**settings)
-    server.engine.config.enable_debug_command = "yes"
-    server("SET", "a", "1")
-    server("RPUSH", "l", "x", "y")
-    server("SET", "t", "soon", "PX", 100_000)
-    server("FUNCTION", "LOAD", LIBRARY)
-    return server
-
-
 def test_debug_reload_saves_and_loads() -> None:
     server = filled()
     digest = server("DEBUG", "DIGEST")
@@ -514,17 +482,6 @@ def test_lru_and_lfu_metadata_survive_a_reload(policy: str, question: str) -> No
     assert before > 5
     assert server("DEBUG", "RELOAD") == OK
     assert server("OBJECT", question, "a") == before
-
-
-def loading_server(count: int = 20_000) -> Server:
-    """Return a server that is about to load the given number of keys."""
-    first = filled()
-    first("DEBUG", "POPULATE", count)
-    first("SAVE")
-    server = Server()
-    put(server.disk, "dump.rdb", first.disk.files()["dump.rdb"])
-    server.engine.config.loading_process_events_interval_bytes = 100_000
-    return server
 
 
 def test_loading_proceeds_in_slices_and_answers_clients() -> None:

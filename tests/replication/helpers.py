@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 import pytest
 
 from pyredis.replication.attached_replica import Phase
@@ -76,3 +78,29 @@ def chain(group: Group) -> tuple[Member, Member, Member]:
     bottom.follow(middle)
     group.wait_for_links()
     return top, middle, bottom
+
+
+@dataclass
+class StubServer:
+    """A stub of the server that the state machine queries."""
+
+    masteruser: str = ""
+    masterauth: str = ""
+    replica_announce_ip: str = ""
+    replica_announce_port: int = 0
+    port: int = 6380
+    tls_replication: bool = False
+    repl_timeout: int = 60
+    loads_directly: bool = False
+    request: tuple[str, int] = ("?", -1)
+    offset: int = 0
+    fsynced: int | None = None
+
+    def psync_request(self) -> tuple[str, int]:
+        return self.request
+
+    def ack_offset(self) -> int:
+        return self.offset
+
+    def fsynced_offset(self) -> int | None:
+        return self.fsynced

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-from dataclasses import dataclass
 
 import pytest
 from hypothesis import given, settings
@@ -35,6 +34,7 @@ from pyredis.replication.outcomes import (
     Stream,
 )
 from pyredis.replication.replica import HANDSHAKE, TRANSITIONS, Replica, State
+from tests.replication.helpers import StubServer
 
 REPLID = "a" * 39 + "1"
 OTHER = "b" * 39 + "2"
@@ -44,32 +44,6 @@ CAPA = ("REPLCONF", "capa", "eof", "capa", "psync2")
 VERSION = ("REPLCONF", "version", "10.0.0")
 PORT = ("REPLCONF", "listening-port", "6380")
 FRESH = ("PSYNC", "?", "-1")
-
-
-@dataclass
-class StubServer:
-    """A stub of the server that the state machine queries."""
-
-    masteruser: str = ""
-    masterauth: str = ""
-    replica_announce_ip: str = ""
-    replica_announce_port: int = 0
-    port: int = 6380
-    tls_replication: bool = False
-    repl_timeout: int = 60
-    loads_directly: bool = False
-    request: tuple[str, int] = ("?", -1)
-    offset: int = 0
-    fsynced: int | None = None
-
-    def psync_request(self) -> tuple[str, int]:
-        return self.request
-
-    def ack_offset(self) -> int:
-        return self.offset
-
-    def fsynced_offset(self) -> int | None:
-        return self.fsynced
 
 
 class Harness:

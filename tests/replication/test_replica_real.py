@@ -33,7 +33,7 @@ from pyredis.replication.outcomes import (
     Stream,
 )
 from pyredis.replication.replica import Replica
-from tests.replication.test_replica import StubServer
+from tests.replication.helpers import StubServer
 from tests.support import RealRedis, WireClient, free_port
 
 pytestmark = pytest.mark.needs("redis-server")

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pyredis.scripting.bytecode import NAMED_MAX
-from tests.scripting.test_scripting import BUSY, KILLED, slow_pair
+from tests.scripting.helpers import BUSY, KILLED, slow_pair
 from tests.support import ROOT, EngineClient, Twin, new_client
 
 CHILD = """

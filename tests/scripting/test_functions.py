@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.scripting.test_scripting import KILLED, commands, slow_pair, watched
+from tests.scripting.helpers import KILLED, commands, slow_pair, watched
 from tests.support import EngineClient, RealRedis, Twin
 
 LIBRARY = """#!lua name=lib

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyredis.scripting.arithmetic import RandomNumbers
-from tests.scripting.test_scripting import corpus
+from tests.scripting.helpers import corpus
 from tests.support import EngineClient, Twin, new_client
 
 

@@ -9,20 +9,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.engine.engine import Engine
-from pyredis.node.node import DataNode
 from pyredis.protocol.client.info import parse_info
-from tests.support import ROOT, EngineClient, Listener, Node, Twin, new_client, new_node
-from tests.support.clocks import TickingClock
-
-KILLED = b"ERR Script killed by user with SCRIPT KILL..."
-BUSY = b"BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-
-
-def corpus(name: str) -> list[str]:
-    """Return the scripts of a file in ``tests/lua``, one per line."""
-    lines = (ROOT / "tests" / "lua" / f"{name}.txt").read_text("utf-8").splitlines()
-    return [line for line in lines if not line.startswith("-- ")]
+from tests.scripting.helpers import BUSY, KILLED, commands, corpus, slow_pair, watched
+from tests.support import EngineClient, Listener, Node, Twin
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -209,19 +198,6 @@ def test_info_reports_scripts(client: EngineClient) -> None:
 # Effects
 
 
-def watched(**settings: Any) -> tuple[EngineClient, list[Any]]:
-    """A client, and a record of the commands that its server propagates to the AOF and replicas."""
-    client = new_client(**settings)
-    units: list[Any] = []
-    client.engine.feeds.append(Listener(units.append))
-    client.engine.update_observers()
-    return client, units
-
-
-def commands(unit: list[Any]) -> list[bytes]:
-    return [b" ".join(argv) for _, argv in unit]
-
-
 def test_a_command_is_propagated_as_spelled_however_many_spellings_there_are() -> None:
     client, units = watched()
     spellings = ["".join(name) for name in product(*zip("hincrby", "HINCRBY", strict=True))]
@@ -295,25 +271,6 @@ def test_script_has_the_permissions_of_its_caller(client: EngineClient) -> None:
 
 
 # Scripts that do not terminate
-
-
-def slow_pair() -> tuple[EngineClient, EngineClient, list[tuple[Any, ...]], list[Any]]:
-    """Two clients, and a list of commands that the second sends while a script is busy."""
-    engine = new_node(busy_reply_threshold=20)[0].engine
-    clock = TickingClock()
-    engine = Engine(engine.config, clock, engine.rng, engine.table)
-    caller = EngineClient(DataNode(engine), clock)
-    other = caller.another()
-    requests: list[tuple[Any, ...]] = []
-    replies: list[Any] = []
-
-    def poll() -> None:
-        if requests:
-            other.send(*requests.pop(0))
-            replies.extend(other.replies())
-
-    engine.poll_clients = poll
-    return caller, other, requests, replies
 
 
 ENDLESS = [

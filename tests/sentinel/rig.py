@@ -11,10 +11,11 @@ from typing import Any, TypeVar
 from pyredis.base.interfaces.machine import Decision
 from pyredis.protocol.requests import RequestReader
 from pyredis.sentinel.model.actions import Publish
-from pyredis.sentinel.model.failover import Mode
+from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Instance, Node
 from pyredis.sentinel.model.links import OnReply
+from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, failover
 from pyredis.sentinel.server import admin
 from tests.sentinel.world import World
@@ -117,3 +118,23 @@ class Rig:
 
 def address(instance: Instance) -> tuple[str, int]:
     return instance.host, instance.port
+
+
+def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
+    """Advance a failover that promotes replica ``b`` until it is in ``state``.
+
+    For an automatic failover, the primary is first marked as down.
+    """
+    failover = rig.group.failover
+    if not failover.is_active:
+        if mode is Mode.AUTOMATIC:
+            rig.fail_primary()
+        rig.stand(mode)
+        rig.p.reported_vote = Vote(rig.my_id, failover.epoch)
+    for _ in State:
+        if failover.state is state:
+            break
+        for node in rig.group.replicas.values():
+            rig.report(node, is_primary=node is rig.b and failover.state is State.WAIT_PROMOTION)
+        rig.step()
+    assert failover.state is state

@@ -11,9 +11,16 @@ from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.failover import State
 from pyredis.sentinel.model.instances import Reconf
 from tests.sentinel.scenes import play
-from tests.sentinel.test_failover import leader, names, ready
-from tests.sentinel.test_rules import why_reply
-from tests.sentinel.world import NAME, SentinelHost, StubNode, World
+from tests.sentinel.world import (
+    NAME,
+    SentinelHost,
+    StubNode,
+    World,
+    leader,
+    names,
+    ready,
+    why_reply,
+)
 
 DOWN_AFTER_MS = 1000
 

@@ -13,10 +13,8 @@ from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReaso
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.votes import Refusal, Vote
 from pyredis.sentinel.rules import detection, election
-from tests.sentinel.rig import Rig
-from tests.sentinel.test_failover import ready
-from tests.sentinel.test_failover_rules import reach
-from tests.sentinel.world import NAME
+from tests.sentinel.rig import Rig, reach
+from tests.sentinel.world import NAME, ready
 
 E = TypeVar("E")
 

@@ -10,24 +10,8 @@ from pyredis.protocol.resp import Error
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.failover import TRANSITIONS, State
 from pyredis.sentinel.server.admin import failover, remove, reset
-from tests.sentinel.world import NAME, SentinelHost, StubNode, World
+from tests.sentinel.world import NAME, StubNode, leader, names, ready
 from tests.support import ROOT
-
-
-def ready(**settings: object) -> World:
-    """Return a world in which each Sentinel has discovered all other members."""
-    world = World(**settings)  # type: ignore[arg-type]
-    assert world.run(5000, world.is_ready)
-    world.run(2500)
-    return world
-
-
-def names(sentinel: SentinelHost) -> list[str]:
-    return [name for _, name, _ in sentinel.events]
-
-
-def leader(world: World) -> SentinelHost:
-    return next(sentinel for sentinel in world.sentinels if "+elected-leader" in names(sentinel))
 
 
 @pytest.mark.sample(2)

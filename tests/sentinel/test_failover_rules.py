@@ -19,7 +19,7 @@ from pyredis.sentinel.model.instances import Node, Reconf
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, reconfigure, selection
 from pyredis.sentinel.server import admin
-from tests.sentinel.rig import Rig, address
+from tests.sentinel.rig import Rig, address, reach
 
 EXTERNAL = ("10.9.9.9", 1)
 EMPTY = {"is_empty": True, "has_never_synced": True}
@@ -37,26 +37,6 @@ def candidates(rig: Rig, mode: Mode = Mode.AUTOMATIC) -> list[Node]:
 def orders(rig: Rig, node: Node) -> list[str]:
     """Return the commands sent to a server, without the polls."""
     return [text for text in rig.sent(node) if text != "INFO"]
-
-
-def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
-    """Advance a failover that promotes replica ``b`` until it is in ``state``.
-
-    For an automatic failover, the primary is first marked as down.
-    """
-    failover = rig.group.failover
-    if not failover.is_active:
-        if mode is Mode.AUTOMATIC:
-            rig.fail_primary()
-        rig.stand(mode)
-        rig.p.reported_vote = Vote(rig.my_id, failover.epoch)
-    for _ in State:
-        if failover.state is state:
-            break
-        for node in rig.group.replicas.values():
-            rig.report(node, is_primary=node is rig.b and failover.state is State.WAIT_PROMOTION)
-        rig.step()
-    assert failover.state is state
 
 
 # Selection

@@ -7,9 +7,8 @@ import pytest
 from pyredis.base.quorum import EPOCH_CEILING, EPOCH_JUMP_MAX
 from pyredis.sentinel.model.info import read
 from pyredis.sentinel.server import admin, explain
-from tests.sentinel.test_failover import ready
-from tests.sentinel.test_identity import IP, assert_fails_over, events
-from tests.sentinel.world import NAME, SentinelHost
+from tests.sentinel.hostnames import IP, assert_fails_over, events
+from tests.sentinel.world import NAME, SentinelHost, ready
 
 
 def hello(sentinel: SentinelHost, run_id: str, epoch: int = 0, port: int = 5009) -> None:

@@ -21,8 +21,8 @@ from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_
 from pyredis.sentinel.rules import election, monitoring, node_commands
 from pyredis.sentinel.rules.hello import switch_primary
 from pyredis.sentinel.server import admin
+from tests.sentinel.links import LinkHarness
 from tests.sentinel.rig import Rig, address
-from tests.sentinel.test_links import LinkHarness
 from tests.sentinel.world import NAME
 
 

@@ -8,9 +8,7 @@ import pytest
 
 from pyredis.sentinel.server import admin
 from tests.sentinel.scenes import play
-from tests.sentinel.test_failover import leader, names, ready
-from tests.sentinel.test_rules import why_reply
-from tests.sentinel.world import NAME
+from tests.sentinel.world import NAME, leader, names, ready, why_reply
 
 NONE = "config sentinels: ha-extensions none\n"
 

@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.server import admin
-from tests.sentinel.test_identity import IP, NAMES, assert_fails_over, events, ready
+from tests.sentinel.hostnames import IP, NAMES, assert_fails_over, events, ready
 from tests.sentinel.world import NAME, SentinelHost, StubNode, World
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from pyredis.base.interfaces.machine import Log, Tick
@@ -20,14 +18,8 @@ from pyredis.sentinel.model.instances import Node
 from pyredis.sentinel.rules import detection
 from pyredis.sentinel.rules.selection import select, sort_key, why_ineligible
 from pyredis.sentinel.server.admin import find, reset, set_options
-from pyredis.sentinel.server.explain import why
 from pyredis.sentinel.server.status import flags
-from tests.sentinel.test_failover import names, ready
-from tests.sentinel.world import NAME, SentinelHost, World
-
-
-def why_reply(sentinel: SentinelHost) -> Any:
-    return why(sentinel.group, sentinel.machine.tilt, sentinel.world.now_ms)
+from tests.sentinel.world import NAME, World, names, ready, why_reply
 
 
 def first(world: World) -> Group:

@@ -11,8 +11,8 @@ from pyredis.protocol.resp import encode_command
 from pyredis.sentinel import configuration
 from pyredis.sentinel.machine import SAVE_DELAY_MS
 from pyredis.sentinel.model.actions import Resolved
-from tests.sentinel.test_commands import NAME, new_sentinel
 from tests.sentinel.world import World
+from tests.support.sentinel_node import NAME, new_sentinel
 
 OTHER = "6" * 40
 

@@ -39,6 +39,7 @@ from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Exit, Publish, Resolve, Resolved
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.settings import Settings
+from pyredis.sentinel.server.explain import why
 from pyredis.sentinel.server.status import fields
 from tests.support.stubs import Endpoint, Host, Network
 
@@ -510,3 +511,23 @@ class World(Network):
             assert epoch >= self.epochs[my_id], "the config epoch has decreased"
             self.epochs[my_id] = epoch
             assert self.configurations.setdefault(epoch, where) == where, f"two for epoch {epoch}"
+
+
+def ready(**settings: object) -> World:
+    """Return a world in which each Sentinel has discovered all other members."""
+    world = World(**settings)  # type: ignore[arg-type]
+    assert world.run(5000, world.is_ready)
+    world.run(2500)
+    return world
+
+
+def names(sentinel: SentinelHost) -> list[str]:
+    return [name for _, name, _ in sentinel.events]
+
+
+def leader(world: World) -> SentinelHost:
+    return next(sentinel for sentinel in world.sentinels if "+elected-leader" in names(sentinel))
+
+
+def why_reply(sentinel: SentinelHost) -> Any:
+    return why(sentinel.group, sentinel.machine.tilt, sentinel.world.now_ms)

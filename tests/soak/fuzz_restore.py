@@ -21,7 +21,7 @@ from pyredis.config.config import Config
 from pyredis.data.codec import listpack
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.persistence.rdb.payload import restore
-from tests.persistence.test_golden_rdb import GOLDEN
+from tests.persistence.golden import GOLDEN
 from tests.support.payloads import (
     expanding,
     expanding_listpack,

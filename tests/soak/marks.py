@@ -23,8 +23,8 @@ from pyredis.lab.exercises.library import find_exercise
 from pyredis.lab.simulator import reduced_gc
 from tests.lab.exercises.answers import ANSWERS
 from tests.lab.exercises.forms import CORRECT, correct_forms
-from tests.lab.exercises.test_isolation import fill
-from tests.lab.exercises.test_specification import check_mutants
+from tests.lab.exercises.mutants import check_mutants
+from tests.lab.exercises.submissions import fill
 
 RESULTS = {
     "votes_needed": "[1, 1, 2, 3]",

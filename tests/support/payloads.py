@@ -120,3 +120,14 @@ def expanding_ziplist(count: int) -> bytes:
     size = 11 + 2 * count
     head = size.to_bytes(4, "little") + (size - 3).to_bytes(4, "little") + b"\xff\xff\0\xf2"
     return expanding(head, b"\2\xf2", count - 1, b"\xff")
+
+
+def ziplist(*heads_and_data: bytes) -> bytes:
+    """Build a ziplist from entries given without their previous-length prefix."""
+    body, before = b"", 0
+    for entry in heads_and_data:
+        back = bytes((before,)) if before < 254 else b"\xfe" + before.to_bytes(4, "little")
+        body += back + entry
+        tail, before = len(body) - len(back + entry), len(back + entry)
+    head = (len(body) + 11).to_bytes(4, "little") + (10 + tail).to_bytes(4, "little")
+    return head + len(heads_and_data).to_bytes(2, "little") + body + b"\xff"

@@ -10,13 +10,11 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
-from uuid import uuid4
 
 import pytest
 import redis
@@ -33,20 +31,10 @@ from pyredis.testing import (
     UsageError,
     aioredis,
 )
+from tests.testing.helpers import shares, wait_until_blocked
 
 PROTOCOLS = [{}] if redis.VERSION < (5,) else [{"protocol": 2}, {"protocol": 3}]
 EMULATED = "FakeRedis is emulating a connection error"
-
-
-def shares(first: redis.Redis, second: redis.Redis) -> bool:
-    key = uuid4().hex
-    first.set(key, 1)
-    return bool(second.exists(key))
-
-
-def wait_until_blocked(client: redis.Redis) -> None:
-    while not client.info("clients")["blocked_clients"]:
-        time.sleep(0)  # lets other threads run
 
 
 def pooled(**options: Any) -> redis.Redis:

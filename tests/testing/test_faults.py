@@ -19,7 +19,7 @@ from redis.retry import Retry
 
 from pyredis.testing import FakeRedis, FakeServer, Fault, MissedFault, Server, UsageError, proxy
 from pyredis.testing.channel import Channel
-from tests.testing.test_dropin import wait_until_blocked
+from tests.testing.helpers import wait_until_blocked
 
 INCREMENT = "return redis.call('INCR', KEYS[1])"
 

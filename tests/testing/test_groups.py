@@ -6,7 +6,6 @@ import asyncio
 import gc
 import socket
 import threading
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,23 +13,15 @@ from unittest import mock
 
 import pytest
 
-from pyredis.testing import Cluster, SentinelGroup, Server, UsageError
+from pyredis.testing import Cluster, SentinelGroup, Server
 from tests.support.systems import descriptors
+from tests.testing.helpers import check_sentence
 
 both = pytest.mark.parametrize("make", [SentinelGroup, Cluster])
 
 
 def resources() -> tuple[int, int]:
     return threading.active_count(), descriptors()
-
-
-def check_sentence(call: Callable[[], object], start: str) -> None:
-    with pytest.raises(UsageError) as caught:
-        call()
-    text = str(caught.value)
-    assert text.startswith(start)
-    assert text.endswith((".", "?"))
-    assert "\n" not in text
 
 
 @pytest.mark.sample(1)

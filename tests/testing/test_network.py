@@ -9,7 +9,7 @@ import pytest
 import redis
 
 from pyredis.testing import Cluster, GroupNode, MissedFault, SentinelGroup, current
-from tests.testing.test_groups import check_sentence
+from tests.testing.helpers import check_sentence
 
 pytestmark = pytest.mark.usefixtures("stopped_clocks")
 

@@ -23,7 +23,7 @@ from redis.retry import Retry
 
 from pyredis.testing import FakeRedis, Server, UsageError
 from tests.support.systems import descriptors
-from tests.testing.test_dropin import shares, wait_until_blocked
+from tests.testing.helpers import shares, wait_until_blocked
 
 Connect = Callable[..., redis.Redis]
 

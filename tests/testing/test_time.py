@@ -18,7 +18,7 @@ import redis
 import time_machine
 
 from pyredis.testing import FakeAsyncRedis, FakeRedis, Server, UsageError
-from tests.testing.test_dropin import wait_until_blocked
+from tests.testing.helpers import wait_until_blocked
 
 START = datetime(2020, 1, 1, tzinfo=UTC)
 Tick = Callable[[float], object]

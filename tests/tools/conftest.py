@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.tools.shell import Shell
+from tests.tools.up import Start, Up
 
 
 @pytest.fixture
@@ -17,3 +18,19 @@ def shell(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
     umask = os.umask(0o022)  # transcripts show which files are private
     yield Shell(tmp_path, monkeypatch)
     os.umask(umask)
+
+
+@pytest.fixture
+def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
+    """A factory for groups that are stopped after the test; commands see only these groups."""
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    started = []
+
+    def start(*arguments: str, port: int = 0) -> Up:
+        started.append(Up(tmp_path, *arguments, port=port))
+        started[-1].wait_for("const r = ")
+        return started[-1]
+
+    yield start
+    for each in started:
+        each.close()

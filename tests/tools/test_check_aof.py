@@ -10,26 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.protocol.resp import encode_command
 from pyredis.tools.cli import main
-from tests.tools.test_check_rdb import sealed
+from tests.tools.samples import GOOD, RDB, TIMED, aof, sealed
 
 TOOL = "redis-check-aof"
 
 
-def aof(*lines: str) -> bytes:
-    """Build an AOF from commands and annotations, which begin with #."""
-    return b"".join(
-        line.encode() + b"\r\n"
-        if line.startswith("#")
-        else encode_command([word.encode() for word in line.split()])
-        for line in lines
-    )
-
-
-GOOD = aof("SELECT 0", "SET a 1", "MULTI", "RPUSH l x", "INCR n", "EXEC", "SET a 2")
-TIMED = aof("#TS:100", "SET a 1", "#TS:200", "SET b 1", "#TS:300", "SET c 1")
-RDB = sealed(b"\xfe\0", b"\0\1p\1v")
 FILES = {
     "good": GOOD,
     "empty": b"",

@@ -8,28 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.module_data import module_name
 from pyredis.tools.cli import main
 from pyredis.tools.console import Progress, format_size, format_table, printable
 from tests.support import RealRedis
 from tests.support.samples import VALUES
-
-
-def sealed(*records: bytes, version: int = 10) -> bytes:
-    body = b"REDIS%04d" % version + b"".join(records) + b"\xff"
-    return body + crc64(body).to_bytes(8, "little")
-
-
-SMALL = sealed(
-    b"\xfa\x09redis-ver\x057.0.1",
-    b"\xf5\x05#!lua",
-    b"\xfe\0\xfb\2\1",
-    b"\xfc" + (1000).to_bytes(8, "little") + b"\0\1a\6hello!",
-    b"\4\1h\1\1f\1v",
-    b"\xfe\3",
-    b"\x07\1m\x81" + (0x98F0B2FA5D16C803).to_bytes(8, "big") + b"\2\1\5\1x\0",
-)
+from tests.tools.samples import SMALL, sealed
 
 
 def run(data: bytes, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:

@@ -5,17 +5,15 @@ from __future__ import annotations
 import itertools
 import threading
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 import redis
-import trustme
 
 from pyredis import local
 from pyredis.cluster.model.slots import ALL, describe, span, tag_of
-from pyredis.protocol.client.blocking import ResponseError, Target
+from pyredis.protocol.client.blocking import ResponseError
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cli import main
 from pyredis.tools.cluster import create, joining
@@ -24,6 +22,7 @@ from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.open_slots import Step, migration
 from pyredis.tools.cluster.reshard import Request, plan
 from pyredis.tools.console import ToolError
+from tests.tools.helpers import nodes
 
 PROGRAMS = [
     pytest.param(local.PYREDIS, id="pyredis", marks=pytest.mark.slow),
@@ -71,34 +70,6 @@ def test_a_wrong_number_of_nodes_is_refused(capsys: pytest.CaptureFixture[str]) 
 
 def cluster(*words: str) -> int:
     return main(["cluster", *words], "pyredis")
-
-
-@contextmanager
-def nodes(
-    program: local.Program, count: int, tls: Path | None = None
-) -> Iterator[list[local.Member]]:
-    """Start empty cluster nodes with a password; with TLS, valid only for the name localhost."""
-    lines = ["cluster-enabled yes", "requirepass secret", "masterauth secret", 'save ""']
-    lines += ["repl-diskless-sync-delay 0", "cluster-node-timeout 5000"]
-    if program is local.PYREDIS:
-        lines.append("startup-guard yes")  # it must not refuse the replicas of a new cluster
-    login = Target(password="secret")
-    if tls is not None:
-        authority = trustme.CA()
-        authority.cert_pem.write_to_path(tls / "ca.crt")
-        authority.issue_cert("localhost").private_key_and_cert_chain_pem.write_to_path(tls / "pem")
-        lines += [f"tls-cert-file {tls}/pem", f"tls-key-file {tls}/pem", "tls-auth-clients no"]
-        lines += [f"tls-ca-cert-file {tls}/ca.crt", "tls-cluster yes", "tls-replication yes"]
-        lines += ["cluster-announce-hostname localhost", "port 0"]
-        login = login._replace(tls=True, insecure=True)
-    with ExitStack() as stack:
-        found = []
-        for _ in range(count):
-            port = local.free_cluster_port()
-            own = (*lines, f"tls-port {port}") if tls else tuple(lines)
-            node = local.Node(program, port, directives=own, login=login)
-            found.append(stack.enter_context(local.Member(node)))
-        yield found
 
 
 @pytest.mark.parametrize("program", PROGRAMS)

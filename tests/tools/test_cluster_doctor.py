@@ -18,7 +18,6 @@ from pyredis.tools.cluster.views import View, disputed, read_view, uncovered
 from pyredis.tools.doctor.checks import present_faults
 from pyredis.tools.doctor.facts import Deployment
 from tests.cluster.groups import cli, is_agreed, nodes, settle
-from tests.cluster.test_process import needs_redis
 from tests.sentinel.groups import OURS, REDIS, Process, until
 
 A, B, C = "a" * 40, "b" * 40, "c" * 40
@@ -163,7 +162,7 @@ def leave_open(source: Process, target: Process) -> None:
             target("CLUSTER", "SETSLOT", slot, "NODE", ends[1])
 
 
-@needs_redis
+@pytest.mark.needs("redis-server", "redis-cli")
 @pytest.mark.parametrize("kinds", [[OURS, OURS], [OURS, REDIS]], ids=["ours", "mixed"])
 @pytest.mark.parametrize("tool", ["doctor", "redis-cli"])
 def test_interrupted_migrations_are_repaired(

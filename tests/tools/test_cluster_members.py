@@ -15,7 +15,7 @@ from pyredis.tools.cli import main
 from pyredis.tools.cluster import rejoin
 from pyredis.tools.cluster.members import _is_predecessor
 from pyredis.tools.cluster.views import read_view
-from tests.tools.test_cluster_create import nodes
+from tests.tools.helpers import nodes
 
 VIEW = """\
 p1 10.0.0.1:6379@16379,a myself,master - 0 0 1 connected 0-9 [3->-p2]

@@ -18,9 +18,9 @@ from pyredis.tools.console import ToolError
 from pyredis.tools.doctor import command as doctor
 from pyredis.tools.doctor import discovery
 from pyredis.tools.up import clients, command, control, layout, options, terminal
+from tests.tools.helpers import HEALTHY, SOUND
 from tests.tools.peers import encode, info
 from tests.tools.shell import Shell
-from tests.tools.test_doctor import HEALTHY, SOUND
 
 BORING = re.compile("myid|known-|announce-ip|^save|diskless")
 UP_MODULES = (command, control, layout, options, terminal)

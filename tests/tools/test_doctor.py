@@ -18,28 +18,7 @@ from pyredis.tools.doctor import discovery
 from pyredis.tools.doctor.checks import examine
 from pyredis.tools.doctor.facts import Deployment, Group, Server
 from tests.support import ROOT
-
-GB = 1 << 30
-SOUND = {
-    "appendonly": "yes",
-    "save": "",
-    "min-replicas-to-write": "1",
-    "min-replicas-max-lag": "10",
-    "tcp-keepalive": "60",
-    "timeout": "0",
-    "bind": "*",
-    "protected-mode": "no",
-    "cluster-require-full-coverage": "yes",
-}
-HEALTHY = {
-    "maxmemory": 3 * GB,
-    "maxmemory_policy": "noeviction",
-    "total_system_memory": 4 * GB,
-    "used_memory": GB,
-    "used_memory_rss": GB,
-    "maxclients": 1000,
-    "connected_clients": 100,
-}
+from tests.tools.helpers import GB, HEALTHY, SOUND
 
 
 def node(host: int, role: str) -> Server:

@@ -12,7 +12,7 @@ import pytest
 from pyredis.persistence.rdb.writer import write
 from pyredis.tools.cli import main
 from tests.support import new_client
-from tests.tools.test_check_rdb import SMALL
+from tests.tools.samples import SMALL
 
 LATE_MS = 9_000_000_000_000
 

@@ -21,9 +21,8 @@ from pyredis.tools.files import aof_survey
 from pyredis.tools.redis_cli import prompt, session
 from pyredis.tools.up import control
 from tests.tools.peers import encode, info
+from tests.tools.samples import GOOD, RDB, SMALL, TIMED, aof, sealed
 from tests.tools.shell import START_S, Shell
-from tests.tools.test_check_aof import GOOD, RDB, TIMED, aof
-from tests.tools.test_check_rdb import SMALL, sealed
 
 FILES = {"GOOD": GOOD, "RDB": RDB, "TIMED": TIMED, "SMALL": SMALL, "aof": aof, "sealed": sealed}
 

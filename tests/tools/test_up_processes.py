@@ -5,125 +5,27 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import random
 import re
 import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from urllib.request import Request, urlopen
 
 import pytest
 
-from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools import cli
 from tests.sentinel.groups import until
 from tests.support import REDIS_SERVER, ROOT
 from tests.support.transcripts import code_blocks, commands, matches
-
-HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
-LIMIT_S = 60
-
-
-def new_port() -> int:
-    return random.randrange(10_000, 12_700)  # with its Sentinels, below the ephemeral ports
-
-
-class Up:
-    """A ``pyredis up`` process with piped output and a private temporary directory."""
-
-    def __init__(self, folder: Path, *arguments: str, port: int = 0) -> None:
-        self.port = port or new_port()
-        self.folder = folder
-        self.output = Path(tempfile.mkstemp(dir=folder)[1])
-        with self.output.open("wb") as output:
-            self.process = subprocess.Popen(
-                [
-                    sys.executable,
-                    "-m",
-                    "pyredis.tools.cli",
-                    "up",
-                    *arguments,
-                    f"--port={self.port}",
-                ],
-                stdout=output,
-                stderr=subprocess.STDOUT,
-                cwd=ROOT,
-                env={**os.environ, "TMPDIR": str(folder), "PYTHONPATH": str(ROOT)},
-            )
-
-    def wait_for(self, text: str) -> None:
-        until(lambda: text in self.text or self.process.poll() is not None, LIMIT_S, text)
-        assert text in self.text, self.text
-
-    @property
-    def text(self) -> str:
-        return self.output.read_text()
-
-    def ask(self, *words: str, host: str = HOSTS[0]) -> object:
-        client = Client(Target(host, self.port))
-        try:
-            return client.call(*words)
-        finally:
-            client.close()
-
-    def end(self, number: signal.Signals = signal.SIGINT) -> int:
-        self.process.send_signal(number)
-        return self.process.wait(LIMIT_S)
-
-    def close(self) -> None:
-        if self.process.poll() is None:
-            self.end()
-
-
-Start = Callable[..., Up]
-
-
-@pytest.fixture
-def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    """A factory for groups that are stopped after the test; commands see only these groups."""
-    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    started = []
-
-    def start(*arguments: str, port: int = 0) -> Up:
-        started.append(Up(tmp_path, *arguments, port=port))
-        started[-1].wait_for("const r = ")
-        return started[-1]
-
-    yield start
-    for each in started:
-        each.close()
+from tests.tools.up import LIMIT_S, Start, homes, new_port, pasted, processes_of
 
 
 def pyredis_up(*words: str) -> int:
     return cli.main(["up", *words], "pyredis")
-
-
-def homes(folder: Path) -> list[Path]:
-    return list(folder.glob("pyredis-up-*"))
-
-
-def processes_of(folder: Path) -> list[int]:
-    """Return the IDs of all processes whose working directory is inside a folder."""
-    found = []
-    for path in Path("/proc").glob("[0-9]*/cwd"):
-        with contextlib.suppress(OSError):  # the process has exited meanwhile
-            if os.readlink(path).startswith(str(folder)):
-                found.append(int(path.parent.name))
-    return found
-
-
-def pasted(group: Up, beginning: str) -> dict[str, object]:
-    """Execute the Python snippet exactly as displayed, and return its variables."""
-    lines = group.text.splitlines()
-    first = next(number for number, line in enumerate(lines) if line.startswith(beginning))
-    names: dict[str, object] = {}
-    exec("\n".join(lines[first : lines.index("", first)]), names)
-    return names
 
 
 @pytest.mark.slow

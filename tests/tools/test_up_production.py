@@ -19,8 +19,7 @@ from pyredis.tools import cli
 from tests.sentinel.groups import until
 from tests.support import ROOT
 from tests.support.transcripts import code_blocks, matches
-from tests.tools.test_up_processes import LIMIT_S, Start, Up, homes, pasted, processes_of
-from tests.tools.test_up_processes import start as start
+from tests.tools.up import LIMIT_S, Start, Up, homes, pasted, processes_of
 
 pytestmark = pytest.mark.timeout(300)
 Capture = pytest.CaptureFixture[str]

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from pyredis.server.inmemory.disk import SimDisk
-from tests.persistence.test_saver import Server
 from tests.support import EngineClient, new_client
 from tests.support.group import Group
+from tests.support.saving import Server
 from tests.support.simserver import SimServer
 
 HOUR_MS = 3_600_000

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pyredis.protocol.specs.families import FAMILIES
+from tests.engine.acl.helpers import MemoryFiles
 from tests.support import EngineClient, ReplyError, Twin, new_client
 
 NAME = "acl-twin"
@@ -234,24 +235,6 @@ def test_acl_pubsub_default_applies_to_new_users(client: EngineClient) -> None:
 
 
 # The ACL file
-
-
-class MemoryFiles:
-    """A fake disk with one file, whose operations can be made to fail."""
-
-    def __init__(self, text: bytes) -> None:
-        self.text = text
-        self.broken = False
-
-    def read(self, path: str) -> bytes:
-        if self.broken:
-            raise OSError(2, "No such file or directory")
-        return self.text
-
-    def replace(self, path: str, content: bytes) -> None:
-        if self.broken:
-            raise OSError(28, "No space left on device")
-        self.text = content
 
 
 def with_file(text: str) -> tuple[EngineClient, MemoryFiles]:

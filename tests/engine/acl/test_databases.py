@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.engine.acl.test_enforcement import become, logged
+from tests.engine.acl.helpers import become, logged
 from tests.support import EngineClient
 
 DENIED = b"NOPERM No permissions to access database"

@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
 from pyredis.base.interfaces.machine import Address
 from pyredis.engine.acl.users import AclError
 from pyredis.protocol.resp import encode_command
-from tests.engine.acl.test_commands import MemoryFiles
+from tests.engine.acl.helpers import MemoryFiles, become, log, logged
 from tests.support import EngineClient, Node, Twin, WireClient, new_client
 
 NO_KEY = b"NOPERM No permissions to access a key"
@@ -21,28 +20,6 @@ NO_CHANNEL = b"NOPERM No permissions to access a channel"
 
 def no_command(name: str, user: str = "joe") -> bytes:
     return f"NOPERM User {user} has no permissions to run the '{name}' command".encode()
-
-
-def become(client: EngineClient, *rules: str, name: str = "joe") -> EngineClient:
-    """Create a user with these rules, and return a new connection authenticated as that user."""
-    assert client("ACL", "SETUSER", name, "on", "nopass", *rules) == b"OK"
-    other = client.another()
-    assert other("AUTH", name, "any") == b"OK"
-    return other
-
-
-def log(client: EngineClient) -> list[dict[str, Any]]:
-    """Return the entries of ACL LOG."""
-    return [
-        dict(zip((name.decode() for name in entry[::2]), entry[1::2], strict=True))
-        for entry in client("ACL", "LOG")
-    ]
-
-
-def logged(client: EngineClient) -> Any:
-    """Return the reason, context and object of the newest ACL LOG entry, as one string."""
-    entry = log(client)[0]
-    return entry["reason"] + b" " + entry["context"] + b" " + entry["object"]
 
 
 # Compared with Redis

@@ -31,99 +31,10 @@ from pyredis.base.interfaces.machine import (
     Resume,
     Send,
 )
-from pyredis.config.config import Config
-from pyredis.server.net.driver import Driver
 from pyredis.server.net.listeners import Listener
 from pyredis.server.net.poller import SMALL_BATCH
+from tests.server.net.helpers import Bench, local_host
 from tests.support import Node, RealRedis, WireClient, free_port
-from tests.support.systems import unix_module
-
-uvloop = unix_module("uvloop")
-
-
-def local_host(event: Event) -> str:
-    """Return the source host of a connected link."""
-    assert isinstance(event, Connected)
-    assert event.address is not None
-    return event.address.local.rpartition(":")[0]
-
-
-class Bench:
-    """A driver on its own event loop, a listening socket, and the events received so far."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, **settings: Any) -> None:
-        self.loop = loop
-        self.config = Config()
-        if settings:
-            pairs = [(name.replace("_", "-"), str(value)) for name, value in settings.items()]
-            self.config.set(pairs)
-        self.events: list[Event] = []
-        self.on_event: Callable[[Event], None] = lambda event: None
-        self.logged: list[str] = []
-        self.driver = Driver(
-            self.config, loop, self._deliver, lambda level, text: self.logged.append(text)
-        )
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.listener.settimeout(10)
-        self.port: int = self.listener.getsockname()[1]
-        self.peers: list[socket.socket] = []
-
-    def _deliver(self, event: Event) -> None:
-        self.events.append(event)
-        self.on_event(event)
-
-    def run(self, met: Callable[[], object]) -> None:
-        """Run the loop until a condition holds."""
-
-        async def watch() -> None:
-            while not met():
-                await asyncio.sleep(0)
-
-        self.loop.run_until_complete(asyncio.wait_for(watch(), 10))
-
-    def turns(self, count: int = 20) -> None:
-        """Run the loop briefly."""
-
-        async def pass_by() -> None:
-            for _ in range(count):
-                await asyncio.sleep(0)
-
-        self.loop.run_until_complete(pass_by())
-
-    def until(self, count: int) -> Event:
-        """Run the loop until the event with that index arrives, and return it."""
-        self.run(lambda: len(self.events) >= count)
-        return self.events[count - 1]
-
-    def accept(self) -> socket.socket:
-        peer, _ = self.listener.accept()
-        peer.settimeout(10)
-        self.peers.append(peer)
-        return peer
-
-    def connect(self, host: str = "127.0.0.1", link: int = 1) -> socket.socket:
-        """Open a link and return the peer's socket."""
-        self.driver.perform([Connect(link, host, self.port)])
-        assert local_host(self.until(len(self.events) + 1)) == "127.0.0.1"
-        return self.accept()
-
-    def close(self) -> None:
-        self.driver.close()
-        self.listener.close()
-        for peer in self.peers:
-            peer.close()
-        self.turns(3)
-        self.loop.close()
-
-
-LOOPS = {"asyncio": asyncio.SelectorEventLoop, "uvloop": lambda: uvloop.new_event_loop()}
-
-
-@pytest.fixture(params=LOOPS)
-def bench(request: pytest.FixtureRequest) -> Iterator[Bench]:
-    bench = Bench(LOOPS[request.param]())
-    yield bench
-    bench.close()
 
 
 def test_link_carries_bytes_in_both_directions(bench: Bench) -> None:
@@ -413,28 +324,6 @@ def test_link_has_the_socket_options_of_clients(bench: Bench) -> None:
 
 
 # TLS
-
-
-@pytest.fixture(scope="module")
-def authority() -> trustme.CA:
-    return trustme.CA()
-
-
-@pytest.fixture
-def tls_bench(bench: Bench, authority: trustme.CA, tmp_path: Path) -> Bench:
-    """A link driver on its own event loop, set up with tls-replication and a certificate."""
-    node = authority.issue_cert("node.example")
-    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
-    node.cert_chain_pems[0].write_to_path(tmp_path / "cert.pem")
-    node.private_key_pem.write_to_path(tmp_path / "key.pem")
-    bench.config.set(
-        [
-            ("tls-ca-cert-file", str(tmp_path / "ca.pem")),
-            ("tls-cert-file", str(tmp_path / "cert.pem")),
-            ("tls-key-file", str(tmp_path / "key.pem")),
-        ]
-    )
-    return bench
 
 
 def talk(bench: Bench, authority: trustme.CA, signer: trustme.CA, say: bytes) -> bytes:

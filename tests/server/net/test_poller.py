@@ -15,7 +15,7 @@ import pytest
 from pyredis.protocol.resp import encode_command
 from pyredis.server.net.connection import READ_BYTES, Connection
 from pyredis.server.net.poller import SMALL_BATCH, EpollPoller, Ready
-from tests.server.net.test_server import running, until_closed
+from tests.server.net.helpers import running, until_closed
 from tests.support import Node, new_client
 
 pytestmark = pytest.mark.skipif(not hasattr(select, "epoll"), reason="needs epoll")

@@ -24,6 +24,7 @@ from pyredis.server.net.listeners import ListenError, listen_tcp, listen_unix
 from pyredis.server.net.poller import READABLE, WRITABLE
 from pyredis.server.net.server import Server
 from pyredis.server.net.startup import load_data
+from tests.server.net.helpers import running, until_closed
 from tests.support import Node, Status, WireClient, free_port, new_client, new_node, parse_reply
 from tests.support.simserver import SimServer
 from tests.support.systems import unix_module
@@ -31,29 +32,11 @@ from tests.support.systems import unix_module
 resource = unix_module("resource")
 
 
-@contextlib.contextmanager
-def running(*options: str) -> Iterator[Node]:
-    server = Node("--save", "", *options)
-    try:
-        yield server
-    finally:
-        server.close()
-
-
 @pytest.fixture(scope="module")
 def shared_node() -> Iterator[Node]:
     """One process for the tests that change no setting."""
     with running() as server:
         yield server
-
-
-def until_closed(client: WireClient) -> bytes:
-    """Read until the server closes the connection, and return all bytes."""
-    out = client.buffer
-    with contextlib.suppress(ConnectionResetError):
-        while piece := client.socket.recv(1 << 16):
-            out += piece
-    return out
 
 
 def test_server_answers_requests_and_pipelines(shared_node: Node) -> None:

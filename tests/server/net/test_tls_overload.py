@@ -13,10 +13,7 @@ from pyredis.base.interfaces.machine import Lost
 from pyredis.server.net.connection import TLSConnection
 from pyredis.server.net.listeners import Listener
 from pyredis.server.net.tls import server_context
-from tests.server.net.test_driver import Bench
-from tests.server.net.test_driver import authority as authority
-from tests.server.net.test_driver import bench as bench
-from tests.server.net.test_driver import tls_bench as tls_bench
+from tests.server.net.helpers import Bench
 from tests.support import EngineClient
 
 pytestmark = pytest.mark.skipif(not hasattr(select, "POLLRDHUP"), reason="needs POLLRDHUP")

@@ -1,0 +1,44 @@
+"""Loaders, waits and assertions that the caching tests share."""
+
+import itertools
+
+from pyredis.local import wait_until
+
+
+def counter():
+    return itertools.count(1).__next__
+
+
+def broken(*_):
+    raise OSError("the database is down")
+
+
+def eventually(condition):
+    wait_until(condition, what="the condition", timeout_s=15)
+
+
+def assert_second_tier_follows(cache, other):
+    def is_local(value):
+        before = cache.stats["local_hits"]
+        return cache.get("k", lambda: "loaded") == value and cache.stats["local_hits"] > before
+
+    for value in ("first", "second"):
+        other.set("k", value)
+        eventually(lambda: is_local(value))  # noqa: B023
+    cache.set("k", "own")
+    assert cache.get("k", broken) == "own"
+    eventually(lambda: is_local("own"))
+
+
+def after_script(client, script, action):
+    """Call ``action(command)`` once, as soon as the client has run a script."""
+    execute = client.execute_command
+
+    def intercept(*command, **options):
+        reply = execute(*command, **options)
+        if command[1] in (script.digest, script.source):
+            client.execute_command = execute
+            action(command)
+        return reply
+
+    client.execute_command = intercept
