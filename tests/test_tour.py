@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 import sys
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from pyredis import local
 from pyredis.lab.cli.files import read_scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
-from tests.support import ROOT, calls
+from tests.support import ROOT, EngineClient, Listener, calls
 
 pytestmark = [pytest.mark.slow, pytest.mark.gate]
 
@@ -20,6 +21,7 @@ TOURS = {
     section.partition("\n")[0]: section
     for section in (ROOT / "docs/tour.md").read_text("utf-8").split("\n## ")
 }
+SET_TOUR = "One SET, from socket to replica"
 EVICTION = """
 nodes n1 n2
 config n2: replicaof {n1}
@@ -37,7 +39,7 @@ FAILOVER, _ = read_scenario(NAME, [SETTING])
 def stops(text: str) -> list[str]:
     """Return the function with which each numbered step begins."""
     found = re.findall(r"(?m)^\d+\. \[`([\w.]+)`\]\(\.\./(.*?)\)", text)
-    assert 0 < len(found) == len(re.findall(r"(?m)^\d+\. ", text)) <= 10
+    assert 0 < len(found) == len(re.findall(r"(?m)^\d+\. ", text)) <= 16
     return [f"{path}::{name}" for name, path in found]
 
 
@@ -54,7 +56,7 @@ def first_calls(called: list[str], first: str, event: str) -> list[str]:
 
 @pytest.mark.parametrize(
     ("title", "scenario", "event"),
-    [("One eviction", EVICTION, "evict"), ("One failover", FAILOVER, "start")],
+    [("One eviction", EVICTION, "Evictor._evict_key"), ("One failover", FAILOVER, "start")],
     ids=["eviction", "failover"],
 )
 def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -> None:
@@ -65,7 +67,7 @@ def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -
 
 
 def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:
-    text = TOURS["One SET, from socket to replica"]
+    text = TOURS[SET_TOUR]
     tour, count = stops(text), len(stops(text.partition("**on the replica**")[0])) - 1
     parts = {tmp_path / "primary": tour[:count], tmp_path / "replica": tour[count:]}
     primary, replica = (
@@ -76,12 +78,32 @@ def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:
         for output, part in parts.items()
     )
     with primary, replica:
-        primary.call("SET", "other", "x")  # the first use of a command takes the general path
+        primary.call("SET", "other", "x")  # the replica loads this key from the snapshot
         replica.call("REPLICAOF", *primary.address)
         local.wait_until(lambda: replica.info()["master_link_status"] == "up", 60, "a full sync")
         local.wait_until(lambda: "online" in primary.info()["slave0"], 60, "the stream flows")
         earlier = {output: len(output.read_text().split()) for output in parts}
-        primary.call("SET", "greeting", "hello")
+        with socket.create_connection(primary.address) as client:
+            for line in b"SELECT 0\r\n", b"SET greeting hello\r\n":  # the first ends the setup
+                client.sendall(line)
+                assert client.recv(100) == b"+OK\r\n"
         local.wait_until(lambda: replica.call("GET", "greeting"), 60, "the replica has the key")
-    for output, part in parts.items():
-        assert first_calls(output.read_text().split()[earlier[output] :], part[0], "set_") == part
+    on_primary, on_replica = (output.read_text().split()[earlier[output] :] for output in parts)
+    assert first_calls(on_replica, tour[count], "set_") == tour[count:]
+    # The batch may begin with another request, such as the replica's acknowledgment.
+    batch, parser = tour[:2]
+    assert first_calls(on_primary, batch, "set_")[:2] == [batch, parser]
+    assert [each for each in first_calls(on_primary, parser, "set_") if each != batch] == tour[
+        1:count
+    ]
+
+
+def test_an_ordinary_request_takes_the_shortcut(client: EngineClient) -> None:
+    [(name, path)] = re.findall(r"\[`(\w+)`\]\(\.\./(.*?)\)", TOURS["The shortcut"])
+    shortcut, tour, called = f"{path}::{name}", stops(TOURS[SET_TOUR]), list[str]()
+    client("SET", "other", "x")  # the first use of a command takes the general path
+    client.engine.feeds.append(Listener(lambda commands: None))
+    client.engine.update_observers()
+    with calls.tracing([shortcut, *tour], called.append):
+        client("SET", "greeting", "hello")
+    assert called == [shortcut, *tour[5:8]]

@@ -35,13 +35,6 @@ class SlotIndex(KeyIndex):
         for key in db.data:
             self.by_slot[slot_of(key)][key] = None
 
-    def _remove_from_slot(self, key: bytes) -> None:
-        slot = slot_of(key)
-        keys = self.by_slot[slot]
-        del keys[key]
-        if not keys:
-            del self.by_slot[slot]
-
     def add(self, key: bytes) -> None:
         """Add a new key to the index."""
         self.by_slot[slot_of(key)][key] = None
@@ -49,15 +42,11 @@ class SlotIndex(KeyIndex):
 
     def discard(self, key: bytes) -> None:
         """Remove a deleted key from the index."""
-        self._remove_from_slot(key)
+        slot = slot_of(key)
+        del self.by_slot[slot][key]
+        if not self.by_slot[slot]:
+            del self.by_slot[slot]
         super().discard(key)
-
-    def cut(self, place: int) -> None:
-        """Remove the entry at position ``place``, and its key from its slot unless it is stale."""
-        key = self.order[place]
-        if key not in self.stale:
-            self._remove_from_slot(key)
-        super().cut(place)
 
     def clear(self) -> None:
         """Remove all keys from the index."""

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from pyredis.data.keyspace.access import TOUCH_NONE
 from pyredis.engine.sessions.description import client_line
 from pyredis.protocol.resp import Reply, Wire, encode
 
@@ -103,10 +102,10 @@ def without_touch(handler: Callable[..., Any]) -> Callable[..., Any]:
 
     def run(*args: Any) -> Any:
         ks: Keyspace = args[0].ks
-        ks.touch_mode = TOUCH_NONE
+        ks.no_touch = True
         try:
             return handler(*args)
         finally:
-            ks.touch_mode = ks.default_touch_mode
+            ks.no_touch = False
 
     return run

@@ -21,12 +21,11 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.defects import Defects
 from pyredis.base.interfaces.machine import Address
-from pyredis.data.keyspace.database import Database
 from pyredis.data.keyspace.expiry import ActiveExpire, Kind
 from pyredis.data.keyspace.keyspace import NO_LIMIT, Keyspace
 from pyredis.data.keyspace.lazyfree import LazyFree
 from pyredis.data.keyspace.own_writes import OwnWrites
-from pyredis.data.keyspace.unit import EVENT_CLASS, MODULE_CLASS, UNWATCHED, Subkeys, ignored_events
+from pyredis.data.keyspace.unit import EVENT_CLASS, MODULE_CLASS, UNWATCHED, ignored_events
 from pyredis.engine import hotpath
 from pyredis.engine.calls import Call, CommandLogs
 from pyredis.engine.client_memory import ClientMemory
@@ -248,7 +247,7 @@ class Engine(Hooks):
         if self.switches.cron_paused:
             return
         self.run(self._expire, "slow")
-        self.run(self.ks.compact_indexes, _COMPACT_STEPS)
+        self.run(self.ks.compact, _COMPACT_STEPS)
         self.run(self.ks.pack_cold_values)
         self.run(self.lazyfree.run)
         self.run(self.client_memory.cron)
@@ -320,50 +319,46 @@ class Engine(Hooks):
         if tracker is None or not tracker.tracks_reads:
             return
         assert session is not None
-        unit = self.ks.unit
-        if unit.changes:
-            changes, unit.changes = unit.changes, []
-            self.notify_changes(changes)
+        if self.ks.unit.changes:
+            self.notify_changes()
         self.tracking.track_keys(session, entry.keys(argv))
 
-    def after_command(self, session: Session, argv: list[bytes]) -> None:
-        """Propagate the effects of the command that just ran, unless it is in EXEC or a script."""
-        unit = self.ks.unit
-        if self.ks.has_feeds:
-            unit.end_command(self.ks.dirty, session.db.index, argv)
+    def after_command(self) -> None:
+        """Do the work that the last command has left: propagate its effects, and check memory."""
         if self.ks.is_packing_due:
             self.ks.pack_queues()
-        if unit.depth == 0:
-            self.close_unit()
-            if self.deferred:
-                self.flush_deferred()
-            if self.ks.unmeasured or self.ks.headroom_bytes < 0:
-                self.check_memory()
+        if self.ks.unit.depth > 0:
+            return  # a transaction or script is still running, and its unit stays open
+        self.close_unit()
+        if self.deferred:
+            self.flush_deferred()
+        self.check_memory()
 
     def check_memory(self) -> None:
-        """Measure the values that have changed, and enforce the memory limits if necessary."""
+        """Measure the values that have changed, and enforce the limits if no headroom is left."""
         ks = self.ks
         while ks.unmeasured:
-            ks.unmeasured.pop().measure_changed()
+            ledger = ks.unmeasured.pop()
+            ledger.measure_changed()
         if ks.headroom_bytes < 0:
-            ks.headroom_bytes = NO_LIMIT  # until the evictor has computed it again
-            self.client_memory.enforce()
-            self.on_memory_limit()
+            # The evictor computes the real headroom. Without maxmemory, there is no limit.
+            ks.headroom_bytes = NO_LIMIT
+            self.client_memory.enforce()  # maxmemory-clients
+            self.on_memory_limit()  # maxmemory: this is ``Evictor.evict_to_fit``
 
     def close_unit(self) -> None:
-        """Finish a command, transaction or script: notify, propagate, and serve blocked clients.
+        """Finish an execution unit: deliver its events, propagate it, and serve blocked clients.
 
-        The engine calls this after each command. Active expiry and eviction call it after each key.
+        The engine calls this after each command, transaction or script. Active expiry and eviction
+        call it after each key.
         """
         ks = self.ks
-        unit = ks.unit
-        while ks.work_pending:
+        while ks.work_pending:  # the commands of the served clients can cause more work
             ks.work_pending = False
-            if unit.changes:
-                changes, unit.changes = unit.changes, []
-                self.notify_changes(changes)
-            if unit.commands:
-                unit.propagate_to(self.feeds)
+            if ks.unit.changes:
+                self.notify_changes()
+            if ks.unit.commands:
+                ks.unit.propagate_to(self.feeds)
             if ks.ready and not self.unblocker.busy:
                 self.unblocker.serve_ready()
 
@@ -372,20 +367,21 @@ class Engine(Hooks):
         for feed in self.feeds:
             feed.take(db_index, wire)
 
-    def notify_changes(self, changes: list[tuple[Database, bytes, str, Subkeys]]) -> None:
-        """Report key changes to WATCH, client tracking and keyspace notifications."""
-        notify = self.notify_flags if self.pubsub.channels or self.pubsub.patterns else None
-        tracking = self.tracking if self.tracking.needs_changes else None
-        run = self.run
+    def notify_changes(self) -> None:
+        """Deliver the recorded events to WATCH, client tracking and keyspace notifications."""
+        changes, self.ks.unit.changes = self.ks.unit.changes, []
+        has_subscribers = bool(self.pubsub.channels or self.pubsub.patterns)
+        is_tracking = self.tracking.needs_changes
+        flags = self.notify_flags
         for db, key, event, subkeys in changes:
             if event not in UNWATCHED:
                 if key in db.watched:
-                    run(self.watches.touch, db, key)
-                if tracking is not None:
-                    run(tracking.invalidate, key, self.running)
-            if notify and EVENT_CLASS.get(event, MODULE_CLASS) in notify:
-                for channel, message in messages(notify, db.index, key, event.encode(), subkeys):
-                    run(self.pubsub.publish, channel, message)
+                    self.run(self.watches.touch, db, key)
+                if is_tracking:
+                    self.run(self.tracking.invalidate, key, self.running)
+            if has_subscribers and EVENT_CLASS.get(event, MODULE_CLASS) in flags:
+                for channel, message in messages(flags, db.index, key, event.encode(), subkeys):
+                    self.run(self.pubsub.publish, channel, message)
 
     # Services for command handlers
 

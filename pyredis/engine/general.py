@@ -1,19 +1,18 @@
 """The general path: runs any request of any session, one step after the other.
 
-``execute`` is the outline, and corresponds to Redis' ``processCommand`` and ``call``:
+Start reading the engine here, at ``execute``. It corresponds to Redis' ``processCommand`` and
+``call``, and has three steps:
 
 1. ``admit`` looks the command up and runs the admission checks (``gates.py``).
-2. ``call`` runs its handler, and records its statistics and effects (``data/keyspace/unit.py``).
-3. ``conclude`` sends the reply or blocks the client, and then has the effects propagated.
+2. ``call`` runs the command's handler, and records its statistics and effects.
+3. ``conclude`` queues the reply or blocks the client, and then has the effects propagated.
 
-Start reading the engine here. Sessions in a special mode take this path, and so does input that
-needs the full parser (``feed``). EXEC and unblocked clients use single steps of it.
+``feed`` and ``drain``, at the end of this file, turn a client's bytes into requests for
+``execute``. EXEC and unblocked clients use single steps of it.
 
-Command handlers are called from three places. ``call`` is the complete form. The other two do the
-same for the common case with fewer steps, and pass every other case on to this module:
-
-* ``hotpath.serve``, for the ordinary requests of clients;
-* ``inline_call`` in ``scripting/calls.py``, for the ordinary commands of scripts.
+Two shortcuts do the same as ``execute`` for the most common requests, only faster, and pass every
+other request on to this module: ``hotpath.serve`` for clients, and ``inline_call`` in
+``scripting/calls.py`` for scripts.
 """
 
 from __future__ import annotations
@@ -51,167 +50,115 @@ if TYPE_CHECKING:
 _UNMONITORED: Final = frozenset(("skip_monitor", "admin"))
 
 
-def feed(engine: Engine, session: Session, data: bytes) -> None:
-    """Run input through the full parser, and queue the output."""
-    if data:
-        reader = session.reader
-        reader.receive(data)
-        if session.held and reader.held_bytes > engine.config.client_query_buffer_limit:
-            check_input(engine, session)
-        drain(engine, session)
-    engine.queue_output(session)
-
-
-def drain(engine: Engine, session: Session) -> None:
-    """Run a session's buffered requests through the full parser.
-
-    Stops when no complete request is left, the session blocks or closes, or its time slice
-    (``TIME_SLICE_NS``) is used up.
-    """
-    reader = session.reader
-    bulk_max_bytes = engine.config.proto_max_bulk_len
-    if session.trusted:
-        bulk_max_bytes = sys.maxsize  # the primary or the AOF already accepted these requests
-    elif session.replica is not None:
-        session.replica.acked_ms = engine.monotonic_ms  # a newline is a sign of life, too
-    turn_end_ns = engine.clock_ns() + TIME_SLICE_NS
-    while session.blocked is None and not (session.closing or session.is_preempted):
-        try:
-            known = session.authenticated or not engine.needs_password
-            argv = reader.next(bulk_max_bytes, known)
-        except ProtocolError as error:
-            _reject_protocol_error(engine, session, error)
-            return
-        if argv is None:
-            break
-        session.requests += 1
-        engine.stats.requests += 1
-        if engine.client_memory.limit_bytes and not engine.client_memory.may_run(session, argv):
-            return
-        execute(engine, session, argv)
-        if engine.clock_ns() > turn_end_ns and reader.busy and not session.trusted:
-            engine.unblocker.end_time_slice(session)
-    if session.multi:
-        engine.client_memory.update(session)
-    session.held = reader.busy
-    if session.held:
-        session.wanted_bytes = reader.wanted_bytes
-        check_input(engine, session)
-
-
 def execute(engine: Engine, session: Session, argv: list[bytes]) -> None:
-    """Check and run one request, and append its reply to ``session.out``."""
-    ctx = engine.ctx
-    ctx.session = engine.running = session
-    ctx.db = session.db
-    entry, reply = admit(engine, session, argv)
+    """Check and run one request, and append its reply to ``session.out``.
+
+    ``argv`` holds the words of the request, such as ``[b"SET", b"greeting", b"hello"]``.
+    """
+    engine.running = session
+    engine.ctx.session = session
+    engine.ctx.db = session.db
+    entry, refusal = admit(engine, session, argv)
     if entry is not None:
         session.last_command = entry
-        if reply is None and session.is_import_source:
-            reply = _call_without_expiry(engine, session, entry, argv)
-        elif reply is None:
-            reply = call(engine, session, entry, argv)
+    if entry is None or refusal is not None:
+        reply = refusal
+    elif session.is_import_source:
+        reply = _call_without_expiry(engine, session, entry, argv)
+    else:
+        reply = call(engine, session, entry, argv)
     conclude(engine, session, entry, argv, reply)
 
 
-def admit(engine: Engine, session: Session, argv: list[bytes]) -> tuple[Entry | None, Any]:
-    """Look up the command and run the admission checks, like Redis' ``processCommand``.
+# Step 1: admit
 
-    Returns ``(entry, None)`` if the command may run, otherwise ``(entry or None, reply)`` with
-    the reply to send instead. An error makes an open transaction fail.
+
+def admit(engine: Engine, session: Session, argv: list[bytes]) -> tuple[Entry | None, Any]:
+    """Look up the command and run the admission checks. Return ``(entry, refusal)``.
+
+    ``entry`` is the command's entry in the command table, or None for an unknown command.
+    ``refusal`` is None if the command may run now. Otherwise it is the reply to send instead: an
+    error, QUEUED inside MULTI, or a ``Block`` that postpones the request.
     """
+    # A trusted session is the primary, or the AOF that is being loaded. Its writes are found even
+    # if this server has renamed or disabled their commands.
     table = engine.table
     entry = table.find_propagated(argv) if session.trusted else table.find_shown(argv)
     if entry is None and argv[0].lower() in HTTP_COMMANDS:
+        # A web page can make a browser send HTTP here, with commands hidden in the body.
         abort_attack(engine, session)
         return None, NO_REPLY
-    problem = request_error(entry, argv)
-    if problem is not None:
-        return entry, _reject(engine, session, entry, problem)
+    error = request_error(entry, argv)  # an unknown command, or a wrong number of arguments
+    if error is not None:
+        return entry, _reject(engine, session, entry, error)
     assert entry is not None
     return entry, check(engine, session, entry, argv)
 
 
 def check(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Run the session's gates. Return None if the command may run, or else its reply."""
+    """Run the session's gates. Return None if the command may run, or else the first refusal."""
     for gate in session.gates:
-        reply = gate(engine, session, entry, argv)
-        if reply is not None:
-            return _reject(engine, session, entry, reply) if isinstance(reply, Error) else reply
+        refusal = gate(engine, session, entry, argv)
+        if isinstance(refusal, Error):
+            return _reject(engine, session, entry, refusal)
+        if refusal is not None:
+            return refusal
     return None
 
 
-def _reject(engine: Engine, session: Session, entry: Entry | None, problem: Error) -> Error:
+def _reject(engine: Engine, session: Session, entry: Entry | None, error: Error) -> Error:
     """Count a rejected request, make an open transaction fail, and return the error reply."""
     if entry is not None:
         entry.rejected += 1
     if entry is not None and entry.spec.name == "EXEC":
         engine.discard(session)
-        reason = problem.text.removeprefix(b"ERR ")
-        problem = Error(b"EXECABORT Transaction discarded because of: " + reason)
+        reason = error.text.removeprefix(b"ERR ")
+        error = Error(b"EXECABORT Transaction discarded because of: " + reason)
     elif session.multi is not None:
-        session.dirty_exec = "error"
+        session.dirty_exec = "error"  # EXEC will refuse to run the transaction
     if session.asking and session.multi is None:
-        session.asking = False
-    _count_error(engine, session, entry, problem)
-    return problem
+        session.asking = False  # in a cluster, ASKING holds for one request, even a rejected one
+    _count_error(engine, session, entry, error)
+    return error
+
+
+# Step 2: call
 
 
 def call(
-    engine: Engine, session: Session, entry: Entry, argv: list[bytes], again: bool = False
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes], is_retry: bool = False
 ) -> Any:
-    """Run a command that has passed all checks, and update its statistics. Errors are returned.
+    """Run a command that has passed all checks, and return its reply, which may be an ``Error``.
 
-    ``again`` marks the retry of a blocked command, which monitors have already seen. Inside
-    EXEC and scripts, where blocking is impossible, a ``Block`` becomes its timeout reply.
+    A command that must wait returns a ``Block``. ``is_retry`` marks a later run of such a command.
     """
-    ks, ctx, clock_ns = engine.ks, engine.ctx, engine.clock_ns
-    unit = ks.unit
-    unit.mark = ks.dirty
-    unit.explicit = False
-    ctx.argv = argv
-    db_index = session.db.index
+    ks = engine.ks
+    ks.unit.begin_command(ks.dirty)
+    engine.ctx.argv = argv
+    db_index = session.db.index  # read first, because the command may be SELECT
     handler = without_touch(entry.handler) if session.no_touch else entry.handler
-    count = len(argv) if entry.name_words == 1 else 0
-    start_ns = clock_ns()
+    start_ns = engine.clock_ns()
     try:
-        if count == 2:  # a call with ``*`` costs four times as much
-            reply = handler(ctx, argv[1])
-        elif count == 3:
-            reply = handler(ctx, argv[1], argv[2])
-        elif count == 4:
-            reply = handler(ctx, argv[1], argv[2], argv[3])
-        elif count == 5:
-            reply = handler(ctx, argv[1], argv[2], argv[3], argv[4])
-        else:
-            reply = handler(ctx, *argv[entry.name_words :])
+        # The name of a command has one word, or two as in CONFIG GET. The arguments follow it.
+        reply = handler(engine.ctx, *argv[entry.name_words :])
     except Error as error:
         reply = count_failure(engine, entry, error)
     except Exception:
         reply = on_handler_crash(engine, entry, len(argv) - 1)
-    spent_ns = clock_ns() - start_ns
-    is_blocked = type(reply) is Block
-    if is_blocked and unit.depth:
-        reply, is_blocked = reply.timeout_reply(), False
-    if not is_blocked:
-        session.calls += 1
-        entry.latency[spent_ns.bit_length()] += 1
-        entry.duration_ns += spent_ns
-        if spent_ns > engine.slow_ns:
-            engine.record_slow(session, entry, argv, spent_ns)
-        if engine.on_call.callbacks and not session.in_script:  # the script itself is measured
-            measured = measure(session, entry, argv, reply, spent_ns, unit.depth > 0)
-            for observe in engine.on_call.callbacks:
-                observe(measured)
-    if engine.monitors and not again and not entry.spec.flags & _UNMONITORED:
+    spent_ns = engine.clock_ns() - start_ns
+
+    if type(reply) is Block and ks.unit.depth > 0:
+        reply = reply.timeout_reply()  # a transaction or script cannot wait
+    if type(reply) is not Block:  # a blocked command is counted when it completes
+        _record_statistics(engine, session, entry, argv, reply, spent_ns)
+    if engine.monitors and not is_retry and entry.spec.flags.isdisjoint(_UNMONITORED):
         engine.feed_monitors(session, argv)
-    if ks.has_feeds or unit.changes or engine.tracking.clients:
-        record_effects(engine, db_index, entry, argv)
+    record_effects(engine, db_index, entry, argv)
     return reply
 
 
 def _call_without_expiry(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
-    """Run a command of an import source, which in import mode sees expired keys."""
+    """Run a command of a client that imports data. In import mode, it sees expired keys."""
     engine.ks.ignore_expiry = engine.config.import_mode
     try:
         return call(engine, session, entry, argv)
@@ -219,60 +166,37 @@ def _call_without_expiry(engine: Engine, session: Session, entry: Entry, argv: l
         engine.ks.ignore_expiry = False
 
 
+def _record_statistics(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes], reply: Any, spent_ns: int
+) -> None:
+    """Count a completed call for INFO, the slow log and the observers of calls."""
+    session.calls += 1
+    entry.duration_ns += spent_ns
+    bucket = spent_ns.bit_length()  # the histogram has one bucket for each power of two
+    entry.latency[bucket] += 1
+    if spent_ns > engine.slow_ns:
+        engine.record_slow(session, entry, argv, spent_ns)
+    # Observers see a script as one call, without the commands inside it.
+    if engine.on_call.callbacks and not session.in_script:
+        is_in_exec = engine.ks.unit.depth > 0
+        measured = measure(session, entry, argv, reply, spent_ns, is_nested=is_in_exec)
+        for observe in engine.on_call.callbacks:
+            observe(measured)
+
+
 def record_effects(engine: Engine, db_index: int, entry: Entry, argv: list[bytes]) -> None:
-    """Record a command that has just run for propagation, and the keys it read for tracking."""
+    """After a command has run, record it for the feeds if it wrote, and track the keys it read."""
     ks = engine.ks
-    unit = ks.unit
     if ks.has_feeds:
-        unit.end_command(ks.dirty, db_index, argv)
-        if unit.commands:
+        ks.unit.end_command(ks.dirty, db_index, argv)
+        if ks.unit.commands:
             ks.work_pending = True
-    if unit.changes and unit.depth:
-        # Inside EXEC and scripts, notify after each command, in order with PUBLISH messages.
-        changes, unit.changes = unit.changes, []
-        engine.notify_changes(changes)
+    if ks.unit.changes and ks.unit.depth > 0:
+        # Inside EXEC or a script, deliver the events now. They then stay in order with the messages
+        # of a later PUBLISH.
+        engine.notify_changes()
     if engine.tracking.clients and entry.reads_keys:
         engine.track_read_keys(entry, argv)
-
-
-def conclude(
-    engine: Engine, session: Session, entry: Entry | None, argv: list[bytes], reply: Any
-) -> None:
-    """Send a request's reply, or block its client; then ``finish`` it."""
-    if type(reply) is Block:
-        assert entry is not None
-        engine.unblocker.block(session, reply, entry, argv)
-    else:
-        send_reply(engine, session, reply)
-    finish(engine, session, entry, argv)
-
-
-def send_reply(engine: Engine, session: Session, reply: Any) -> None:
-    """Append a reply to the session's output, honoring CLIENT REPLY and output limits."""
-    if session.replica is not None and reply is not NO_REPLY and session.replica.attached:
-        abort_replica(engine, session, reply)  # it would corrupt the replication stream
-        return
-    mode = session.reply_mode
-    if mode in (REPLY_OFF, REPLY_SKIP):
-        # SUBSCRIBE confirmations are push messages, which CLIENT REPLY does not suppress.
-        reply = only_messages(reply)
-    if reply is not NO_REPLY:
-        encode_into(session.out, reply, session.resp3)
-        check_output(engine, session)
-    if mode == REPLY_SKIP_NEXT:
-        session.reply_mode = REPLY_SKIP
-    elif mode == REPLY_SKIP:
-        session.reply_mode = REPLY_ON
-        engine.refresh(session)
-
-
-def finish(engine: Engine, session: Session, entry: Entry | None, argv: list[bytes]) -> None:
-    """Complete the effects of a request that has been answered."""
-    if engine.ks.work_pending:
-        engine.after_command(session, argv)
-    engine.running = None
-    if session.tracker is not None:
-        engine.tracking.after_command(session, entry)
 
 
 def count_failure(engine: Engine, entry: Entry, error: Error) -> Error:
@@ -296,9 +220,110 @@ def on_handler_crash(engine: Engine, entry: Entry, argument_count: int) -> Error
 def _count_error(
     engine: Engine, session: Session | None, entry: Entry | None, error: Error
 ) -> None:
+    """Count an error reply. If the primary sent the command, tell replication that it failed."""
     engine.stats.count_error(error)
     if session is not None and session.from_primary and engine.on_primary_error is not None:
-        engine.on_primary_error(session, "?" if entry is None else entry.name, error)
+        command_name = "?" if entry is None else entry.name
+        engine.on_primary_error(session, command_name, error)
+
+
+# Step 3: conclude
+
+
+def conclude(
+    engine: Engine, session: Session, entry: Entry | None, argv: list[bytes], reply: Any
+) -> None:
+    """Queue a request's reply, or block its client. Then complete the request's effects."""
+    if type(reply) is Block:
+        assert entry is not None
+        engine.unblocker.block(session, reply, entry, argv)
+    else:
+        send_reply(engine, session, reply)
+    finish(engine, session, entry)
+
+
+def send_reply(engine: Engine, session: Session, reply: Any) -> None:
+    """Append a reply to the session's output, honoring CLIENT REPLY and output limits.
+
+    Nothing is written to the socket yet. That happens at the end of the batch.
+    """
+    if session.replica is not None and session.replica.attached and reply is not NO_REPLY:
+        # This connection carries the replication stream, which a reply would corrupt.
+        abort_replica(engine, session, reply)
+        return
+    mode = session.reply_mode
+    if mode in (REPLY_OFF, REPLY_SKIP):
+        # SUBSCRIBE confirmations are push messages, which CLIENT REPLY does not suppress.
+        reply = only_messages(reply)
+    if reply is not NO_REPLY:
+        encode_into(session.out, reply, session.resp3)
+        check_output(engine, session)
+    if mode == REPLY_SKIP_NEXT:  # this request was CLIENT REPLY SKIP
+        session.reply_mode = REPLY_SKIP
+    elif mode == REPLY_SKIP:  # this request was the one to skip
+        session.reply_mode = REPLY_ON
+        engine.refresh(session)
+
+
+def finish(engine: Engine, session: Session, entry: Entry | None) -> None:
+    """Complete the effects of a request that has been answered."""
+    if engine.ks.work_pending:
+        engine.after_command()
+    engine.running = None
+    if session.tracker is not None:
+        engine.tracking.after_command(session, entry)
+
+
+# From bytes to requests
+
+
+def feed(engine: Engine, session: Session, data: bytes) -> None:
+    """Add bytes to a session's input, run the complete requests in it, and queue the output."""
+    if data:
+        session.reader.receive(data)
+        if session.held and session.reader.held_bytes > engine.config.client_query_buffer_limit:
+            check_input(engine, session)  # closes a client that has too much unprocessed input
+        drain(engine, session)
+    engine.queue_output(session)
+
+
+def drain(engine: Engine, session: Session) -> None:
+    """Parse a session's input, and execute one request after the other.
+
+    Stops when no complete request is left, when the session blocks or closes, or when its time
+    slice is used up and the other clients have their turn.
+    """
+    reader = session.reader
+    bulk_max_bytes = engine.config.proto_max_bulk_len
+    if session.trusted:
+        bulk_max_bytes = sys.maxsize  # the primary or the AOF has already accepted these requests
+    elif session.replica is not None:
+        session.replica.acked_ms = engine.monotonic_ms  # any input shows that the replica is alive
+    slice_end_ns = engine.clock_ns() + TIME_SLICE_NS
+    while session.blocked is None and not session.closing and not session.is_preempted:
+        # The parser accepts only small requests from a client that has yet to authenticate.
+        is_authenticated = session.authenticated or not engine.needs_password
+        try:
+            argv = reader.next(bulk_max_bytes, is_authenticated)
+        except ProtocolError as error:
+            _reject_protocol_error(engine, session, error)
+            return
+        if argv is None:
+            break  # no complete request is left
+        session.requests += 1
+        engine.stats.requests += 1
+        if engine.client_memory.limit_bytes and not engine.client_memory.may_run(session, argv):
+            return  # the client was disconnected, to enforce maxmemory-clients
+        execute(engine, session, argv)
+        has_more_input = reader.busy
+        if engine.clock_ns() > slice_end_ns and has_more_input and not session.trusted:
+            engine.unblocker.end_time_slice(session)
+    if session.multi:
+        engine.client_memory.update(session)  # the commands queued for EXEC use memory
+    session.held = reader.busy  # whether unprocessed input remains
+    if session.held:
+        session.wanted_bytes = reader.wanted_bytes
+        check_input(engine, session)
 
 
 def _reject_protocol_error(engine: Engine, session: Session, error: ProtocolError) -> None:
@@ -307,7 +332,7 @@ def _reject_protocol_error(engine: Engine, session: Session, error: ProtocolErro
         "warning" if session.from_primary else "verbose",
         f"Protocol error ({error.text}) from client: id={session.id} addr={session.address.peer}",
     )
-    problem = Error(f"ERR Protocol error: {error.text}".encode("latin-1"))
-    engine.stats.count_error(problem)
-    send_reply(engine, session, problem)
+    reply = Error(f"ERR Protocol error: {error.text}".encode("latin-1"))
+    engine.stats.count_error(reply)
+    send_reply(engine, session, reply)
     engine.close(session)

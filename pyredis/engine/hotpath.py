@@ -1,7 +1,7 @@
 """The hot path: one loop that serves all clients of a batch (one event loop iteration).
 
-Read ``general.py`` first. It has the same steps as separate functions, and lists the three places
-that call command handlers. This loop is one of them, and exists only for speed.
+Read ``general.py`` first. It has the same steps as separate functions. This loop exists only for
+speed, and tests run both on the same random input.
 
 Each input is parsed at once (``protocol/pipelines.py``). An ordinary request is then checked, run
 and answered inline. This is ``general.execute`` without the steps that only special sessions
@@ -213,9 +213,8 @@ def serve(
                         start_ns = clock_ns()
                     unit.mark = ks.dirty
                 if ks.work_pending or session.tracker is not None:
-                    if session.tracker is not None and entry.reads_keys:
-                        engine.track_read_keys(entry, argv)
-                    general.finish(engine, session, entry, argv)
+                    general.record_effects(engine, session.db.index, entry, argv)
+                    general.finish(engine, session, entry)
                     start_ns = clock_ns()
 
             engine.running = None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.data.keyspace.access import TOUCH_LFU, TOUCH_LRM, TOUCH_LRU, lfu_chances
 from pyredis.engine.sessions.notifications import CHANNEL_KINDS
 
 if TYPE_CHECKING:
@@ -33,13 +32,15 @@ def apply_settings(engine: Engine) -> None:
     def touch() -> None:
         """Select LRU, LRM or LFU tracking."""
         ks = engine.ks
-        ks.lfu_chances = lfu_chances(config.lfu_log_factor)
+        ks.lfu_log_factor = config.lfu_log_factor
         ks.lfu_decay_time = config.lfu_decay_time
-        lfu = "lfu" in config.maxmemory_policy
-        by_time = TOUCH_LRM if "lrm" in config.maxmemory_policy else TOUCH_LRU
-        ks.touch_mode = ks.default_touch_mode = TOUCH_LFU if lfu else by_time
-        if lfu != ks.lfu:
-            ks.lfu, ks.lru_since = lfu, ks.lru_clock
+        is_lfu = config.maxmemory_policy.endswith("lfu")
+        if is_lfu != (ks.access_policy == "lfu"):
+            ks.lru_since = ks.lru_clock
+        if is_lfu:
+            ks.access_policy = "lfu"
+        else:
+            ks.access_policy = "lrm" if config.maxmemory_policy.endswith("lrm") else "lru"
 
     def sizes() -> None:
         lowest = config.commandlog_request_larger_than, config.commandlog_reply_larger_than

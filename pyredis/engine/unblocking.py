@@ -179,7 +179,7 @@ class Unblocker:
         reply = general.admit(engine, session, state.argv)[1] if session.gates else None
         if reply is None:
             dirty = engine.ks.dirty
-            reply = general.call(engine, session, state.entry, state.argv, again=True)
+            reply = general.call(engine, session, state.entry, state.argv, is_retry=True)
             if engine.role == "replica" and engine.ks.dirty != dirty:
                 engine.own_writes.found = True  # a local write, even if the primary triggered it
         if reply is POSTPONED:  # a pause has begun: the command restarts when it ends

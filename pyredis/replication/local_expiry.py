@@ -75,3 +75,7 @@ class LocalExpiry:
         if queue is None:
             queue = self._queues[db.index] = Deadlines()
         queue.set(key, when_ms)
+        if len(queue) > 2 * len(db.expires):
+            # Most of the tracked keys have been deleted or evicted, or have lost their TTL.
+            for gone in [each for each in queue.when if each not in db.expires]:
+                queue.discard(gone)

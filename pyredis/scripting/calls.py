@@ -111,8 +111,7 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
                         ks.work_pending = True
                 if ks.work_pending:
                     if unit.changes:
-                        changes, unit.changes = unit.changes, []
-                        engine.notify_changes(changes)
+                        engine.notify_changes()
                     if ks.is_packing_due:  # a script may create a million keys
                         ks.pack_queues()
                 if run.caller.tracker is not None and entry.reads_keys:

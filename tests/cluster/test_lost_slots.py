@@ -20,7 +20,7 @@ from tests.support.cluster_node import add_known_node, record_stream, serving
 def fill(node: ClusterNode, count: int) -> None:
     db = node.engine.ks.dbs[0]
     for number in range(count):
-        db.store(b"{%d}key" % number, b"%d" % number, "set")
+        db.put(b"{%d}key" % number, b"%d" % number)
 
 
 def lose(node: ClusterNode, slots: int) -> None:

@@ -239,15 +239,16 @@ def test_no_touch_applies_to_pipelines_of_that_client_only(
     client("SET", "a", "1")
     client.clock.advance(10_000)
     other, db = client.another(), client.session.db
-    before = db.access_data(b"a")
+    measure = db.access.frequency if "lfu" in policy else db.access.last_used_s
+    before = measure(b"a")
     client("CLIENT", "NO-TOUCH", "ON")
     assert not client.session.is_special
     request = encode_command(line.encode().split())
     for data in (request, request * 8, b"MULTI\r\n" + request + b"EXEC\r\n"):
         client.engine.feed(client.session, data)
-        assert db.access_data(b"a") == before
+        assert measure(b"a") == before
     other.engine.feed(other.session, request * 8)
-    assert db.access_data(b"a") == before + (8 if "lfu" in policy else 10)
+    assert measure(b"a") == before + (8 if "lfu" in policy else 10)
 
 
 def test_no_touch_leaves_idle_times_alone(client: EngineClient) -> None:
@@ -256,17 +257,17 @@ def test_no_touch_leaves_idle_times_alone(client: EngineClient) -> None:
     client("CLIENT", "NO-TOUCH", "ON")
     client("GET", "a")
     db = client.session.db
-    assert db.idle_seconds(b"a") == 10
+    assert db.access.idle_seconds(b"a") == 10
     client("SET", "b", "1")
-    assert db.idle_seconds(b"b") == 0
+    assert db.access.idle_seconds(b"b") == 0
     client("EVAL", "return redis.call('GET', 'a')", 0)
-    assert db.idle_seconds(b"a") == 10
+    assert db.access.idle_seconds(b"a") == 10
     client("EVAL", "return redis.call('TOUCH', 'a')", 0)
-    assert db.idle_seconds(b"a") == 0
+    assert db.access.idle_seconds(b"a") == 0
     client.clock.advance(10_000)
     client("CLIENT", "NO-TOUCH", "OFF")
     client("GET", "a")
-    assert db.idle_seconds(b"a") == 0
+    assert db.access.idle_seconds(b"a") == 0
 
 
 def test_reply_off_and_skip_match_redis(twin: Twin) -> None:

@@ -254,7 +254,7 @@ def test_hits_and_accesses_are_counted(client: EngineClient) -> None:
 def test_rename_keeps_the_lfu_counter(client: EngineClient) -> None:
     client.engine.config.set([("maxmemory-policy", "allkeys-lfu")])
     client("SET", "a", 1)
-    client.engine.ks.dbs[0].set_frequency(b"a", 200)
+    client.engine.ks.dbs[0].access.set_frequency(b"a", 200)
     client("RENAME", "a", "b")
     assert client("OBJECT", "FREQ", "b") >= 200
     client("COPY", "b", "c")

@@ -395,9 +395,10 @@ def observed(client: EngineClient) -> tuple[list[Any], list[Any]]:
     engine.feeds.append(Listener(commands.extend))
     announce = engine.notify_changes
 
-    def note(changes: Any) -> None:
+    def note() -> None:
+        changes = engine.ks.unit.changes
         events.extend((key, event) for _, key, event, _ in changes if event not in UNWATCHED)
-        announce(changes)
+        announce()
 
     engine.notify_changes = note  # type: ignore[method-assign]
     engine.update_observers()

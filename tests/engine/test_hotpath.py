@@ -105,7 +105,7 @@ def test_hot_path_matches_the_general_path(
         return [
             [client.take() for client in clients],
             [session.id for session in engine.take_output()],
-            (everything(first), db.expires, [db.idle_seconds(key) for key in db.data]),
+            (everything(first), db.expires, [db.access.idle_seconds(key) for key in db.data]),
             (calls(first), ks.hits, ks.misses, ks.dirty),
             (feed.wire, engine.stats.errors, engine.stats.denied, engine.tracking.keys),
         ]

@@ -235,18 +235,20 @@ def test_lru_and_lfu_metadata_round_trip(marks: AccessData) -> None:
     policy = "allkeys-lfu" if marks is AccessData.FREQUENCY else "allkeys-lru"
     client, other = new_client(maxmemory_policy=policy), new_client(maxmemory_policy=policy)
     for engine in (client.engine, other.engine):
-        engine.ks.lfu = marks is AccessData.FREQUENCY
+        engine.ks.access_policy = "lfu" if marks is AccessData.FREQUENCY else "lru"
     client("SET", "old", "v")
     client("RPUSH", "list", "a")
     ks = client.engine.ks
-    ks.dbs[0].set_idle_seconds(b"old", 500)
-    if ks.lfu:
-        ks.dbs[0].set_frequency(b"old", 77)
+    ks.dbs[0].access.set_idle_seconds(b"old", 500)
+    if ks.access_policy == "lfu":
+        ks.dbs[0].access.set_frequency(b"old", 77)
     data = whole(client, Options(access_data=marks))
     load([data], LIMITS, 16).install(other.engine.ks)
     db = other.engine.ks.dbs[0]
-    assert db.idle_seconds(b"old") == (500 if marks is AccessData.IDLE else db.idle_seconds(b"old"))
-    assert not ks.lfu or db.frequency(b"old") == 77
+    assert db.access.idle_seconds(b"old") == (
+        500 if marks is AccessData.IDLE else db.access.idle_seconds(b"old")
+    )
+    assert ks.access_policy != "lfu" or db.access.frequency(b"old") == 77
 
 
 def test_installing_a_dataset_replaces_all_data(client: EngineClient) -> None:

@@ -58,14 +58,7 @@ _EXPIRIES: Final = (b"EX", b"PX", b"EXAT", b"PXAT")
 )
 def incr(ctx: Context, key: bytes) -> Reply:
     """Adds one to the number at a key, starting from 0."""
-    db = ctx.db
-    value = db.write(key)
-    if type(value) is int and value < INT64_MAX:
-        value += 1
-        db.data[key] = value  # fast path: the lookup has already recorded the access
-        db.changed(key, "incrby")
-        return value
-    return _add(db, key, 1, value)
+    return _add(ctx.db, key, 1, ctx.db.write(key))
 
 
 @command(

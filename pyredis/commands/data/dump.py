@@ -142,11 +142,11 @@ def _restore(
         if not absolute:
             at_ms = b"%d" % expiry_ms
             ctx.propagate(name, key, at_ms, payload, *options, b"ABSTTL")
-    if ctx.ks.lfu:
+    if ctx.ks.access_policy == "lfu":
         if frequency is not None:
-            db.set_frequency(key, frequency)
+            db.access.set_frequency(key, frequency)
     elif idle_s is not None:
-        db.set_idle_seconds(key, idle_s)
+        db.access.set_idle_seconds(key, idle_s)
     db.changed(key, "restore")
     if old is not None:
         db.overwritten(key, old, value)

@@ -128,11 +128,11 @@ def type_(ctx: Context, key: bytes) -> Reply:
 def touch(ctx: Context, *keys: bytes) -> Reply:
     """Updates the last access time of keys; returns how many of them exist."""
     ks, found = ctx.ks, 0
-    mode, ks.touch_mode = ks.touch_mode, ks.default_touch_mode  # in spite of CLIENT NO-TOUCH
+    no_touch, ks.no_touch = ks.no_touch, False  # TOUCH overrides CLIENT NO-TOUCH
     for key in keys:
         if ctx.db.read(key) is not None:
             found += 1
-    ks.touch_mode = mode
+    ks.no_touch = no_touch
     return found
 
 
@@ -181,10 +181,7 @@ def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
             if value is not None and type_of(value).name.lower() == options.type
         ]
     elif db.expires:
-        expires, now_ms = db.expires, ctx.ks.now_ms
-        page = [
-            key for key in page if expires.get(key, now_ms) >= now_ms or db.peek(key) is not None
-        ]
+        page = [key for key in page if db.peek(key) is not None]
     ctx.ks.unit.propagate_separately()
     return scan_reply(at, page)
 
@@ -353,10 +350,10 @@ def _remove_overwritten(ctx: Context, db: Database, key: bytes) -> None:
 def _move_value(source: Database, key: bytes, target: Database, newkey: bytes) -> None:
     """Move a value, with its TTL and LRU/LFU data, to a key that does not exist yet."""
     expiry_ms = source.expiry(key)
-    mark = source.access_data(key)
+    access_record = source.access.records[key]
     value = source.remove(key)
     target.put(newkey, value)
     target.track_field_expiry(newkey, value)
-    target.set_access_data(newkey, mark)
+    target.access.records[newkey] = access_record
     if expiry_ms is not None:
         target.set_expiry(newkey, expiry_ms)

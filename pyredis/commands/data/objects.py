@@ -85,9 +85,9 @@ def object_idletime(ctx: Context, key: bytes) -> Reply:
     """Returns the number of seconds since a key was last accessed."""
     if _lookup(ctx, key) is None:
         return None
-    if ctx.ks.lfu:
+    if ctx.ks.access_policy == "lfu":
         raise Error(f"ERR An LFU maxmemory policy is selected, idle time not tracked. {_SWITCHING}")
-    return ctx.db.idle_seconds(key)
+    return ctx.db.access.idle_seconds(key)
 
 
 @command(
@@ -104,12 +104,12 @@ def object_freq(ctx: Context, key: bytes) -> Reply:
     """Returns how often a key is used, on a logarithmic scale from 0 to 255."""
     if _lookup(ctx, key) is None:
         return None
-    if not ctx.ks.lfu:
+    if ctx.ks.access_policy != "lfu":
         raise Error(
             "ERR An LFU maxmemory policy is not selected, access frequency not tracked. "
             f"{_SWITCHING}"
         )
-    return ctx.db.frequency(key)
+    return ctx.db.access.frequency(key)
 
 
 @command(

@@ -21,6 +21,7 @@ from pyredis.commands.data.strings import (
     compare,
     digest_of,
     expiry_ms,
+    lifetime_options,
     parse_options,
 )
 from pyredis.data.structures.strings import STRING_TYPES
@@ -135,6 +136,5 @@ def msetex(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
             db.set_expiry(key, when_ms)
             db.changed(key, "expire", 0)
         db.changed(key, "set")
-    ttl = (b"PXAT", b"%d" % when_ms) if when_ms else (lifetime,) * bool(lifetime)
-    ctx.propagate(b"MSETEX", numkeys, *pairs, *ttl)
+    ctx.propagate(b"MSETEX", numkeys, *pairs, *lifetime_options(lifetime, when_ms))
     return 1

@@ -86,15 +86,7 @@ def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytea
 )
 def get(ctx: Context, key: bytes) -> Reply:
     """Returns the string value of a key."""
-    value = ctx.db.read(key)
-    kind = type(value)
-    if kind is bytes or value is None:
-        return value
-    if kind is int:
-        return b"%d" % value
-    if kind is bytearray or kind is RawInteger:
-        return bytes(value)
-    raise Error(WRONGTYPE)
+    return as_reply(ctx.db.read(key))
 
 
 @command(
@@ -117,16 +109,13 @@ def get(ctx: Context, key: bytes) -> Reply:
 )
 def set_(ctx: Context, key: bytes, value: bytes, *options: bytes) -> Reply:
     """Sets the string value of a key, overwriting a value of any type."""
-    if not options:
-        ctx.db.store(key, value, "set")
-    elif len(options) == 2 and (unit := _DURATIONS.get(options[0])):  # what caches send
-        _set_with_expiry(ctx, key, value, expiry_ms(ctx, unit, options[1], "set"))
-    else:
-        return _set_with(ctx, key, value, options)
+    if options:
+        return _set_with_options(ctx, key, value, options)
+    ctx.db.replace(key, value)
+    ctx.db.changed(key, "set")
     return OK
 
 
-_DURATIONS: Final = {b"EX": b"EX", b"ex": b"EX", b"PX": b"PX", b"px": b"PX"}
 _TIMED: Final = frozenset((b"EX", b"PX", b"EXAT", b"PXAT"))
 COMPARISONS: Final = frozenset((b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"))
 SET_LIFETIMES: Final = _TIMED | {b"KEEPTTL"}
@@ -226,48 +215,55 @@ def expiry_ms(ctx: Context, unit: bytes, amount: bytes, name: str) -> int:
     return when_ms
 
 
-def _set_with(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) -> Reply:
+def _set_with_options(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) -> Reply:
     """Run SET with options. Return OK, None if the condition fails, or with GET the old value."""
     options = parse_options(words, SET_LIFETIMES)
-    condition, get_old, lifetime = options.condition, options.get_old, options.lifetime
-    when_ms = 0 if options.amount is None else expiry_ms(ctx, lifetime, options.amount, "set")
-    db = ctx.db
-    reply: Reply = OK
-    if condition in COMPARISONS:
-        if get_old:
-            reply = as_reply(db.read(key))
-        # As in Redis, a comparison counts as a hit, but a missing key does not count as a miss.
-        old = None if db.peek(key) is None else as_reply(db.read(key))
-        if old is None:
-            allowed = condition in (b"IFNE", b"IFDNE")
-        else:
-            allowed = compare(ctx, old, condition, options.operand)
-    else:
-        if get_old:
-            reply = as_reply(db.read(key))
-            exists = reply is not None
-        else:
-            exists = condition != b"" and db.peek(key) is not None
-        allowed = not condition or exists is (condition == b"XX")
-    if not allowed:
-        db.write(key)  # it counts as an access, as storing the value would
-        return reply if get_old else None
+    when_ms = 0
+    if options.amount is not None:
+        when_ms = expiry_ms(ctx, options.lifetime, options.amount, "set")
+    reply: Reply = as_reply(ctx.db.read(key)) if options.get_old else OK
+    if options.condition and not _condition_holds(ctx, key, options):
+        ctx.db.write(key)  # the attempt counts as an access, as storing the value would
+        return reply if options.get_old else None
     if when_ms and is_past(ctx, when_ms):
         delete_instead(ctx, key)
         return reply
-    if when_ms:
-        if lifetime == b"PXAT" and condition not in COMPARISONS:  # it is propagated unchanged
-            db.store(key, value, "set", when_ms)
-        else:
-            _set_with_expiry(ctx, key, value, when_ms)
-        return reply
-    db.replace(key, value, keeps_ttl=lifetime == b"KEEPTTL")
-    db.changed(key, "set")
-    if condition in COMPARISONS:
-        ctx.propagate(b"SET", key, value, *(lifetime,) * bool(lifetime))
-    elif get_old:
+    _store(ctx.db, key, value, when_ms, keeps_ttl=options.lifetime == b"KEEPTTL")
+
+    # A replica must get the same result, whatever its clock shows and without comparing values.
+    if options.condition in COMPARISONS or (when_ms and options.lifetime != b"PXAT"):
+        ctx.propagate(b"SET", key, value, *lifetime_options(options.lifetime, when_ms))
+    elif options.get_old and not when_ms:
         ctx.propagate(b"SET", key, value, *(word for word in words if word.upper() != b"GET"))
     return reply
+
+
+def _condition_holds(ctx: Context, key: bytes, options: Options) -> bool:
+    """Return whether a key meets the condition of SET: NX, XX or a comparison."""
+    if ctx.db.peek(key) is None:
+        return options.condition in (b"NX", b"IFNE", b"IFDNE")
+    if options.condition not in COMPARISONS:
+        return options.condition == b"XX"
+    # As in Redis, a comparison counts as a hit, but a missing key does not count as a miss.
+    old = as_reply(ctx.db.read(key))
+    assert old is not None
+    return compare(ctx, old, options.condition, options.operand)
+
+
+def _store(db: Database, key: bytes, value: bytes, when_ms: int, keeps_ttl: bool = False) -> None:
+    """Overwrite a key and report the write. The key expires at ``when_ms``, unless that is 0."""
+    db.replace(key, value, keeps_ttl=keeps_ttl or when_ms > 0)
+    db.changed(key, "set")
+    if when_ms:
+        db.set_expiry(key, when_ms)
+        db.changed(key, "expire", count=0)
+
+
+def lifetime_options(lifetime: bytes, when_ms: int) -> list[bytes]:
+    """Return the options that give a key the same lifetime on a replica: PXAT, KEEPTTL or none."""
+    if when_ms:
+        return [b"PXAT", b"%d" % when_ms]
+    return [lifetime] if lifetime else []
 
 
 def is_past(ctx: Context, when_ms: int) -> bool:
@@ -288,9 +284,8 @@ def delete_instead(ctx: Context, key: bytes) -> None:
 
 def _set_with_expiry(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
     """Store a value that expires at Unix time ``when_ms``, and propagate that time."""
-    ctx.db.store(key, value, "set", when_ms)
-    if ctx.ks.has_feeds:
-        ctx.propagate(b"SET", key, value, b"PXAT", b"%d" % when_ms)
+    _store(ctx.db, key, value, when_ms)
+    ctx.propagate(b"SET", key, value, b"PXAT", b"%d" % when_ms)
 
 
 @command(
@@ -463,7 +458,9 @@ def mset(ctx: Context, *pairs: bytes) -> Reply:
     """Sets several strings at once."""
     if len(pairs) % 2:
         raise Error("ERR wrong number of arguments for 'mset' command")
-    ctx.db.store_all(pairs[::2], pairs[1::2], "set")
+    for key, value in zip(pairs[::2], pairs[1::2], strict=True):
+        ctx.db.replace(key, value)
+        ctx.db.changed(key, "set")
     return OK
 
 
@@ -480,12 +477,9 @@ def msetnx(ctx: Context, *pairs: bytes) -> Reply:
     """Sets several strings, or none if one of the keys exists; 1 if they were set."""
     if len(pairs) % 2:
         raise Error("ERR wrong number of arguments for 'msetnx' command")
-    db = ctx.db
-    keys = pairs[::2]
-    for key in keys:
-        if db.write(key) is not None:
-            return 0
-    db.store_all(keys, pairs[1::2], "set")
+    if any(ctx.db.write(key) is not None for key in pairs[::2]):
+        return 0
+    mset(ctx, *pairs)
     return 1
 
 

@@ -423,7 +423,7 @@ def _object(ctx: Context, key: bytes) -> Reply:
     """Show low-level information about a key, such as its encoding, size and idle time."""
     value = _existing(ctx, key)
     record = type_of(value)
-    idle_s = 0 if ctx.ks.lfu else ctx.db.idle_seconds(key)
+    idle_s = 0 if ctx.ks.access_policy == "lfu" else ctx.db.access.idle_seconds(key)
     text = (
         f"Value at:{id(value):#x} refcount:1 "
         f"encoding:{record.encoding(value, ctx.config).decode()} "

@@ -1,129 +1,105 @@
 """Access data: when each key was last used (LRU), or how often it is used (LFU).
 
 Redis stores the last access time or the LFU counter in each object's header. A ``bytes`` object has
-no such field, so a table beside the data maps each key to its *word*: a time in seconds, or under
-an LFU policy the minute of the last access and the counter, as ``minutes << 8 | counter``. Equal
-words share one ``int`` object. No command changes the word of a key that it does not use.
+no such field, so a table beside the data has a *record* for each key. The eviction policy decides
+what is recorded:
 
-Times are higher than all LFU words, so a switch of the policy need not visit the keys: one with a
-word of the other kind counts as new.
+    lru    the time of the last access, in seconds
+    lrm    the time of the last lookup for writing (least recently modified)
+    lfu    a ``Frequency``: a counter that grows with use and decays with time
 
-A dict grows in one step, for which all clients wait. So that this table does not double the pause
-that the data causes, it is split into 64 dicts by the high bits of the keys' hashes.
+A switch of the policy does not visit the keys. A key whose record is of the other kind counts as
+new. Keys with equal records share one object, so a record costs only its entry in the table.
 
-Under an LRM policy (least recently modified) only lookups for writing update the time. Unlike in
-Redis, that includes a write command that turns out to change nothing.
-
-Differs from Redis: BZPOPMIN, BZPOPMAX and BZMPOP count as one access, not two. A key keeps its LFU
-counter in RENAME and MOVE, where Redis 8.8 resets it.
+Source: the Redis documentation, "Key eviction". Differs from Redis: under LRM, a write command
+that turns out to change nothing updates the time, too. BZPOPMIN, BZPOPMAX and BZMPOP count as one
+access, not two. A key keeps its LFU counter in RENAME and MOVE, where Redis 8.8 resets it.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable
-from functools import cache, lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.keyspace import Keyspace
 
-# How a look-up marks the key as used.
-TOUCH_LRU, TOUCH_LFU, TOUCH_NONE, TOUCH_LRM = 0, 1, 2, 3
+AccessPolicy = Literal["lru", "lrm", "lfu"]
 
-LFU_INIT: Final = 5
-LFU_MINUTES: Final = 0xFFFF  # the LFU clock has 16 bits
-_TIME_MIN: Final = 1 << 24
-SHIFT: Final = 58
-"""``hash(key) >> SHIFT`` selects a key's dict. The dict itself uses the low bits."""
+LFU_INIT: Final = 5  # the counter of a new key; above 0, so that the key is not evicted at once
+LFU_MAX: Final = 255
+_IDLE_MAX_S: Final = 2**31  # a longer idle time from RESTORE or from a file is cut to this
 
 
-@cache
-def lfu_chances(log_factor: int) -> tuple[float, ...]:
-    """Return for each value of an LFU counter the probability that an access increments it.
+class Frequency(NamedTuple):
+    """An LFU counter, and the minute at which it had this value."""
 
-    It falls as the counter grows (a Morris counter), and is 0 for the highest value.
-    """
-    return (*[1.0 / (max(0, counter - LFU_INIT) * log_factor + 1) for counter in range(255)], 0.0)
+    counter: int
+    minute: int
 
 
-@lru_cache(maxsize=1024)
-def _shared(word: int) -> int:
-    """Return an ``int`` object of this value that other keys use too, which saves 32 bytes."""
-    return word
+_shared_frequency: Final = lru_cache(maxsize=1024)(Frequency)
 
 
-class AccessTracker:
-    """The keys of a database with their access data. All methods are O(1) per key, which exists.
+class AccessTable:
+    """The access data of one database's keys. A method's key must exist. All methods are O(1)."""
 
-    This is the base class of ``Database`` and not a member of it, because every lookup writes an
-    LRU time, and does so inline: ``self.words[hash(key) >> SHIFT][key] = ks.lru_clock``.
-    """
-
-    __slots__ = ("data", "ks", "words")
+    __slots__ = ("_ks", "records")
 
     def __init__(self, ks: Keyspace) -> None:
-        self.ks = ks
-        self.data: dict[bytes, Any] = {}
-        self.words: defaultdict[int, dict[bytes, int]] = defaultdict(dict)
+        self._ks = ks
+        self.records: dict[bytes, int | Frequency] = {}
 
-    def access_data(self, key: bytes) -> int:
-        """Return a key's word, so that it can be carried over in a rename."""
-        return self.words[hash(key) >> SHIFT][key]
+    def new_record(self) -> int | Frequency:
+        """Return the record for a key that has just been created."""
+        if self._ks.access_policy == "lfu":
+            return _shared_frequency(LFU_INIT, self._ks.lfu_clock)
+        return self._ks.lru_clock
 
-    def set_access_data(self, key: bytes, word: int) -> None:
-        """Set a key's word."""
-        self.words[hash(key) >> SHIFT][key] = _shared(word)
+    def touch(self, key: bytes, is_write: bool = False) -> None:
+        """Record an access to a key."""
+        ks = self._ks
+        if ks.no_touch:
+            return
+        if ks.access_policy == "lfu":
+            self._count_access(key)
+        elif ks.access_policy == "lru" or is_write:
+            self.records[key] = ks.lru_clock
+
+    def _count_access(self, key: bytes) -> None:
+        """Increment a key's counter, with a probability that falls as the counter grows.
+
+        This is a Morris counter: the values up to 255 cover about a million accesses.
+        """
+        counter = self.frequency(key)
+        probability = 1 / (max(0, counter - LFU_INIT) * self._ks.lfu_log_factor + 1)
+        if self._ks.rng.random() < probability and counter < LFU_MAX:
+            counter += 1
+        self.set_frequency(key, counter)
+
+    def last_used_s(self, key: bytes) -> int:
+        """Return the time of a key's last access, in seconds of the LRU clock."""
+        record = self.records[key]
+        return record if isinstance(record, int) else self._ks.lru_since
 
     def idle_seconds(self, key: bytes) -> int:
-        """Return the number of seconds since the key was last accessed."""
-        ks, word = self.ks, self.access_data(key)
-        return max(0, ks.lru_clock - (word if word >= _TIME_MIN else ks.lru_since))
+        """Return the number of seconds since a key's last access."""
+        return max(0, self._ks.lru_clock - self.last_used_s(key))
 
     def set_idle_seconds(self, key: bytes, idle_s: int) -> None:
-        """Set a key's idle time, for RESTORE ... IDLETIME."""
-        self.set_access_data(key, max(_TIME_MIN, self.ks.lru_clock - idle_s))
+        """Set a key's idle time."""
+        self.records[key] = self._ks.lru_clock - min(idle_s, _IDLE_MAX_S)
 
     def frequency(self, key: bytes) -> int:
-        """Return a key's LFU counter (0 to 255) with decay applied."""
-        return self._decayed(self.access_data(key))
+        """Return a key's LFU counter, which loses 1 for every ``lfu-decay-time`` idle minutes."""
+        ks, record = self._ks, self.records[key]
+        if isinstance(record, int):
+            return LFU_INIT
+        idle_minutes = ks.lfu_clock - record.minute
+        if idle_minutes == 0 or ks.lfu_decay_time == 0:
+            return record.counter
+        return max(0, record.counter - idle_minutes // ks.lfu_decay_time)
 
     def set_frequency(self, key: bytes, counter: int) -> None:
-        """Set a key's LFU counter, for RESTORE ... FREQ."""
-        self.set_access_data(key, self.ks.minutes << 8 | counter)
-
-    def _decayed(self, word: int) -> int:
-        if word >= _TIME_MIN:
-            return LFU_INIT
-        ks = self.ks
-        elapsed = (ks.minutes - (word >> 8)) & LFU_MINUTES
-        periods = elapsed // ks.lfu_decay_time if ks.lfu_decay_time else 0
-        return (word & 0xFF) - periods if word & 0xFF > periods else 0
-
-    def eviction_ranks(self, keys: Iterable[bytes]) -> list[int]:
-        """Return the LRU time, or under an LFU policy the counter, of each key.
-
-        A higher value means that the key was used more recently or more often.
-        """
-        words, minutes = self.words, self.ks.minutes
-        found = [words[hash(key) >> SHIFT][key] for key in keys]
-        if not self.ks.lfu:
-            return found
-        return [word & 0xFF if word >> 8 == minutes else self._decayed(word) for word in found]
-
-    def _touch(self, key: bytes, is_write: bool = False) -> None:
-        ks = self.ks
-        if ks.touch_mode == TOUCH_LFU:
-            words = self.words[hash(key) >> SHIFT]
-            word = words[key]
-            if word >> 8 != ks.minutes:
-                word = words[key] = _shared(ks.minutes << 8 | self._decayed(word))
-            if ks.rng.random() < ks.lfu_chances[word & 0xFF]:
-                words[key] = _shared(word + 1)
-        elif is_write and ks.touch_mode == TOUCH_LRM:
-            self.words[hash(key) >> SHIFT][key] = ks.lru_clock
-
-    def _new_word(self) -> int:
-        """Return the word of a key that has just been created."""
-        ks = self.ks
-        return _shared(ks.minutes << 8 | LFU_INIT) if ks.lfu else ks.lru_clock
+        """Set a key's LFU counter (0 to 255)."""
+        self.records[key] = _shared_frequency(counter, self._ks.lfu_clock)

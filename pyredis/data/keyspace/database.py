@@ -1,35 +1,34 @@
 """A numbered database: keys with their values, expiry times and access data.
 
-A database is a dict from key to value, plus a sparse dict from key to expiry time. A string is a
-plain ``bytes``, ``bytearray`` or ``int``; the other values are small objects from
-``pyredis.data.structures``. A small collection may be stored packed (``packing.py``): ``read`` and
-``write`` unpack it, whereas ``peek``, ``read_no_touch`` and ``data`` give values only fit for
-``type_of``.
+A database is a dict from key to value, plus a smaller dict from key to expiry time. A string is a
+plain ``bytes``, ``bytearray`` or ``int``; the other values are objects from
+``pyredis.data.structures``. A command handler uses a database in three steps:
 
-As in Redis, a key is expired when ``now > deadline``, so PTTL can return 0. Expiry here is lazy: a
-lookup deletes an expired key first, and records that as a separate effect within the current
-execution unit. Active expiry is in ``expiry.py``.
+1. It looks the key up, with ``read`` or ``write``.
+2. It changes the value in place, or calls ``put``, ``replace`` or ``remove``.
+3. It reports the write with ``changed``, from which all effects of the command are derived.
 
-RANDOMKEY, SCAN and sampling use a ``KeyIndex``, which is built on first use. The LRU times and LFU
-counters are in ``access.py``.
+As in Redis, a key is expired when ``now > deadline``, so PTTL can return 0. Expiry in this module
+is lazy: a lookup deletes an expired key before it answers. Active expiry is in ``expiry.py``.
+
+A small collection may be stored *packed*, as one byte string (``packing.py``). ``read`` and
+``write`` unpack it. ``peek``, ``read_no_touch`` and ``data`` do not, so their callers may only pass
+such a value to ``type_of`` and its methods.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Sequence
-from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from pyredis.data.datatypes.packed import PACKABLE_CLASSES, PACKED_CLASSES
 from pyredis.data.datatypes.registry import type_of
-from pyredis.data.keyspace.access import SHIFT, TOUCH_LRM, AccessTracker
+from pyredis.data.keyspace.access import AccessTable
 from pyredis.data.keyspace.packing import Packer
 from pyredis.data.keyspace.unit import UNWATCHED
 from pyredis.data.structures.deadlines import Deadlines
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.index import KeyIndex
-from pyredis.data.structures.strings import RawInteger
+from pyredis.data.structures.strings import STRING_TYPES, RawInteger
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -42,19 +41,16 @@ T = TypeVar("T")
 
 WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
+IMMUTABLE_CLASSES: Final = PACKED_CLASSES | {bytes, int}
+"""The classes of the values that no command changes in place."""
 
-_IMMUTABLE: Final = PACKED_CLASSES | {bytes, int}
-_CONTENTS: Final = (
-    *("data", "expires", "key_index", "expires_index", "expires_cursor", "ttl_mean_ms"),
-    *("field_deadlines", "words", "ledger", "packer", "value_index"),
-)
+_RANDOM_KEY_TRIES: Final = 100
+_SHRINK_RATIO: Final = 8  # the tables are rebuilt when only 1/8 of their keys are left
+_NOT_SWAPPED: Final = ("ks", "index", "watched", "waiting")  # the attributes that SWAPDB leaves
 
 
 class ValueIndex(Protocol):
-    """An index of keys by their values, such as that of time series by label.
-
-    It may not be notified when a string overwrites a value, so its users must check each result.
-    """
+    """An index of keys by their values, such as the index of time series by label."""
 
     def add(self, key: bytes, value: object) -> None:
         """Record the current value of a key."""
@@ -63,107 +59,89 @@ class ValueIndex(Protocol):
         """Forget a key."""
 
 
-class Database(AccessTracker):
+class Database:
     """One numbered database. All methods are O(1) unless stated otherwise.
 
-    ``data`` and ``expires`` may be read directly. Writes must use the methods, which keep indexes,
-    expiry times, blocked clients and watchers consistent. The one exception: the value of a key
-    that ``write`` has just returned may be replaced in ``data`` directly.
+    ``data`` and ``expires`` may be read directly. Writes must use the methods, which keep the
+    indexes and the other tables consistent with ``data``.
     """
 
     __slots__ = (
-        "expires",
-        "expires_cursor",
-        "expires_index",
-        "field_deadlines",
-        "index",
-        "key_index",
-        "ledger",
-        "packer",
-        "ttl_mean_ms",
-        "value_index",
-        "waiting",
-        "watched",
-    )
+        "access", "data", "expires", "expires_cursor", "expires_index", "field_deadlines", "index",
+        "key_index", "ks", "ledger", "packer", "peak_keys", "ttl_mean_ms", "value_index",
+        "waiting", "watched",
+    )  # fmt: skip
 
     def __init__(self, ks: Keyspace, index: int) -> None:
-        super().__init__(ks)
+        self.ks = ks
         self.index = index
-        self.expires: dict[bytes, int] = {}
-        self.key_index: KeyIndex | None = None
-        self.expires_index: KeyIndex | None = None
-        self.value_index: ValueIndex | None = None  # built by the first command that needs it
-        self.watched: dict[bytes, set[Any]] = {}
-        self.waiting: dict[bytes, dict[Any, None]] = {}
-        self.expires_cursor = 0  # where the active expire cycle resumes
-        self.ttl_mean_ms = 0.0  # its running estimate, 0 while no key has a TTL
-        # Hashes with expiring fields, each with a lower bound of its next field expiry. An
-        # overwritten key may stay listed until that time.
-        self.field_deadlines = Deadlines()
-        # The memory accounting of ``engine/memory/ledger.py``, or None while it is off.
-        self.ledger: Any = None
+        self.watched: dict[bytes, set[Any]] = {}  # the sessions that WATCH each key
+        self.waiting: dict[bytes, dict[Any, None]] = {}  # the sessions blocked on each key
+        self.ledger: Any = None  # counts memory under maxmemory (``engine/memory/ledger.py``)
+        self._reset_contents()
+
+    def _reset_contents(self) -> None:
+        self.data: dict[bytes, Value] = {}
+        self.expires: dict[bytes, int] = {}  # Unix time in ms, for the keys that have a TTL
+        self.access = AccessTable(self.ks)
         self.packer = Packer()
+        # For each hash with field TTLs, a time before which none of its fields expires.
+        self.field_deadlines: Deadlines[bytes] = Deadlines()
+        # Each index is None until something needs it.
+        self.key_index: KeyIndex | None = None  # for SCAN, RANDOMKEY and eviction
+        self.expires_index: KeyIndex | None = None  # for active expiry and eviction
+        self.value_index: ValueIndex | None = None
+        self.expires_cursor = 0  # where the active expire cycle resumes
+        self.ttl_mean_ms = 0.0  # that cycle's estimate of the mean TTL, for INFO
+        self.peak_keys = 0  # the most keys since the tables were built
 
-    # Look-up
-
-    def read(self, key: bytes) -> Value | None:
-        """Look up a key for reading, like Redis' ``lookupKeyRead``; None if missing or expired.
-
-        Counts a keyspace hit or miss, and updates the key's LRU or LFU data.
-        """
-        ks = self.ks
-        value = self.data.get(key)
-        if value is None or (key in self.expires and self._expire_if_needed(key)):
-            ks.misses += 1
-            if ks.observed and "keymiss" not in ks.ignored:
-                ks.unit.changes.append((self, key, "keymiss", ()))
-                ks.work_pending = True
-            return None
-        ks.hits += 1
-        if ks.touch_mode:
-            self._touch(key)
-        else:
-            self.words[hash(key) >> SHIFT][key] = ks.lru_clock
-        if type(value) is bytes or type(value) not in PACKED_CLASSES:
-            return value
-        return self.packer.unpack(self, key, value)
-
-    def write(self, key: bytes) -> Value | None:
-        """Look up a key for writing, without counting a hit or miss; None if missing or expired.
-
-        On a writable replica an expired key is deleted, not only hidden.
-        """
-        value = self.data.get(key)
-        if value is None:
-            return None
-        if key in self.expires and self._expire_if_needed(key):
-            if self.ks.on_expiry is not None and key in self.data:
-                self.delete_expired(key)
-            return None
-        if self.ks.touch_mode:
-            self._touch(key, is_write=True)
-        else:
-            self.words[hash(key) >> SHIFT][key] = self.ks.lru_clock
-        return self.packer.unpack(self, key, value) if type(value) in PACKED_CLASSES else value
-
-    def read_no_touch(self, key: bytes) -> Value | None:
-        """Look up a key for reading, without updating its LRU or LFU data."""
-        ks = self.ks
-        value = self.data.get(key)
-        if value is None or (key in self.expires and self._expire_if_needed(key)):
-            ks.misses += 1
-            if ks.observed and "keymiss" not in ks.ignored:
-                ks.unit.changes.append((self, key, "keymiss", ()))
-                ks.work_pending = True
-            return None
-        ks.hits += 1
-        return value
+    # Lookups
 
     def peek(self, key: bytes) -> Value | None:
-        """Return a key's value, or None. The only side effect is the deletion of an expired key."""
-        value = self.data.get(key)
-        if value is None or (key in self.expires and self._expire_if_needed(key)):
+        """Return a key's value, or None if the key is missing or expired.
+
+        The only side effect is the deletion of an expired key. The other lookups build on this one.
+        """
+        if key in self.expires and self._expire_if_needed(key):
             return None
+        return self.data.get(key)
+
+    def read(self, key: bytes) -> Value | None:
+        """Look up a key for reading, like Redis' ``lookupKeyRead``; None if missing or expired."""
+        value = self.peek(key)
+        if value is None:
+            self._count_miss(key)
+            return None
+        self.ks.hits += 1
+        self.access.touch(key)
+        if type(value) in PACKED_CLASSES:
+            return self.packer.unpack(self, key, value)
+        return value
+
+    def read_no_touch(self, key: bytes) -> Value | None:
+        """Look up a key for a command such as EXISTS or TTL, which is no access for LRU or LFU."""
+        value = self.peek(key)
+        if value is None:
+            self._count_miss(key)
+        else:
+            self.ks.hits += 1
+        return value
+
+    def _count_miss(self, key: bytes) -> None:
+        self.ks.misses += 1
+        self.notify(key, "keymiss")
+
+    def write(self, key: bytes) -> Value | None:
+        """Look up a key for writing, like Redis' ``lookupKeyWrite``; None if missing or expired."""
+        value = self.peek(key)
+        if value is None:
+            is_writable_replica = self.ks.on_expiry is not None
+            if is_writable_replica and key in self.data:
+                self.delete_expired(key)  # on a replica, ``peek`` has only hidden the expired key
+            return None
+        self.access.touch(key, is_write=True)
+        if type(value) in PACKED_CLASSES:
+            return self.packer.unpack(self, key, value)
         return value
 
     def read_as(self, key: bytes, kind: type[T]) -> T | None:
@@ -187,7 +165,8 @@ class Database(AccessTracker):
         behind. A command that has looked the key up already passes the result as ``found``, so that
         LFU counts one access.
         """
-        if found is not None and key in self.data:  # a hash is deleted when its last field expires
+        # Since that lookup, a hash may have been deleted because its last field had expired.
+        if found is not None and key in self.data:
             return found
         value = self.write_as(key, kind)
         if value is None:
@@ -203,170 +182,116 @@ class Database(AccessTracker):
         """Look up a string for writing; an integer is returned as digits. Raises WRONGTYPE."""
         return _as_bytes(self.write(key))
 
-    # Change
+    # Changes. After each of them, the caller must call ``changed``.
+
+    def replace(self, key: bytes, value: Value, keeps_ttl: bool = False) -> None:
+        """Set a key whatever it holds, as SET does. Its TTL is removed unless ``keeps_ttl``.
+
+        This method includes the lookup, so it counts as an access.
+        """
+        old = self.peek(key)
+        if old is not None:
+            self.access.touch(key, is_write=True)
+            self.overwritten(key, old, value)
+            self._forget_value(key, old)
+            if not keeps_ttl:
+                self.persist(key)
+        self.put(key, value)
 
     def put(self, key: bytes, value: Value) -> None:
-        """Set a key's value, keeping its TTL. The caller must then call ``changed``.
+        """Create a key, or give it a new value of the same type, after a lookup with ``write``.
 
-        The LFU counter is kept too, since the preceding lookup has already counted this access.
+        An existing key keeps its TTL.
         """
-        data = self.data
-        if key in self.expires and self._expire_if_needed(key) and key in data:
-            self.delete_expired(key)  # a replica only hides it; the new value must not get its TTL
+        if key in self.expires and self._expire_if_needed(key) and key in self.data:
+            # A replica only hides an expired key. The new value must not inherit that key's TTL.
+            self.delete_expired(key)
+        old = self.data.get(key)
         if self.ledger is not None:
-            self.ledger.replaced(key, data.get(key), value)
+            self.ledger.replaced(key, old, value)
         if type(value) in PACKABLE_CLASSES:
             self.packer.add(self, key)
         if self.value_index is not None:
             self.value_index.add(key, value)
-        if key not in data:
-            data[key] = value
-            self._added(key)
-        else:
-            data[key] = value
-            if not self.ks.touch_mode or self.ks.touch_mode == TOUCH_LRM:
-                self.words[hash(key) >> SHIFT][key] = self.ks.lru_clock
-
-    def replace(self, key: bytes, value: Value, keeps_ttl: bool = False) -> None:
-        """Overwrite a key of any type and remove its TTL, as SET does. This counts as an access."""
-        if self.ks.observed:
-            self.overwritten(key, self.peek(key), value)
-        if self.ks.touch_mode and key in self.data:
-            self._touch(key)
-        self.put(key, value)
-        if key in self.expires and not keeps_ttl:
-            self._drop_expiry(key)
-        self.signal(key)  # clients may be blocked on the new value's type or on the old value
-
-    def store(self, key: bytes, value: Value, event: str, when_ms: int = 0) -> None:
-        """Set a key's value and record the change, in one call optimized for SET.
-
-        The key expires at ``when_ms``. Without it, any TTL is removed.
-        """
-        ks, data = self.ks, self.data
-        if key in self.expires and (not when_ms or self.expires[key] < ks.now_ms):
-            self.replace(key, value, keeps_ttl=when_ms > 0)
-        else:
-            if ks.observed:
-                self.overwritten(key, data.get(key), value)
-            if self.ledger is not None:
-                self.ledger.replaced(key, data.get(key), value)
-                if self.value_index is not None:
-                    self.value_index.discard(key)  # its entries would be uncounted memory
-            if key in data:
-                data[key] = value
-                if ks.touch_mode:
-                    self._touch(key, True)
-                else:
-                    self.words[hash(key) >> SHIFT][key] = ks.lru_clock
-                if self.waiting:
-                    self.signal(key)
-            else:
-                data[key] = value
-                self._added(key)
-        if when_ms:
-            self.set_expiry(key, when_ms)
-        if ks.observed:
-            self.changed(key, event)
-            if when_ms:
-                self.changed(key, "expire", 0)
-        else:
-            ks.dirty += 1
-
-    def store_all(self, keys: Sequence[bytes], values: Sequence[bytes], event: str) -> None:
-        """Set each key to its value as SET does, in order. O(n)."""
-        if not self._store_bulk(keys, values):
-            for key, value in zip(keys, values, strict=True):
-                self.store(key, value, event)
-
-    def _store_bulk(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
-        """Store many keys in bulk and return True, or do nothing and return False.
-
-        The bulk path is refused if a key needs individual handling (TTL, notifications, blocked
-        clients, LFU or memory accounting).
-        """
-        if (
-            self.ks.observed
-            or self.ks.touch_mode
-            or (self.expires and not self.expires.keys().isdisjoint(keys))
-            or (self.waiting and not self.waiting.keys().isdisjoint(keys))
-            or (self.ledger is not None and not self.ledger.add_bulk(keys, values))
-        ):
-            return False
-        ks = self.ks
-        data = self.data
-        before = len(data)
-        words, clock = self.words, ks.lru_clock
-        for key, value in zip(keys, values):  # noqa: B905 - the keyword costs as much as a key
-            data[key] = value
-            words[hash(key) >> SHIFT][key] = clock
-        if self.key_index is not None and len(data) != before:
-            # New keys are at the end of the dict, in insertion order.
-            for key in reversed(list(islice(reversed(data), len(data) - before))):
+        self.data[key] = value
+        if old is None:
+            self.access.records[key] = self.access.new_record()
+            if self.key_index is not None:
                 self.key_index.add(key)
-        ks.dirty += len(keys)
-        return True
+            self.signal(key)
+            self.notify(key, "new")
 
     def remove(self, key: bytes) -> Value | None:
         """Delete a key with its TTL, and return its value, or None if it was missing.
 
-        Expiry is not checked: callers look the key up first.
+        Every single key leaves the database through this method, whether it is deleted, expired or
+        evicted. Expiry is not checked: callers look the key up first.
         """
         value = self.data.pop(key, None)
         if value is None:
             return None
-        del self.words[hash(key) >> SHIFT][key]
-        if key in self.expires:
-            self._drop_expiry(key)
-        if key in self.field_deadlines.when:
-            self.field_deadlines.discard(key)
+        del self.access.records[key]
+        self.persist(key)
+        self._forget_value(key, value)
         if self.key_index is not None:
             self.key_index.discard(key)
-        if self.value_index is not None:
-            self.value_index.discard(key)
-        if key in self.waiting:
-            self.signal(key)  # a consumer group's readers learn that the key is gone
         if self.ledger is not None:
             self.ledger.removed(key, value)
         return value
 
-    def changed(self, key: bytes, event: str, count: int = 1, subkeys: Subkeys = ()) -> None:
-        """Record that ``count`` elements of ``key`` were modified, with the notification ``event``.
+    def _forget_value(self, key: bytes, old: Value) -> None:
+        """Drop what refers to the value of a key that is being overwritten or deleted."""
+        if type(old) not in STRING_TYPES:
+            self.packer.discard(key)
+            self.field_deadlines.discard(key)
+            if self.value_index is not None:
+                self.value_index.discard(key)
+        self.signal(key)  # for example, a client blocked in XREADGROUP must get an error
 
-        A ``count`` of 0 emits the event without causing propagation, as for the "del" after an
-        "lpop" or for an LTRIM that removed nothing. ``subkeys`` are the fields, for a hash.
+    # Reports of changes
+
+    def changed(self, key: bytes, event: str, count: int = 1, subkeys: Subkeys = ()) -> None:
+        """Report that a command has modified ``count`` elements of ``key``.
+
+        ``event`` is the name of the keyspace notification, and ``subkeys`` are the fields of a
+        hash. A command is propagated only if it reports a ``count`` above 0. So a count of 0 emits
+        just the event, such as the "del" after an "lpop" that has emptied a list.
         """
-        ks = self.ks
-        ks.dirty += count
-        if ks.observed:
-            if event not in ks.ignored or key in self.watched or key in ks.tracked:
-                ks.unit.changes.append((self, key, event, subkeys))
-                ks.work_pending = True
-            elif ks.broadcast is not None and event not in UNWATCHED:
-                ks.broadcast(key)
+        self.ks.dirty += count
+        if self.ks.observed:
+            self.notify(key, event, subkeys)
         if self.ledger is not None:
             self.ledger.changed(key)
 
-    def overwritten(self, key: bytes, old: Value | None, new: Value) -> None:
-        """Emit the events for a value that replaces ``old`` as a whole; none if that is None."""
-        ks = self.ks
-        if old is None or not ks.observed:
-            return
-        if "overwritten" not in ks.ignored:
-            ks.unit.changes.append((self, key, "overwritten", ()))
-            ks.work_pending = True
-        if "type_changed" not in ks.ignored and type_of(old).name != type_of(new).name:
-            ks.unit.changes.append((self, key, "type_changed", ()))
-            ks.work_pending = True
-
     def changed_silently(self, key: bytes, count: int = 1) -> None:
-        """Record a modification that emits no notification and does not affect WATCH.
+        """Report a modification that emits no notification and does not affect WATCH.
 
         Redis treats changes inside a consumer group this way.
         """
         self.ks.dirty += count
         if self.ledger is not None:
             self.ledger.changed(key)
+
+    def overwritten(self, key: bytes, old: Value, new: Value) -> None:
+        """Emit the events for a value that has replaced ``old`` as a whole."""
+        if self.ks.observed:
+            self.notify(key, "overwritten")
+            if type_of(old).name != type_of(new).name:
+                self.notify(key, "type_changed")
+
+    def notify(self, key: bytes, event: str, subkeys: Subkeys = ()) -> None:
+        """Record an event if keyspace notifications, WATCH or client tracking need it.
+
+        The engine delivers the recorded events when the running command has ended.
+        """
+        ks = self.ks
+        if not ks.observed:
+            return
+        if event not in ks.ignored or key in self.watched or key in ks.tracked:
+            ks.unit.changes.append((self, key, event, subkeys))
+            ks.work_pending = True
+        elif ks.broadcast is not None and event not in UNWATCHED:
+            ks.broadcast(key)
 
     def signal(self, key: bytes) -> None:
         """Mark ``key`` as ready, so that clients blocked on it are retried after this command."""
@@ -381,34 +306,40 @@ class Database(AccessTracker):
         return self.expires.get(key)
 
     def set_expiry(self, key: bytes, when_ms: int) -> None:
-        """Give an existing key an absolute expiry time in ms."""
+        """Give an existing key an absolute expiry time in Unix ms."""
         if key not in self.expires:
             if self.expires_index is not None:
                 self.expires_index.add(key)
             if self.ledger is not None:
                 self.ledger.expiry_added()
         self.expires[key] = when_ms
-        ks = self.ks
-        if ks.on_expiry is not None and not ks.ignore_expiry:
-            ks.on_expiry(self, key, when_ms)
+        if self.ks.on_expiry is not None and not self.ks.ignore_expiry:
+            self.ks.on_expiry(self, key, when_ms)
 
     def persist(self, key: bytes) -> bool:
         """Remove a key's TTL, and return whether it had one."""
         if key not in self.expires:
             return False
-        self._drop_expiry(key)
+        del self.expires[key]
+        if self.expires_index is not None:
+            self.expires_index.discard(key)
         return True
 
-    def track_field_expiry(self, key: bytes, value: Value) -> None:
-        """Register a hash with the active expire cycle if any of its fields has a TTL.
+    def is_expired(self, key: bytes) -> bool:
+        """Return whether a key's expiry time has passed, without deleting the key."""
+        return key in self.expires and self.expires[key] < self.ks.now_ms
 
-        Call this after giving a field an earlier expiry time, or after storing a prebuilt value.
+    def _expire_if_needed(self, key: bytes) -> bool:
+        """Return whether a key with a TTL counts as expired, and delete it if this server may.
+
+        A replica may not: it hides the key, and waits for the DEL from its primary.
         """
-        if type(value) is Hash and value.deadlines is not None:
-            next_ms = value.deadlines.next_ms()
-            listed_ms = self.field_deadlines.when.get(key)
-            if next_ms is not None and (listed_ms is None or next_ms < listed_ms):
-                self.field_deadlines.set(key, next_ms)
+        ks = self.ks
+        if self.expires[key] >= ks.now_ms or ks.ignore_expiry or ks.shows_expired:
+            return False
+        if ks.may_expire:
+            self.delete_expired(key)
+        return True
 
     def delete_expired(self, key: bytes) -> None:
         """Delete an expired key, count it, emit "expired" and propagate a DEL or UNLINK.
@@ -420,48 +351,22 @@ class Database(AccessTracker):
         if ks.lazy_expire_unlink:
             ks.free(value)
         ks.expired += 1
-        if ks.observed:
-            ks.unit.changes.append((self, key, "expired", ()))
-            ks.work_pending = True
+        self.notify(key, "expired")
         if ks.has_feeds:
             ks.propagate(self.index, ks.expire_argv(key), implied=True)
 
-    def _expire_if_needed(self, key: bytes) -> bool:
-        """Return whether a key with a TTL has expired, deleting it if this server may do so."""
-        ks = self.ks
-        if self.expires[key] >= ks.now_ms or ks.ignore_expiry or ks.shows_expired:
-            return False
-        if ks.may_expire:
-            self.delete_expired(key)
-        return True
+    def track_field_expiry(self, key: bytes, value: Value) -> None:
+        """Register a hash with the active expire cycle if any of its fields has a TTL.
 
-    def is_expired(self, key: bytes) -> bool:
-        """Return whether a key has expired, without deleting it."""
-        when_ms = self.expires.get(key)
-        return when_ms is not None and when_ms < self.ks.now_ms
-
-    def _drop_expiry(self, key: bytes) -> None:
-        del self.expires[key]
-        if self.expires_index is not None:
-            self.expires_index.discard(key)
-
-    # Iteration
-
-    def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
-        """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
-        return self.indexed().scan(cursor, count)
-
-    def random_key(self, rng: Rng) -> bytes | None:
-        """Return a uniformly random unexpired key, or None if empty. The first use costs O(n).
-
-        If expired keys may not be deleted and 100 samples were all expired, returns an expired key.
+        Call this after giving a field an earlier expiry time, or after storing a prebuilt value.
         """
-        keys = self.indexed()
-        for _ in range(100):
-            key = keys.sample(rng)
-            if key is None or key not in self.expires or not self._expire_if_needed(key):
-                return key
-        return key
+        if type(value) is Hash and value.deadlines is not None:
+            next_ms = value.deadlines.next_ms()
+            registered_ms = self.field_deadlines.when.get(key)
+            if next_ms is not None and (registered_ms is None or next_ms < registered_ms):
+                self.field_deadlines.set(key, next_ms)
+
+    # Iteration and sampling
 
     def indexed(self) -> KeyIndex:
         """Return the index of all keys, building it in O(n) on first use."""
@@ -475,30 +380,52 @@ class Database(AccessTracker):
             self.expires_index = KeyIndex(self.expires)
         return self.expires_index
 
+    def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
+        """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
+        return self.indexed().scan(cursor, count)
+
+    def random_key(self, rng: Rng) -> bytes | None:
+        """Return a uniformly random key, or None if there is none. The first use costs O(n).
+
+        The key is not expired, unless 100 samples in a row were expired.
+        """
+        for _ in range(_RANDOM_KEY_TRIES):
+            key = self.indexed().sample(rng)
+            if key is None or self.peek(key) is not None:
+                break
+        return key
+
     def live_keys(self) -> list[bytes]:
         """Return a new list of all keys that are not expired. O(n)."""
-        keys = list(self.data)
         if not self.expires or self.ks.ignore_expiry or self.ks.shows_expired:
-            return keys
-        expires, now_ms = self.expires, self.ks.now_ms
-        return [key for key in keys if key not in expires or expires[key] >= now_ms]
+            return list(self.data)
+        return [key for key in self.data if not self.is_expired(key)]
+
+    # The database as a whole
+
+    def compact(self, steps: int) -> None:
+        """Release the memory that deleted keys have left in the indexes and tables.
+
+        Each index is examined at ``steps`` positions. The cron calls this method.
+        """
+        if self.key_index is not None:
+            self.key_index.compact(steps)
+        if self.expires_index is not None:
+            self.expires_index.compact(steps)
+        if len(self.data) > self.peak_keys:
+            self.peak_keys = len(self.data)
+        elif len(self.data) * _SHRINK_RATIO < self.peak_keys:
+            self.peak_keys = len(self.data)
+            for table in (self.data, self.expires, self.access.records):
+                _shrink(table)
 
     def clear(self) -> tuple[dict[bytes, Value], dict[bytes, int]]:
         """Empty the database, and return the old ``(data, expires)`` dicts for lazy freeing."""
         old = self.data, self.expires
-        self.data, self.expires = {}, {}
+        self._signal_existing_keys()
+        self._reset_contents()
         if self.ledger is not None:
             self.ledger.begin(self.data)
-        self.key_index = self.expires_index = None
-        self.value_index = None
-        self.expires_cursor = 0
-        self.ttl_mean_ms = 0.0
-        self.field_deadlines = Deadlines()
-        self.packer = Packer()
-        self.words = defaultdict(dict)
-        for key in self.waiting:
-            if key in old[0]:
-                self.signal(key)
         return old
 
     def adopt(
@@ -510,73 +437,71 @@ class Database(AccessTracker):
         """
         old = self.clear()
         self.data, self.expires = data, expires
+        self.access.records = dict.fromkeys(data, self.access.new_record())
         if self.ledger is not None:
             self.ledger.begin(data)
-        words, word = self.words, self._new_word()
         for key, value in data.items():
-            words[hash(key) >> SHIFT][key] = word
             if type(value) is Hash:
                 self.track_field_expiry(key, value)
-        for key in self.waiting:
-            if key in data:
-                self.signal(key)
+        self._signal_existing_keys()
         return old
+
+    def _signal_existing_keys(self) -> None:
+        for key in self.waiting:
+            if key in self.data:
+                self.signal(key)
 
     def copy_to(self, twin: Database) -> None:
         """Give an empty database a private copy of all that an RDB file records.
 
         O(keys + elements). Immutable strings and the elements of collections are shared.
         """
-        twin.data = data = self.data.copy()
-        if not _IMMUTABLE.issuperset(map(type, data.values())):
-            for key, value in self.data.items():
-                if type(value) not in _IMMUTABLE:
-                    data[key] = type_of(value).copy(value)
+        twin.data = self.data.copy()
+        for key, value in self.data.items():
+            if type(value) not in IMMUTABLE_CLASSES:
+                twin.data[key] = type_of(value).copy(value)
         twin.expires = self.expires.copy()
-        twin.words.update({number: words.copy() for number, words in self.words.items()})
+        twin.access.records = self.access.records.copy()
 
     def exchange(self, other: Database) -> None:
         """Swap contents with ``other`` (SWAPDB). Watchers and blocked clients are not swapped."""
-        for name in _CONTENTS:
-            mine, theirs = getattr(self, name), getattr(other, name)
-            if mine is not theirs:
+        for name in self.__slots__:
+            if name not in _NOT_SWAPPED:
+                mine, theirs = getattr(self, name), getattr(other, name)
                 setattr(self, name, theirs)
                 setattr(other, name, mine)
         for db in (self, other):
             for key in db.waiting:
                 db.signal(key)
 
-    def _added(self, key: bytes) -> None:
-        ks = self.ks
-        if self.key_index is not None:
-            self.key_index.add(key)
-        self.words[hash(key) >> SHIFT][key] = self._new_word() if ks.lfu else ks.lru_clock
-        if self.waiting and key in self.waiting:
-            self.signal(key)
-        if ks.observed and "new" not in ks.ignored:
-            ks.unit.changes.append((self, key, "new", ()))
-            ks.work_pending = True
-
     def _check(self) -> None:
         """Assert the invariants that every method keeps."""
         assert self.expires.keys() <= self.data.keys()
-        assert {key for words in self.words.values() for key in words} == self.data.keys()
+        assert self.access.records.keys() == self.data.keys()
         if self.key_index is not None:
             self.key_index._check(self.data.keys())
         if self.expires_index is not None:
             self.expires_index._check(self.expires.keys())
-        for value in self.data.values():
+        self.field_deadlines._check()
+        assert self.field_deadlines.when.keys() <= self.data.keys()
+        for key, value in self.data.items():
             if not type_of(value).may_be_empty:
                 assert type_of(value).length(value), "an empty collection was not deleted"
-        self.field_deadlines._check()
-        for key, value in self.data.items():
             if type(value) is Hash and value.deadlines:
                 next_ms = value.deadlines.next_ms()
                 assert next_ms is not None
                 assert self.field_deadlines.when[key] <= next_ms, "field TTLs are not scheduled"
 
 
+def _shrink(table: dict[bytes, Any]) -> None:
+    """Rebuild a dict at the size that it needs, since deletions never make a dict smaller. O(n)."""
+    entries = list(table.items())
+    table.clear()
+    table.update(entries)
+
+
 def _as_bytes(value: Value | None) -> bytes | bytearray | None:
+    """Return a string value as bytes or a bytearray, or None for None. Raises WRONGTYPE."""
     kind = type(value)
     if kind is bytes or kind is bytearray or value is None:
         return value

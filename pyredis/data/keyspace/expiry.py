@@ -7,36 +7,40 @@ so the cycle checks a few at a time and adapts to what it finds:
     repeat in the same database while the expired fraction of the page exceeds a tolerance.
 
 The fraction of expired keys left in memory therefore settles near the tolerance (10 % at effort 1),
-and the cycle is cheap when few keys expire. The *slow* cycle runs `hz` times per second and may use
-25 % of the CPU. If it runs out of time, it resumes later with the next database. In that case, or
-while the estimated expired fraction is above the tolerance, *fast* cycles of 1 ms run between
-batches of commands, starting at least 2 ms apart. Each step of `active-expire-effort` increases the
-page size and the time budgets and lowers the tolerance.
+and the cycle is cheap when few keys expire. There are two kinds of cycle:
+
+* The *slow* cycle runs `hz` times per second and may use 25 % of the CPU. If it runs out of time,
+  the next cycle begins with the next database.
+* *Fast* cycles of 1 ms run between batches of commands, starting at least 2 ms apart. They run only
+  if the last cycle ran out of time, or if the estimated expired fraction is above the tolerance.
+
+Each step of `active-expire-effort` increases the page size and the time budgets, and lowers the
+tolerance.
 
 Pages come from a cursor over the `KeyIndex` of keys with a TTL rather than from random sampling, so
 every key is checked once per pass. Each deletion is a separate execution unit: it is notified and
 propagated before the next.
 
 Hash fields need no sampling, because ``Database.field_deadlines`` orders hashes by their next field
-expiry. Fields get at least a quarter of a cycle's time budget. A large hash is requeued after each
-page of fields, and fast cycles follow if expired fields remain. Each field is propagated as its own
-HDEL, and one notification is sent per page.
+expiry. Fields get at least a quarter of a cycle's time budget. They are deleted in pages, too: each
+field is propagated as its own HDEL, and one notification is sent per page.
 
 Source: the design and the constants are Redis' (``activeExpireCycle``), as described in its
 documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash table buckets, which
 may be empty, and skips sparse tables; the index has no buckets, so nothing is skipped. Also, the
 clock is read after every page, since a page is slower here but reading the clock is not.
 
-Cost: O(keys per page) per page and about 2 us per deletion, bounded by the cycle's time budget.
+Cost: O(keys per page) per page, bounded by the cycle's time budget.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Literal
 
 from pyredis.data.keyspace.field_expiry import notify_expired
-from pyredis.data.structures.hashes import Hash
+from pyredis.data.keyspace.keyspace import NO_LIMIT
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Clock
@@ -45,13 +49,30 @@ if TYPE_CHECKING:
 
 Kind = Literal["slow", "fast"]
 
+# The values at effort 1
 PAGE_KEYS: Final = 20
-FAST_US: Final = 1000
+FAST_NS: Final = 1_000_000
 SLOW_CPU_PERCENT: Final = 25
 STALE_PERCENT: Final = 10
+
 DBS_PER_CYCLE: Final = 16
 PAGE_FIELDS: Final = 64
 FIELDS_SHARE: Final = 4  # hash fields get at least 1/4 of a cycle's time budget
+
+# The weight of a new measurement in each moving average
+_STALE_WEIGHT: Final = 0.05
+_TTL_WEIGHT: Final = 0.02
+
+
+@dataclass(slots=True)
+class _Cycle:
+    """The limits of one cycle, and its counts so far."""
+
+    page_keys: int
+    tolerance: float  # the expired fraction of a page at which the cycle leaves a database
+    end_ns: int
+    checked: int = 0
+    deleted: int = 0
 
 
 class ActiveExpire:
@@ -63,14 +84,14 @@ class ActiveExpire:
         self.clock = clock
         self.close_unit = close_unit
         self.enabled = True  # DEBUG SET-ACTIVE-EXPIRE
-        self.stale_share = 0.0  # estimated expired fraction of the keys with a TTL, 0 to 1
-        self.time_cap_reached = 0  # cycles that ran out of time
+        self.stale_share = 0.0  # the estimated expired fraction of the keys with a TTL, 0 to 1
+        self.time_cap_reached = 0  # the number of cycles that ran out of time
         self.spent_ns = 0
-        self.expired_keys = self.expired_fields = 0  # by this cycle, not on access
-        self.needs_fast_cycle = False  # whether fast cycles are called for
+        self.expired_keys = self.expired_fields = 0  # deleted by cycles, not by lookups
+        self.needs_fast_cycle = False
         self._timed_out = False  # the last cycle ran out of time
-        self._fast_start_ns = -(1 << 62)
-        self._db_next = 0
+        self._fast_start_ns = -NO_LIMIT  # when the last fast cycle began
+        self._next_db_index = 0
 
     @property
     def stale_percent(self) -> float:
@@ -90,127 +111,126 @@ class ActiveExpire:
         """
         if not self.enabled or not self.ks.may_expire:
             return 0
-        extra = effort - 1
-        fast_us = FAST_US + FAST_US // 4 * extra
-        tolerated = (STALE_PERCENT - extra) / 100
+        extra_effort = effort - 1
+        page_keys = PAGE_KEYS + PAGE_KEYS // 4 * extra_effort
+        tolerance = (STALE_PERCENT - extra_effort) / 100
         start_ns = self.clock.monotonic_ns()
-        if kind == "fast":
-            if not self._timed_out and self.stale_share < tolerated:
-                return 0
-            if start_ns < self._fast_start_ns + 2 * fast_us * 1000:
+        if kind == "slow":
+            period_ns = 1_000_000_000 // hz
+            budget_ns = period_ns * (SLOW_CPU_PERCENT + 2 * extra_effort) // 100
+        else:
+            budget_ns = FAST_NS + FAST_NS // 4 * extra_effort
+            is_too_soon = start_ns < self._fast_start_ns + 2 * budget_ns
+            if is_too_soon or not self._is_behind(tolerance):
                 return 0
             self._fast_start_ns = start_ns
-            budget_us = fast_us
-        else:
-            budget_us = (SLOW_CPU_PERCENT + 2 * extra) * 1_000_000 // hz // 100
-        page_keys = PAGE_KEYS + PAGE_KEYS // 4 * extra
-        budget_ns = max(1, budget_us) * 1000
-        dead, seen = self._walk(page_keys, tolerated, start_ns + budget_ns)
-        self.expired_keys += dead
-        self._walk_fields(start_ns, budget_ns)
-        self.stale_share += (dead / seen if seen else 0.0) * 0.05 - self.stale_share * 0.05
-        self.needs_fast_cycle = self._timed_out or self.stale_share >= tolerated
+
+        cycle = _Cycle(page_keys, tolerance, end_ns=start_ns + budget_ns)
+        self._expire_keys(cycle)
+        fields_end_ns = self.clock.monotonic_ns() + budget_ns // FIELDS_SHARE
+        self._expire_fields(max(cycle.end_ns, fields_end_ns))
+
+        self.expired_keys += cycle.deleted
+        expired_share = cycle.deleted / cycle.checked if cycle.checked else 0.0
+        self.stale_share += (expired_share - self.stale_share) * _STALE_WEIGHT
+        self.needs_fast_cycle = self._is_behind(tolerance)
         self.spent_ns += self.clock.monotonic_ns() - start_ns
-        return dead
+        return cycle.deleted
+
+    def _is_behind(self, tolerance: float) -> bool:
+        """Return whether the cycles so far have left too many expired keys."""
+        return self._timed_out or self.stale_share >= tolerance
+
+    def _is_out_of_time(self, end_ns: int) -> bool:
+        """Return whether ``end_ns`` has passed, and if so record that the cycle was cut short."""
+        if self.clock.monotonic_ns() <= end_ns:
+            return False
+        self._timed_out = True
+        self.time_cap_reached += 1
+        return True
 
     def run_to_completion(self) -> None:
         """Delete all expired keys, earliest first, and all expired fields. O(keys with a TTL).
 
         This is for a test that has moved the clock. A server only runs cycles, which take samples.
         """
-        ks = self.ks
-        if not self.enabled or not ks.may_expire:
+        if not self.enabled or not self.ks.may_expire:
             return
-        for db in ks.dbs:
-            due = [(when_ms, key) for key, when_ms in db.expires.items() if when_ms < ks.now_ms]
-            for when_ms, key in sorted(due):
-                if db.expires.get(key) == when_ms:
+        for db in self.ks.dbs:
+            due = [(when_ms, key) for key, when_ms in db.expires.items() if db.is_expired(key)]
+            for _, key in sorted(due):
+                if db.is_expired(key):  # a client woken by an earlier deletion may have changed it
                     db.delete_expired(key)
                     self.expired_keys += 1
                     self.close_unit()
-        self._walk_fields(self.clock.monotonic_ns(), 1 << 60)
+        self._expire_fields(end_ns=self.clock.monotonic_ns() + NO_LIMIT)
 
-    def _walk(self, page_keys: int, tolerated: float, end_ns: int) -> tuple[int, int]:
-        """Expire keys in each database until ``end_ns``; return (keys deleted, keys checked)."""
+    # Keys
+
+    def _expire_keys(self, cycle: _Cycle) -> None:
+        """Visit the databases in turn, and take pages from each while many keys are expired."""
         dbs = self.ks.dbs
-        size = len(dbs)
         # After a cycle that ran out of time, visit all databases so that none is starved.
-        count = size if self._timed_out else min(DBS_PER_CYCLE, size)
+        visits = len(dbs) if self._timed_out else min(DBS_PER_CYCLE, len(dbs))
         self._timed_out = False
-        dead_all = seen_all = 0
-        for _ in range(count):
-            db = dbs[self._db_next]
-            self._db_next = (self._db_next + 1) % size
+        for _ in range(visits):
+            db = dbs[self._next_db_index]
+            self._next_db_index = (self._next_db_index + 1) % len(dbs)
             while db.expires:
-                dead, seen = self._page(db, page_keys)
-                dead_all += dead
-                seen_all += seen
-                if self.clock.monotonic_ns() > end_ns:
-                    self._timed_out = True
-                    self.time_cap_reached += 1
-                    return dead_all, seen_all
-                if seen and dead <= seen * tolerated:
-                    break
-            else:
-                db.ttl_mean_ms = 0.0
-        return dead_all, seen_all
-
-    def _walk_fields(self, start_ns: int, budget_ns: int) -> None:
-        """Delete expired hash fields until their time budget is used up."""
-        end_ns = max(start_ns + budget_ns, self.clock.monotonic_ns() + budget_ns // FIELDS_SHARE)
-        now_ms = self.ks.now_ms
-        for db in self.ks.dbs:
-            while db.field_deadlines.when and (next_ms := db.field_deadlines.next_ms()) is not None:
-                if next_ms >= now_ms:
-                    break
-                if self.clock.monotonic_ns() > end_ns:
-                    self._timed_out = True
-                    self.time_cap_reached += 1
+                deleted, checked = self._expire_page(db, cycle.page_keys)
+                cycle.deleted += deleted
+                cycle.checked += checked
+                if self._is_out_of_time(cycle.end_ns):
                     return
-                for key in db.field_deadlines.due(now_ms - 1, 1):
-                    self._page_of_fields(db, key)
+                if checked > 0 and deleted / checked <= cycle.tolerance:
+                    break
+            if not db.expires:
+                db.ttl_mean_ms = 0.0
 
-    def _page_of_fields(self, db: Database, key: bytes) -> None:
-        """Delete one page of expired fields from the hash at ``key``, if it is still a hash."""
-        ks = self.ks
-        value = db.data.get(key)
-        if type(value) is not Hash or value.deadlines is None:
-            return  # written over since it was listed
-        gone = value.deadlines.due(ks.now_ms - 1, PAGE_FIELDS)
-        for field in gone:
-            value.remove(field)
-            if ks.has_feeds:
-                ks.propagate(db.index, (b"HDEL", key, field), implied=True)
-                self.close_unit()
-        db.track_field_expiry(key, value)
-        if gone:
-            ks.expired_fields += len(gone)
-            self.expired_fields += len(gone)
-            notify_expired(db, key, value, gone)
-            if ks.work_pending:
-                self.close_unit()
-
-    def _page(self, db: Database, count: int) -> tuple[int, int]:
-        """Expire the next page of a database's keys; return (keys deleted, keys checked)."""
-        ks = self.ks
-        now_ms = ks.now_ms
-        dead = alive = left_ms = 0
-        db.expires_cursor, page = db.expiring().scan(db.expires_cursor, count)
+    def _expire_page(self, db: Database, page_keys: int) -> tuple[int, int]:
+        """Check the next page of a database's keys; return (keys deleted, keys checked)."""
+        db.expires_cursor, page = db.expiring().scan(db.expires_cursor, page_keys)
+        deleted = 0
+        ttls_ms = []  # of the keys that stay
         for key in page:
-            when_ms = db.expires.get(key)
-            if when_ms is None:
-                continue  # removed as a side effect of an earlier deletion
-            if when_ms >= now_ms:
-                alive += 1
-                left_ms += when_ms - now_ms
-                continue
-            dead += 1
-            db.delete_expired(key)
-            if ks.work_pending:
+            if db.is_expired(key):
+                db.delete_expired(key)
                 self.close_unit()
-        if alive:
-            mean_ms = left_ms / alive
-            if db.ttl_mean_ms:
-                mean_ms = db.ttl_mean_ms * 0.98 + mean_ms * 0.02
-            db.ttl_mean_ms = mean_ms
-        return dead, dead + alive
+                deleted += 1
+            elif key in db.expires:  # a client woken by an earlier deletion may have removed it
+                ttls_ms.append(db.expires[key] - self.ks.now_ms)
+        if ttls_ms:
+            mean_ms = sum(ttls_ms) / len(ttls_ms)
+            if db.ttl_mean_ms == 0:
+                db.ttl_mean_ms = mean_ms
+            else:
+                db.ttl_mean_ms += (mean_ms - db.ttl_mean_ms) * _TTL_WEIGHT
+        return deleted, deleted + len(ttls_ms)
+
+    # Hash fields
+
+    def _expire_fields(self, end_ns: int) -> None:
+        """Delete expired hash fields, earliest first, until none is left or time is up."""
+        # A field expires when now > deadline, so this is the latest deadline that has passed.
+        passed_ms = self.ks.now_ms - 1
+        for db in self.ks.dbs:
+            while db.field_deadlines.when and db.field_deadlines.is_due(passed_ms):
+                if self._is_out_of_time(end_ns):
+                    return
+                [key] = db.field_deadlines.due(passed_ms, count=1)
+                self._expire_page_of_fields(db, key, passed_ms)
+
+    def _expire_page_of_fields(self, db: Database, key: bytes, passed_ms: int) -> None:
+        """Delete one page of expired fields from the hash at ``key``."""
+        value = db.data[key]
+        fields = value.deadlines.due(passed_ms, PAGE_FIELDS)
+        for field in fields:
+            value.remove(field)
+            self.ks.propagate(db.index, (b"HDEL", key, field), implied=True)
+            self.close_unit()
+        db.track_field_expiry(key, value)  # registers the hash again, for its remaining fields
+        if fields:
+            self.ks.expired_fields += len(fields)
+            self.expired_fields += len(fields)
+            notify_expired(db, key, value, fields)
+            self.close_unit()

@@ -109,9 +109,4 @@ def notify_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes
 
 def count_volatile(db: Database) -> int:
     """Return the number of hashes that have fields with a TTL. O(such hashes)."""
-    data = db.data
-    return sum(
-        1
-        for key in db.field_deadlines.when
-        if type(value := data.get(key)) is Hash and value.deadlines
-    )
+    return sum(1 for key in db.field_deadlines.when if db.data[key].deadlines)

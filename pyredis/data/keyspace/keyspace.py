@@ -10,26 +10,24 @@ import contextlib
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.data.keyspace.access import LFU_MINUTES, TOUCH_LRU, TOUCH_NONE, lfu_chances
 from pyredis.data.keyspace.database import Database, Value
 from pyredis.data.keyspace.unit import Argv, Unit
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
+    from pyredis.data.keyspace.access import AccessPolicy
 
 NO_LIMIT: Final = 1 << 61
-
-_LRU_START_S: Final = 1 << 31
-"""The offset of the LRU clock, which lets a restored key have an idle time above the uptime."""
+"""A number of bytes or nanoseconds that is never reached."""
 
 
 class Keyspace:
     """All databases of a server and their shared state."""
 
     __slots__ = (
+        "access_policy",
         "broadcast",
         "dbs",
-        "default_touch_mode",
         "dirty",
         "expired",
         "expired_fields",
@@ -41,22 +39,21 @@ class Keyspace:
         "ignored",
         "is_packing_due",
         "lazy_expire_unlink",
-        "lfu",
-        "lfu_chances",
+        "lfu_clock",
         "lfu_decay_time",
+        "lfu_log_factor",
         "lru_clock",
         "lru_since",
         "may_expire",
-        "minutes",
         "misses",
         "monotonic_ms",
+        "no_touch",
         "now_ms",
         "observed",
         "on_expiry",
         "ready",
         "rng",
         "shows_expired",
-        "touch_mode",
         "tracked",
         "unit",
         "unmeasured",
@@ -65,78 +62,91 @@ class Keyspace:
 
     def __init__(self, count: int, rng: Rng) -> None:
         self.rng = rng
-        self.now_ms = 0  # the wall clock
+
+        # Time
+        self.now_ms = 0  # the wall clock, for expiry
         self.monotonic_ms = 0
-        self.lru_clock = _LRU_START_S
-        self.lru_since = _LRU_START_S  # the LRU clock at the last switch from or to LFU
-        self.minutes = 0  # the LFU clock, 16 bits
-        self.touch_mode = TOUCH_LRU
-        self.default_touch_mode = TOUCH_LRU  # the mode that the eviction policy implies
-        self.lfu = False  # the policy is LFU, even while touch_mode is TOUCH_NONE
-        self.lfu_chances = lfu_chances(10)
+        self.lru_clock = 0  # the monotonic clock in seconds
+        self.lfu_clock = 0  # the monotonic clock in minutes
+
+        # Access data (``access.py``)
+        self.access_policy: AccessPolicy = "lru"
+        self.no_touch = False  # the running command must leave the access data unchanged
+        self.lru_since = 0  # the LRU clock at the last switch from or to LFU
+        self.lfu_log_factor = 10
         self.lfu_decay_time = 1
+
+        # Expiry
         self.may_expire = True  # False on a replica, while loading and while writes are paused
-        self.ignore_expiry = False  # while the primary's stream or the AOF is run
+        self.ignore_expiry = False  # True while the primary's stream or the AOF is run
         self.shows_expired = False  # DEBUG SET-ALLOW-ACCESS-EXPIRED
-        self.lazy_expire_unlink = False
-        # On a writable replica, called for each TTL that a client rather than the primary sets.
+        self.lazy_expire_unlink = False  # the directive lazyfree-lazy-expire
+        # Set only on a writable replica, and called for each TTL that one of its clients sets.
         self.on_expiry: Callable[[Database, bytes, int], None] | None = None
-        self.free: Callable[[Value], None] = _drop  # the lazy freeing hook
+
+        # Counters
         self.hits = self.misses = self.expired = self.expired_fields = 0
-        self.dirty = 0  # changes so far; never falls
-        self.observed = False  # WATCH, tracking or notifications need the key changes
-        self.ignored: frozenset[str] = frozenset()  # events they need only for some keys:
-        self.tracked: Container[bytes] = ()  # those that are watched, or cached by a client
-        self.broadcast: Callable[[bytes], None] | None = None  # tracking in BCAST mode
+        self.dirty = 0  # all changes so far; a command that raises it is a write to propagate
+
+        # Who needs to know about changes. The engine keeps these attributes up to date.
         self.has_feeds = False  # the AOF or the replicas need the commands
-        self.work_pending = False  # there is work to do once the running command is over
-        self.is_packing_due = False  # part of that work is ``pack_queues``
-        # So much may still be allocated before ``maxmemory`` must be checked; see ``allocated``.
-        self.headroom_bytes = NO_LIMIT
+        self.observed = False  # WATCH, tracking or keyspace notifications need the events
+        self.ignored: frozenset[str] = frozenset()  # the events that are not to be published
+        self.tracked: Container[bytes] = ()  # the keys that clients with tracking have cached
+        self.broadcast: Callable[[bytes], None] | None = None  # tells clients in BCAST mode
+
+        # What the engine must do when the running command has ended
+        self.work_pending = False  # set whenever one of the following needs attention
+        self.unit = Unit()  # the events to deliver and the commands to propagate
+        self.ready: dict[tuple[Database, bytes], None] = {}  # keys whose blocked clients may run
+        self.is_packing_due = False  # ``pack_queues`` must be called
         self.unmeasured: set[Any] = set()  # the ledgers with values that have changed in place
-        self.ready: dict[tuple[Database, bytes], None] = {}
-        self.unit = Unit()
+        self.headroom_bytes = NO_LIMIT  # the distance to maxmemory; if negative, check the limit
+
+        self.free: Callable[[Value], None] = _drop  # frees a deleted value (``lazyfree.py``)
         self.dbs = [Database(self, index) for index in range(count)]
 
     def set_time(self, now_ms: int, monotonic_ms: int) -> None:
         """Cache the wall clock and monotonic times, and derive the LRU and LFU clocks."""
         self.now_ms = now_ms
-        if monotonic_ms != self.monotonic_ms:
-            self.monotonic_ms = monotonic_ms
-            seconds = _LRU_START_S + monotonic_ms // 1000
-            if seconds != self.lru_clock:  # all keys that are used in a second share one object
-                self.lru_clock = seconds
-                self.minutes = monotonic_ms // 60_000 & LFU_MINUTES
+        self.monotonic_ms = monotonic_ms
+        seconds = monotonic_ms // 1000
+        # The clock is assigned only once a second, so that the keys share one ``int`` object.
+        if seconds != self.lru_clock:
+            self.lru_clock = seconds
+            self.lfu_clock = seconds // 60
 
     def copy(self) -> Keyspace:
         """Return a copy of the data and its clocks, to be saved while this keyspace changes."""
         twin = Keyspace(len(self.dbs), self.rng)
         twin.set_time(self.now_ms, self.monotonic_ms)
-        twin.lfu, twin.lfu_decay_time = self.lfu, self.lfu_decay_time
+        twin.access_policy = self.access_policy
+        twin.lfu_decay_time = self.lfu_decay_time
         twin.lru_since = self.lru_since
         for db in self.dbs:
             db.copy_to(twin.dbs[db.index])
         return twin
 
     def propagate(self, db_index: int, argv: Argv, implied: bool = False, only: str = "") -> None:
-        """Record a command to propagate instead of the current request.
+        """Record a command for the feeds (the AOF and the replicas), if there are any.
 
-        An ``implied`` command (the DEL of an expired key) is propagated in addition to the request.
-        ``only`` ("aof" or "replicas") restricts the command to one destination.
+        The command is propagated instead of the running request. An ``implied`` command, such as
+        the DEL of an expired or evicted key, is propagated in addition to that request. ``only``
+        ("aof" or "replicas") restricts the command to one kind of feed.
         """
         if self.has_feeds:
-            unit = self.unit
-            unit.commands.append((db_index, argv))
+            position = len(self.unit.commands)
+            self.unit.commands.append((db_index, argv))
             if only:
-                unit.limit(len(unit.commands) - 1, only)
+                self.unit.limit(position, only)
             if implied:
-                unit.implied.add(len(unit.commands) - 1)
+                self.unit.implied.add(position)
             else:
-                unit.explicit = True
+                self.unit.explicit = True
         self.work_pending = True
 
     def allocated(self, size_bytes: int) -> None:
-        """Take memory from the headroom, or return it if the size is negative."""
+        """Subtract newly used memory from the headroom. A negative size is freed memory."""
         self.headroom_bytes -= size_bytes
         if self.headroom_bytes < 0:
             self.work_pending = True
@@ -146,13 +156,10 @@ class Keyspace:
         self.headroom_bytes = -NO_LIMIT
         self.work_pending = True
 
-    def compact_indexes(self, steps: int) -> None:
-        """Compact the key indexes incrementally, examining ``steps`` positions of each."""
+    def compact(self, steps: int) -> None:
+        """Release the memory that deleted keys have left behind; see ``Database.compact``."""
         for db in self.dbs:
-            if db.key_index is not None:
-                db.key_index.compact(steps)
-            if db.expires_index is not None:
-                db.expires_index.compact(steps)
+            db.compact(steps)
 
     def pack_queues(self) -> None:
         """Pack the small collections in all full queues. No handler may hold a value."""
@@ -173,12 +180,12 @@ class Keyspace:
     @contextlib.contextmanager
     def untracked_access(self) -> Any:
         """Suspend LRU/LFU updates and hit/miss counting in the block, for debugging commands."""
-        saved = self.touch_mode, self.hits, self.misses
-        self.touch_mode = TOUCH_NONE
+        saved = self.no_touch, self.hits, self.misses
+        self.no_touch = True
         try:
             yield
         finally:
-            self.touch_mode, self.hits, self.misses = saved
+            self.no_touch, self.hits, self.misses = saved
 
     def _check(self) -> None:
         for db in self.dbs:

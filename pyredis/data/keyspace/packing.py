@@ -54,8 +54,7 @@ _VISIT_BYTES: Final = 32  # the cost of looking at a key, in the unit of SLICE_B
 class Packer:
     """The keys of one database whose values are waiting to be packed.
 
-    Each is mapped to the stamp that its value will get. A key may have been deleted or overwritten
-    since it was listed.
+    Each is mapped to the stamp that its value will get.
     """
 
     __slots__ = ("_allowance", "_cooling", "_hot", "_new_hot", "_period", "_queue")
@@ -76,6 +75,12 @@ class Packer:
             self._hot[key] = NO_STAMP
         else:
             self._enqueue(db, key, NO_STAMP)
+
+    def discard(self, key: bytes) -> None:
+        """Forget a key whose value is being deleted or overwritten."""
+        self._queue.pop(key, None)
+        self._hot.pop(key, None)
+        self._cooling.pop(key, None)
 
     def _enqueue(self, db: Database, key: bytes, stamp: bytes) -> None:
         """Queue a key for packing. If the queue is full, ask the engine to call ``pack_queue``."""

@@ -9,11 +9,10 @@ everything it causes. While it runs, the keyspace records two lists:
   time, randomness or blocking supplies a deterministic replacement (EXPIRE becomes PEXPIREAT,
   SPOP becomes SREM).
 
-Without consumers nothing is recorded, and the keyspace only counts changes (``ks.dirty``). That
-counter shows whether a command changed anything, so the most common case, a request propagated
-verbatim, needs no recording either: the hot path forwards the client's own bytes. Closing a unit
-wraps multiple commands in MULTI and EXEC to keep them atomic, encodes them once, and gives the same
-bytes to every feed.
+Without consumers nothing is recorded, and the keyspace only counts changes (``ks.dirty``). A
+command has changed data if that counter is higher after the command than before it. Closing a unit
+encodes its commands once, and gives the same bytes to every feed. Several commands are wrapped in
+MULTI and EXEC, so that they stay atomic.
 
 Modeled on Redis 7's ``propagatePendingCommands``.
 """
@@ -22,6 +21,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache
+from itertools import groupby
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.protocol.resp import encode_command
@@ -110,9 +111,9 @@ class Unit:
     def __init__(self) -> None:
         self.changes: list[tuple[Database, bytes, str, Subkeys]] = []
         self.commands: list[tuple[int, Argv]] = []
-        self.mark = 0  # the keyspace's count of changes when the running command began
+        self.mark = 0  # the value of ``ks.dirty`` when the running command began
         self.explicit = False  # the running command has specified what to propagate
-        self.depth = 0  # EXEC and scripts hold the unit open
+        self.depth = 0  # above 0 inside EXEC and scripts, which hold the unit open
         self.time_us = 0  # the result of TIME within this unit; 0 until it is called
         self.limits: dict[int, str] = {}  # command index -> the only kind of feed that gets it
         self.implied: set[int] = set()  # indexes of commands caused by expiry; all feeds get them
@@ -133,7 +134,8 @@ class Unit:
     def take_replacement(self) -> bytes:
         """Finish a command whose only effect is one replacement; remove that and return it encoded.
 
-        This is the case if ``commands`` is not empty although ``ks.work_pending`` is False.
+        Only the hot path calls this method: when ``commands`` is not empty although
+        ``ks.work_pending`` is False.
         """
         self.explicit = False
         return encode_command(self.commands.pop()[1])
@@ -156,49 +158,26 @@ class Unit:
 
     def propagate_to(self, feeds: list[Feed]) -> None:
         """Send the recorded commands to the AOF and replicas, as one transaction if several."""
-        apart, self.is_unwrapped = self.is_unwrapped, False
-        if self.implied:
-            self.implied.clear()
-        if len(self.commands) == 1 and not self.limits:
-            db_index, argv = self.commands.pop()
-            wire = encode_command(argv)
-            for feed in feeds:
-                feed.take(db_index, wire)
-            return
-        commands, self.commands = self.commands, []
-        limits, self.limits = self.limits, {}
-        if not limits:
-            pieces = _pieces(commands, apart)
-            for feed in feeds:
-                for piece in pieces:
-                    feed.take(*piece)
-            return
+        encoded = [(db_index, encode_command(argv)) for db_index, argv in self.commands]
+        limits, is_unwrapped = self.limits, self.is_unwrapped
+        self.commands, self.limits, self.is_unwrapped = [], {}, False
+        self.implied.clear()
         for feed in feeds:
-            kind = feed.kind
-            wanted = [each for at, each in enumerate(commands) if limits.get(at, kind) == kind]
-            for piece in _pieces(wanted, apart):
-                feed.take(*piece)
+            wanted = encoded
+            if limits:
+                kind = feed.kind
+                wanted = [each for at, each in enumerate(encoded) if limits.get(at, kind) == kind]
+            if len(wanted) > 1 and not is_unwrapped:
+                _send_transaction(feed, wanted)
+            else:
+                for db_index, wire in wanted:
+                    feed.take(db_index, wire)
 
 
-def _pieces(commands: list[tuple[int, Argv]], apart: bool) -> list[tuple[int, bytes, bytes]]:
-    """Encode commands as ``(db index, RESP, head)`` tuples for ``Feed.take``.
-
-    A transaction is split wherever the database changes. With ``apart``, each command is one
-    tuple.
-    """
-    if apart or len(commands) <= 1:
-        return [(db_index, encode_command(argv), b"") for db_index, argv in commands]
-    pieces: list[tuple[int, bytes, bytes]] = []
-    wires: list[bytes] = []
+def _send_transaction(feed: Feed, commands: list[tuple[int, bytes]]) -> None:
+    """Send encoded commands between MULTI and EXEC, in one piece for each run of a database."""
+    last_db_index = commands[-1][0]
     head = _MULTI
-    at = commands[0][0]
-    for db_index, argv in commands:
-        if db_index != at:
-            pieces.append((at, b"".join(wires), head))
-            wires.clear()
-            head = b""
-            at = db_index
-        wires.append(encode_command(argv))
-    wires.append(_EXEC)
-    pieces.append((at, b"".join(wires), head))
-    return pieces
+    for db_index, run in groupby([*commands, (last_db_index, _EXEC)], key=itemgetter(0)):
+        feed.take(db_index, b"".join(wire for _, wire in run), head)
+        head = b""

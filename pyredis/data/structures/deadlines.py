@@ -3,8 +3,8 @@
 A dict maps each name to its deadline, and a binary heap of (time, name) yields the earliest one.
 Deletion is lazy: removing or changing a deadline leaves a *stale* heap entry, one that disagrees
 with the dict. A stale entry is dropped when it reaches the top, or when the heap is rebuilt because
-more than half of it is stale. Every change therefore costs amortized O(log n), and none searches
-the heap.
+the stale entries may take more memory than the others. Every change therefore costs amortized
+O(log n), and none searches the heap.
 
 Used for hash field expiration, for the keys whose hashes have expiring fields, and for the timeouts
 of blocked clients.
@@ -12,10 +12,10 @@ of blocked clients.
 
 from __future__ import annotations
 
-from heapq import heapify, heappop, heappush, heapreplace
+from heapq import heapify, heappop, heappush
 from typing import Final, Generic, TypeVar
 
-_STALE_MIN: Final = 64  # with fewer stale entries, rebuilding the heap is not worthwhile
+_ENTRY_BYTES: Final = 100  # about the size of a heap entry with a short name
 
 Name = TypeVar("Name", bytes, int)
 
@@ -23,12 +23,13 @@ Name = TypeVar("Name", bytes, int)
 class Deadlines(Generic[Name]):
     """Deadlines in ms by name. Read `when` directly, but modify it only through the methods."""
 
-    __slots__ = ("_heap", "when")
+    __slots__ = ("_heap", "_stale_bytes", "when")
 
     def __init__(self) -> None:
         """Create an empty collection."""
         self.when: dict[Name, int] = {}
         self._heap: list[tuple[int, Name]] = []
+        self._stale_bytes = 0  # of the entries that have become stale since the last rebuild
 
     def __len__(self) -> int:
         """Return the number of names."""
@@ -43,21 +44,19 @@ class Deadlines(Generic[Name]):
 
     def set(self, name: Name, when_ms: int) -> None:
         """Set the deadline of a name, replacing any previous one. O(log n)."""
-        if self.when.get(name) == when_ms:
+        old_ms = self.when.get(name)
+        if old_ms == when_ms:
             return
         self.when[name] = when_ms
-        heap = self._heap
-        if heap and heap[0][1] == name:  # that entry has just become stale
-            heapreplace(heap, (when_ms, name))
-        else:
-            heappush(heap, (when_ms, name))
-            self._bound()
+        heappush(self._heap, (when_ms, name))
+        if old_ms is not None:
+            self._count_stale(name)
 
     def discard(self, name: Name) -> bool:
         """Remove the deadline of a name; return whether it had one. Amortized O(1)."""
         if self.when.pop(name, None) is None:
             return False
-        self._bound()
+        self._count_stale(name)
         return True
 
     def next_ms(self) -> int | None:
@@ -69,6 +68,11 @@ class Deadlines(Generic[Name]):
                 return when_ms
             heappop(heap)
         return None
+
+    def is_due(self, now_ms: int) -> bool:
+        """Return whether any deadline is <= `now_ms`. O(log n), amortized."""
+        next_ms = self.next_ms()
+        return next_ms is not None and next_ms <= now_ms
 
     def due(self, now_ms: int, count: int) -> list[Name]:
         """Remove and return up to `count` names with deadlines <= `now_ms`, earliest first.
@@ -84,17 +88,20 @@ class Deadlines(Generic[Name]):
                 found.append(name)
         return found
 
-    def _bound(self) -> None:
-        if len(self._heap) > 2 * len(self.when) + _STALE_MIN:
+    def _count_stale(self, name: Name) -> None:
+        """Count an entry that has just become stale, and rebuild the heap if that is due."""
+        self._stale_bytes += _ENTRY_BYTES + (len(name) if isinstance(name, bytes) else 0)
+        if self._stale_bytes > _ENTRY_BYTES * len(self.when):
             self._compact()
 
     def _compact(self) -> None:
         self._heap = [(when_ms, name) for name, when_ms in self.when.items()]
         heapify(self._heap)
+        self._stale_bytes = 0
 
     def _check(self) -> None:
         """Assert that the internal data structures are consistent. For tests."""
         heap = self._heap
         assert all(heap[(at - 1) // 2] <= heap[at] for at in range(1, len(heap)))
         assert {(when_ms, name) for name, when_ms in self.when.items()} <= set(heap)
-        assert len(heap) <= 2 * len(self.when) + _STALE_MIN
+        assert (len(heap) - len(self.when)) * _ENTRY_BYTES <= self._stale_bytes

@@ -39,6 +39,10 @@ Bound on stale entries
     keeps len(stale) <= 3/4 * len(order) + SLACK. No single call is slow, and memory stays
     within a constant factor of the number of live keys.
 
+    A stale entry keeps its key's bytes in memory, and a key can be very long. So `discard`
+    also sweeps one position for every BYTES_PER_STEP bytes of the key. That bounds the bytes
+    of all stale keys by a constant for each position.
+
 A collection keeps its index for life, because rebuilding it would change positions and invalidate
 the cursors of scans in progress.
 """
@@ -51,6 +55,7 @@ from random import Random
 
 SLACK = 64
 SWEEP = 4
+BYTES_PER_STEP = 64
 
 
 class KeyIndex:
@@ -80,41 +85,38 @@ class KeyIndex:
 
     def discard(self, key: bytes) -> None:
         """Mark a live key as deleted. O(1). Discarding an unknown key corrupts the index."""
-        stale = self.stale
-        stale.add(key)
-        if len(stale) * 2 > len(self.order) + 2 * SLACK:
-            self.compact(SWEEP)
+        self.stale.add(key)
+        steps = len(key) // BYTES_PER_STEP
+        if len(self.stale) * 2 > len(self.order) + 2 * SLACK:
+            steps += SWEEP
+        if steps:
+            self.compact(steps)
 
-    def _spread(self, rng: Random, count: int) -> list[int]:
-        """Return evenly spaced positions in the index, about `count` or more with undeleted keys.
+    def draw(self, rng: Random, count: int) -> list[bytes]:
+        """Return about `count` distinct live keys: at least one, if any is live. O(count).
 
-        The positions start at a random one and wrap around, so every key is equally likely to be
-        included. If at most `count` keys are live, return all positions. O(count), mostly in C.
+        The keys are at evenly spaced positions, which start at a random one and wrap around. So
+        every key is equally likely to be included. Stale entries at those positions are removed.
         """
-        size = len(self.order)
-        live = size - len(self.stale)
-        if live <= count:
-            return list(range(size))
-        step = live // count
-        start = int(rng.random() * size)
-        low = start % step  # the first position after wrapping around
-        return [*range(start, size, step), *range(low, start, step)]
+        keys: list[bytes] = []
+        while not keys and len(self) > 0:
+            size = len(self.order)
+            step = max(1, len(self) // count)
+            start = int(rng.random() * size)
+            places = [*range(start, size, step), *range(start % step, start, step)]
+            keys = [self.order[place] for place in places if self.order[place] not in self.stale]
+            if len(keys) < len(places):
+                # From right to left, so that a removal moves no entry that is yet to be examined.
+                for place in sorted(places, reverse=True):
+                    if self.order[place] in self.stale:
+                        self._remove_stale(place)
+        return keys
 
-    def draw(self, rng: Random, count: int) -> list[int]:
-        """Return a sample of about `count` positions of live keys: at least one, if any is live."""
-        order, stale = self.order, self.stale
-        places = self._spread(rng, count)
-        if stale:
-            places = [place for place in places if order[place] not in stale]
-        if not places:  # the sample missed the few live keys, so search for them
-            places = [place for place, key in enumerate(order) if key not in stale][-count:]
-        return places
-
-    def cut(self, place: int) -> None:
-        """Remove the entry at a position, live or stale, by moving the last entry there. O(1)."""
-        order = self.order
-        order[place] = order[-1]
-        order.pop()
+    def _remove_stale(self, place: int) -> None:
+        """Remove the stale entry at a position, by moving the last entry there. O(1)."""
+        self.stale.remove(self.order[place])
+        self.order[place] = self.order[-1]
+        self.order.pop()
 
     def clear(self) -> None:
         """Remove all keys from the index."""
@@ -150,8 +152,7 @@ class KeyIndex:
             key = order[place]
             if not stale or key not in stale:
                 return key
-            self.cut(place)
-            stale.remove(key)
+            self._remove_stale(place)
         return None
 
     def pop(self, rng: Random) -> bytes:
@@ -195,17 +196,13 @@ class KeyIndex:
                 # An emptied set keeps its large table until it is cleared, which is O(1) now.
                 stale.clear()
                 break
-            last = order[-1]
-            if last in stale:
-                self.cut(len(order) - 1)
-                stale.remove(last)
+            if order[-1] in stale:
+                self._remove_stale(len(order) - 1)
                 continue
             if place >= len(order):
                 place = 0
-            key = order[place]
-            if key in stale:
-                self.cut(place)
-                stale.remove(key)
+            if order[place] in stale:
+                self._remove_stale(place)
             place += 1
         self.sweep_position = place
 

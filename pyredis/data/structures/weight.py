@@ -18,25 +18,29 @@ from typing import Any, Final
 from pyredis.base.sizes import instance_size, size_of
 
 UNIT_BYTES: Final = 16
+_BYTES_OVERHEAD: Final = 33
 OBJECT_BYTES: Final = 56
 """The maximum overhead of a byte string stored in a list, in bytes."""
 INT_BYTES: Final = 32
 _REQUEST_BYTES: Final = 160  # an empty list, a 2-tuple that holds it, and a queue slot
 
 
+def _rounded_up(size_bytes: int) -> int:
+    """Return the memory that the allocator uses for an object of this size."""
+    return (size_bytes + UNIT_BYTES - 1) // UNIT_BYTES * UNIT_BYTES
+
+
 def weight(data: bytes) -> int:
     """Return the memory used by a byte string, in bytes."""
-    size = len(data)
-    return size + 48 & -16 if size > 1 else 0
+    if len(data) <= 1:
+        return 0
+    units = (_BYTES_OVERHEAD + len(data) + UNIT_BYTES - 1) // UNIT_BYTES  # rounded up
+    return units * UNIT_BYTES
 
 
 def weights(items: Iterable[bytes]) -> int:
     """Return the total memory used by the byte strings, in bytes. O(n)."""
-    total = 0
-    for size in map(len, items):
-        if size > 1:
-            total += size + 48 & -16
-    return total
+    return sum(map(weight, items))
 
 
 def request_weight(argv: Sequence[bytes]) -> int:
@@ -46,13 +50,13 @@ def request_weight(argv: Sequence[bytes]) -> int:
 
 def object_bytes(obj: object) -> int:
     """Return the shallow size of an object, rounded up to the allocator's granularity."""
-    return size_of(obj) + 15 & -16
+    return _rounded_up(size_of(obj))
 
 
 @cache
 def instance_bytes(kind: type) -> int:
     """Return ``object_bytes`` of every instance of a class with slots, which is much faster."""
-    return instance_size(kind) + 15 & -16
+    return _rounded_up(instance_size(kind))
 
 
 def string_bytes(value: bytes | bytearray | int) -> int:

@@ -1,63 +1,61 @@
 """Key eviction under ``maxmemory``.
 
-``maxmemory`` limits the server's memory usage as computed by ``ledger.py`` and ``meter.py``. Usage
-exceeds it by at most the growth of one command, transaction or script, however many clients share a
-batch. Each check computes the *headroom*, which is the distance to the limit. Whatever allocates
-takes from it, and the command that uses it up is followed by the next check. Only what grows
-without a write, such as a client's buffers or the backlog, is noticed later, by the cron.
+``maxmemory`` limits the server's memory usage as computed by ``ledger.py`` and ``meter.py``. Each
+check of the limit computes the *headroom*, which is the distance to the limit. Every write
+subtracts its growth from the headroom, and the command that makes it negative is followed by the
+next check. So usage exceeds the limit by at most the growth of one command, transaction or script.
+Memory that grows without a write, such as a client's buffers, is noticed later, by the cron.
 
-If usage is too high, all small collections are packed first (``data/keyspace/packing.py``). Then
-keys are evicted, which ``sampling.py`` chooses.
+A check that finds usage too high starts an eviction *cycle*. The cycle first packs all small
+collections (``data/keyspace/packing.py``), and then evicts the keys that ``sampling.py`` chooses.
+It has one of three outcomes:
 
-One eviction cycle runs for at most the time allowed by ``maxmemory-eviction-tenacity``. Commands
-then run again, and eviction continues in the next iteration of the event loop. If no eligible key
-is left, the server is *full*. While it is, the gate (pre-execution check) ``out_of_memory`` retries
-eviction before each command and refuses those flagged denyoom. Only the cron removes the gate,
-because doing so costs time for every client.
+    FITS          Usage is within the limit again.
+    UNFINISHED    The time that ``maxmemory-eviction-tenacity`` allows is up. Clients are served,
+                  and another cycle runs in the next iteration of the event loop.
+    FULL          No key may be evicted. The admission check ``out_of_memory`` now refuses the
+                  commands that can use more memory, which are those with the flag denyoom.
 
 Source: redis.conf and the Redis documentation, "Key eviction"; the constants are Redis'. Differs
 from Redis:
 
 * A cycle evicts up to 0.4 % more keys than it must, so that most writes need no cycle.
-* If a cycle ends before it has made up for the last write, eviction is *behind*, and the gate
-  postpones the commands flagged denyoom until it has. Redis runs them, but evicts much faster.
-  They also wait while the dataset is measured, after it was loaded or a limit was first set.
-  Only a blocked BLMOVE that is woken never waits, although it may create a list.
-
-Cost: 3 to 5 microseconds per key, mostly CPU cache misses, as samples are spread over the heap.
+* If a cycle ends before it has made up for the last write, eviction is *behind*. Commands with the
+  flag denyoom are postponed until it has caught up. Redis runs them, but evicts much faster.
+  Such commands also wait while the dataset is measured, after it was loaded or a limit was set.
 """
 
 from __future__ import annotations
 
+import math
 from enum import Enum
-from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.data.keyspace.keyspace import NO_LIMIT
 from pyredis.engine.gates import POSTPONED, GateOrder, flags_of
 from pyredis.engine.hooks import BeforeReplyOrder
-from pyredis.engine.memory.ledger import evict
-from pyredis.engine.memory.sampling import Candidate, Sampler, database_of
+from pyredis.engine.memory.sampling import Sampler
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.ledger import MemoryAccounting
     from pyredis.engine.memory.meter import MemoryMeter
     from pyredis.engine.sessions.session import Session
     from pyredis.protocol.specs.registry import Entry
 
-_BATCH_MAX: Final = 64  # maximum number of victims selected at once
-_SPARE_SHARE: Final = 250  # evict one extra key per this many keys ...
-_SPARE_MAX: Final = 48  # ... but at most this many extra keys
+_VICTIMS_MAX: Final = 64  # the most victims that are chosen at once
+_KEYS_PER_SPARE: Final = 250  # a cycle evicts one spare key for every so many keys
+_SPARE_KEYS_MAX: Final = 48
 _INITIAL_SCAN_NS: Final = 5_000_000
-_LIMIT_US_BASE: Final = 50  # microseconds per step of tenacity, up to 10
-_LIMIT_GROWTH: Final = 1.15  # for each step beyond 10
+_NS_PER_TENACITY: Final = 50_000  # the time limit for each step of tenacity, up to 10
+_LIMIT_GROWTH: Final = 1.15  # the factor for each step beyond 10
 OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
 
 
 class Outcome(Enum):
-    """The result of an eviction attempt: usage fits, time ran out, or no key can be evicted."""
+    """The result of an eviction cycle: usage fits, time ran out, or no key can be evicted."""
 
     FITS = "fits"
     UNFINISHED = "unfinished"
@@ -70,9 +68,10 @@ def time_limit_ns(tenacity: int) -> int:
     The limit grows linearly to 500 microseconds at 10, then exponentially. At 100 there is none.
     """
     if tenacity <= 10:
-        return _LIMIT_US_BASE * tenacity * 1000
+        return _NS_PER_TENACITY * tenacity
     if tenacity < 100:
-        return int(_LIMIT_US_BASE * 10 * _LIMIT_GROWTH ** (tenacity - 10)) * 1000
+        limit_us = _NS_PER_TENACITY * 10 // 1000 * _LIMIT_GROWTH ** (tenacity - 10)
+        return int(limit_us) * 1000
     return NO_LIMIT
 
 
@@ -100,13 +99,14 @@ class Evictor:
         self._account = account
         self._memory = memory
         self._sampler = Sampler(engine.ks, engine.config.maxmemory_policy)
-        # An excess for which writes need not wait, because they did not cause it. It only falls.
+        # Bytes over the limit that no write caused, as after maxmemory is lowered. Writes wait only
+        # if the excess grows beyond this. NO_LIMIT means that the next cycle determines the value.
         self._tolerated_bytes = NO_LIMIT
         self._exceeded_since_ns: int | None = None
         self._exceeded_total_ns = 0
         self.evicted_keys = 0
         self.on = False  # a limit is set
-        self.full = False  # the last attempt has found nothing to evict
+        self.full = False  # the last cycle found nothing to evict
         self.is_behind = False  # writes must wait for eviction
         self.unfinished = False  # eviction must continue after the next batch
         engine.on_memory_limit = self.evict_to_fit
@@ -131,7 +131,7 @@ class Evictor:
             engine.ks.request_memory_check()
         elif self._account.is_enabled:
             self._account.disable()
-            self._done(Outcome.FITS, NO_LIMIT)
+            self._record(Outcome.FITS, headroom_bytes=NO_LIMIT)
             self._lift_gate()
 
     def _warn(self) -> None:
@@ -150,6 +150,7 @@ class Evictor:
     # At the end of a batch, and in the cron
 
     def _deadline(self) -> int | None:
+        """Ask for the next batch at once if eviction is unfinished, even without any input."""
         return self._engine.monotonic_ms if self.unfinished else None
 
     def end_batch(self) -> None:
@@ -168,81 +169,123 @@ class Evictor:
             self.end_batch()
             self._lift_gate()
 
-    def evict_to_fit(self) -> Outcome:
-        """Evict keys until usage fits ``maxmemory`` or the cycle's time limit is reached.
+    # One cycle
 
-        Inside a transaction or script, evict nothing and report whether the server was full.
-        """
+    def evict_to_fit(self) -> None:
+        """Check the limit, and run an eviction cycle if usage is over it."""
         engine = self._engine
-        ks, clock_ns = engine.ks, engine.clock_ns
-        if ks.unit.depth:
-            return Outcome.FULL if self.full else Outcome.FITS
-        ks.headroom_bytes = NO_LIMIT  # a client that eviction unblocks must not start another cycle
-        if not self.on or not self._is_allowed():
+        if engine.ks.unit.depth > 0:
+            return  # a transaction or script is running, and its keys must not vanish midway
+        # An eviction can wake a blocked client. That client's command must not start another cycle.
+        engine.ks.headroom_bytes = NO_LIMIT
+        if not self._is_allowed():
             self._tolerated_bytes = NO_LIMIT
-            return self._done(Outcome.FITS, NO_LIMIT)
-        if not (self._account.complete or self._account.run_initial_scan(_INITIAL_SCAN_NS)):
+            self._record(Outcome.FITS, headroom_bytes=NO_LIMIT)
+            return
+        if not self._account.run_initial_scan(_INITIAL_SCAN_NS):
+            # The size of the data is not known yet, so writes must wait.
             self._tolerated_bytes = NO_LIMIT
-            return self._done(Outcome.UNFINISHED, 0, is_behind=True)
-        config = engine.config
+            self._record(Outcome.UNFINISHED, is_behind=True)
+            return
         excess = self._excess_bytes()
         if excess <= 0:
-            return self._ended(excess)
+            self._end_cycle(excess)
+            return
         self._tolerated_bytes = min(self._tolerated_bytes, excess)
-        start_ns = clock_ns()
-        end_ns = start_ns + time_limit_ns(config.maxmemory_eviction_tenacity)
-        while self._tidy_slice():
-            excess = self._excess_bytes()
-            if excess <= 0 or clock_ns() > end_ns:
-                return self._ended(excess)
-        if config.maxmemory_policy == "noeviction" or config.import_mode:
-            return self._done(Outcome.FULL, 0)
-        running, engine.running = engine.running, None
-        try:
-            outcome = self._evict(excess, end_ns)
-        finally:
-            engine.running = running
-        engine.latency.add("eviction-cycle", clock_ns() - start_ns, engine.now_ms)
-        return outcome
+        self._run_cycle(excess)
+
+    def _is_allowed(self) -> bool:
+        """Return whether a limit is set, and may be enforced now."""
+        engine = self._engine
+        if engine.role == "replica" and engine.config.replica_ignore_maxmemory:
+            return False  # the primary evicts, and its DEL commands arrive here
+        return self.on and not engine.pause.pauses_writes and not engine.loading
 
     def _excess_bytes(self) -> int:
+        """Return the usage minus ``maxmemory``, which is negative while the data fits."""
         return self._memory.excess_bytes(self._engine.config.maxmemory)
 
-    def _tidy_slice(self) -> bool:
-        """Free some memory without losing data. Return False if that is not possible.
+    def _run_cycle(self, excess: int) -> None:
+        """Free memory until ``excess`` bytes are gone, time is up, or nothing can be freed."""
+        engine = self._engine
+        start_ns = engine.clock_ns()
+        end_ns = start_ns + time_limit_ns(engine.config.maxmemory_eviction_tenacity)
+        while self._free_without_loss():
+            excess = self._excess_bytes()
+            if excess <= 0 or engine.clock_ns() > end_ns:
+                self._end_cycle(excess)
+                return
+        if engine.config.maxmemory_policy == "noeviction" or engine.config.import_mode:
+            self._record(Outcome.FULL)
+            return
+        # The evictions are the server's own writes, not those of the client that is being served.
+        client, engine.running = engine.running, None
+        try:
+            self._evict_keys(excess, end_ns)
+        finally:
+            engine.running = client
+        engine.latency.add("eviction-cycle", engine.clock_ns() - start_ns, engine.now_ms)
 
-        Values that await lazy freeing are not counted, but must not pile up in the process.
-        """
+    def _free_without_loss(self) -> bool:
+        """Do one slice of the work that frees memory but loses no data; False if none is left."""
         engine = self._engine
         if engine.lazyfree.pending:
-            engine.lazyfree.run(0)
+            # Deleted values no longer count toward the limit, but must not pile up in the process.
+            engine.lazyfree.run(budget_ns=0)
             return True
         return any(db.packer.pack_some(db) for db in engine.ks.dbs if db.data)
 
-    def _is_allowed(self) -> bool:
-        """Return whether eviction may run now.
-
-        It may not while data is loaded or writes are paused, or on a replica with
-        replica-ignore-maxmemory.
-        """
+    def _evict_keys(self, excess: int, end_ns: int) -> None:
+        """Evict keys in groups until usage fits, the time is ``end_ns``, or no victim is left."""
         engine = self._engine
-        if engine.role == "replica" and engine.config.replica_ignore_maxmemory:
-            return False
-        return not (engine.pause.pauses_writes or engine.loading)
+        keys = sum(len(db.data) for db in engine.ks.dbs)
+        mean_bytes = max(1, self._account.current_bytes() // max(1, keys))
+        spare_keys = min(_SPARE_KEYS_MAX, keys // _KEYS_PER_SPARE)
+        while True:
+            wanted = min(_VICTIMS_MAX, math.ceil(excess / mean_bytes) + spare_keys)
+            victims = self._sampler.victims(wanted, engine.config.maxmemory_samples)
+            if not victims:
+                self._record(Outcome.FULL)
+                return
+            for db, key in victims:
+                # A key may be listed twice, or a client woken by an eviction may have changed it.
+                if key in self._sampler.eligible_keys(db):
+                    self._evict_key(db, key)
+            excess = self._excess_bytes()
+            if excess <= 0 or engine.clock_ns() > end_ns:
+                self._end_cycle(excess)
+                return
 
-    def _ended(self, excess: int) -> Outcome:
-        """End a cycle that could have freed more, at an ``excess`` that is negative if it fits."""
-        is_behind = excess > self._tolerated_bytes
-        self._tolerated_bytes = max(0, min(self._tolerated_bytes, excess))
+    def _evict_key(self, db: Database, key: bytes) -> None:
+        """Delete a key, as an execution unit of its own: it is notified and propagated at once."""
+        engine = self._engine
+        is_lazy = engine.config.lazyfree_lazy_eviction
+        start_ns = engine.clock_ns()
+        value = db.remove(key)
+        if is_lazy:
+            engine.ks.free(value)
+        engine.latency.add("eviction-del", engine.clock_ns() - start_ns, engine.now_ms)
+        self.evicted_keys += 1
+        if engine.role == "replica":
+            engine.own_writes.found = True  # this replica now differs from its primary
+        db.notify(key, "evicted")
+        engine.ks.propagate(db.index, (b"UNLINK" if is_lazy else b"DEL", key), implied=True)
+        engine.close_unit()
+
+    def _end_cycle(self, excess: int) -> None:
+        """Record that the data fits, or else that time ran out with ``excess`` bytes to go."""
         if excess <= 0:
-            return self._done(Outcome.FITS, -excess)
-        return self._done(Outcome.UNFINISHED, 0, is_behind)
+            self._tolerated_bytes = 0
+            self._record(Outcome.FITS, headroom_bytes=-excess)
+        else:
+            self._record(Outcome.UNFINISHED, is_behind=excess > self._tolerated_bytes)
+            self._tolerated_bytes = min(self._tolerated_bytes, excess)
 
-    def _done(self, outcome: Outcome, headroom_bytes: int, is_behind: bool = False) -> Outcome:
-        """Record and return the outcome, track the time over the limit, and admit writes or not."""
+    def _record(self, outcome: Outcome, headroom_bytes: int = 0, is_behind: bool = False) -> None:
+        """Record the outcome of a check, which decides whether writes are admitted."""
         engine = self._engine
         if self.is_behind and not is_behind:
-            engine.unblocker.pause_lifted = True
+            engine.unblocker.pause_lifted = True  # the postponed writes may run
         self.is_behind = is_behind
         self.unfinished = outcome is Outcome.UNFINISHED
         self.full = outcome is Outcome.FULL
@@ -252,70 +295,13 @@ class Evictor:
         elif self._exceeded_since_ns is None:
             self._exceeded_since_ns = engine.clock_ns()
         if self.full or is_behind:
-            engine.set_gate(GateOrder.MEMORY, self.out_of_memory, True)
+            engine.set_gate(GateOrder.MEMORY, self.out_of_memory, wanted=True)
         engine.ks.headroom_bytes = headroom_bytes
-        return outcome
 
     def _lift_gate(self) -> None:
-        """Remove the gate, unless it is still needed. O(clients)."""
-        if not (self.full or self.is_behind):
-            self._engine.set_gate(GateOrder.MEMORY, self.out_of_memory, False)
-
-    # Victims
-
-    def _evict(self, excess: int, end_ns: int) -> Outcome:
-        """Evict keys until ``excess`` bytes are freed, plus a few more keys in a large keyspace."""
-        engine, sampler = self._engine, self._sampler
-        keys = sum([len(db.data) for db in engine.ks.dbs])
-        mean_bytes = self._account.current_bytes() // (keys or 1) or 1
-        spare = mean_bytes * min(_SPARE_MAX, keys // _SPARE_SHARE)
-        while True:
-            wanted = min(-(-(excess + spare) // mean_bytes), _BATCH_MAX)
-            victims = sampler.victims(wanted, engine.config.maxmemory_samples)
-            if not victims:
-                return self._done(Outcome.FULL, 0)
-            excess -= self._delete(victims, sampler.is_volatile)
-            if excess <= 0 or engine.clock_ns() > end_ns:
-                return self._ended(excess)
-
-    def _delete(self, victims: list[Candidate], volatile: bool) -> int:
-        """Evict the given keys, propagating each deletion separately. Return the bytes freed."""
-        engine = self._engine
-        ks = engine.ks
-        lazy = engine.config.lazyfree_lazy_eviction
-        free = ks.free if lazy else None
-        measured = engine.latency.threshold_ms > 0
-        freed = 0
-        if engine.role == "replica":
-            engine.own_writes.found = True
-        if not (ks.observed or ks.has_feeds or measured or volatile):
-            # Nothing observes individual deletions, so delete each database's keys in one call.
-            for db, group in groupby(victims, key=database_of):
-                count, size = evict(db, [(key, place) for _, key, place, _ in group], free)
-                self.evicted_keys += count
-                freed += size
-            if ks.work_pending:
-                engine.close_unit()
-            return freed
-        for _, key, place, db in victims:
-            if volatile and key not in db.expires:
-                continue  # its TTL was removed after it entered the pool
-            start_ns = engine.clock_ns()
-            count, size = evict(db, [(key, -1 if volatile else place)], free)
-            if measured:
-                engine.latency.add("eviction-del", engine.clock_ns() - start_ns, engine.now_ms)
-            if not count:
-                continue  # already deleted
-            self.evicted_keys += 1
-            freed += size
-            if ks.observed:
-                ks.unit.changes.append((db, key, "evicted", ()))
-                ks.work_pending = True
-            if ks.has_feeds:
-                ks.propagate(db.index, (b"UNLINK" if lazy else b"DEL", key), implied=True)
-            if ks.work_pending:
-                engine.close_unit()
-        return freed
+        """Remove the admission check unless it is needed. O(clients), hence left to the cron."""
+        if not self.full and not self.is_behind:
+            self._engine.set_gate(GateOrder.MEMORY, self.out_of_memory, wanted=False)
 
     # Statistics
 
@@ -343,22 +329,23 @@ class Evictor:
     ) -> Any:
         """Refuse a denyoom command if the server is full, or postpone it if eviction is behind.
 
-        This gate returns None to let a command run.
+        This is a gate (``gates.py``): it returns None to let the command run.
         """
         if engine.busy:
-            return None
+            return None  # a script is running, so nothing may be evicted
         if self.full or engine.ks.headroom_bytes < 0:
             self.evict_to_fit()
-        if not (self.full or self.is_behind):
+        if not self.full and not self.is_behind:
             return None
         flags = flags_of(engine, session, entry, argv)
         if self.full:
             return Error(OOM) if "denyoom" in flags else None
-        # A script that declares no flags is refused only when it writes, but cannot wait then.
-        may_grow = "denyoom" in flags or ("may_replicate" in flags and "noscript" in flags)
-        # A woken BLMOVE must keep its turn among the clients of its key, and only moves data.
-        if not may_grow or session.blocked is not None:
+        # A script without declared flags may write, and it cannot be postponed once it has begun.
+        is_undeclared_script = "may_replicate" in flags and "noscript" in flags
+        if "denyoom" not in flags and not is_undeclared_script:
             return None
-        if session.asking is False:  # this command has consumed ASKING, and will need it again
-            session.asking = True
+        if session.blocked is not None:
+            return None  # a woken BLMOVE only moves data, and must keep its turn among the waiters
+        if session.asking is False:
+            session.asking = True  # the command has used up its ASKING, and will need it again
         return POSTPONED

@@ -14,33 +14,32 @@ charged a constant from the middle of the measured range.
 A value is measured in O(1), because collections track their payload
 (``data/structures/weight.py``).
 
-Incremental accounting: a server without ``maxmemory`` does no accounting and has no overhead;
-``counted_bytes`` then measures a small dataset on demand. With ``maxmemory``, each database reports
-every write to its ``Ledger``. A string is measured when it is stored. A collection is modified in
-place, so its key is only marked *dirty*, and ``measure_changed`` measures it after the command.
-``sizes`` holds the size last recorded for it. All growth is also taken from the headroom that the
-databases share (``Keyspace.allocated``). The invariant is:
+A server without ``maxmemory`` does no accounting; ``counted_bytes`` then measures a small dataset
+on demand. With ``maxmemory``, each database reports every write to its ``Ledger``, which keeps a
+running total. All growth is also subtracted from the headroom that the databases share
+(``Keyspace.allocated``). There are two kinds of values:
 
-    ledger.bytes == recount(...), after ``measure_changed``
+* An *immutable* value (most strings, and packed collections) is measured when it is stored.
+* A *mutable* value is changed in place. A write only marks its key, and ``measure_changed``
+  measures the value after the command. ``sizes`` holds the size that the total includes for it.
 
-Initial measurement: a million keys cannot be measured at once, so the *initial scan* walks a list
-of the initial keys in time slices. Size differences are recorded from the start, so the scan must
-add the size that each value had at the start. The first change to a key therefore saves its
-previous size in ``touched``, and the scan adds that size when it reaches the key. For a
-collection the saved size is 0: its whole size is added by ``measure_changed`` or by the scan,
-whichever comes first.
+So after ``measure_changed``, ``ledger.bytes`` equals ``recount(db)``.
+
+When accounting begins, the database may already have a million keys, which cannot be measured at
+once. The *initial scan* therefore walks a list of these keys in time slices, while commands run.
+Those commands add only differences to the total, so the scan must add the size that each value had
+at the beginning. The first change to a key saves that size in ``initial_sizes``. For a mutable
+value it saves 0, because ``measure_changed`` adds the whole size of a value that it sees first.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from pyredis.data.datatypes.packed import PACKED_CLASSES
-from pyredis.data.datatypes.registry import BY_CLASS, type_of
-from pyredis.data.keyspace.access import SHIFT
-from pyredis.data.keyspace.database import Database
-from pyredis.data.structures.weight import string_bytes, weight, weights
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.keyspace.database import IMMUTABLE_CLASSES, Database
+from pyredis.data.structures.weight import string_bytes, weight
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Clock
@@ -51,7 +50,6 @@ KEY_BYTES: Final = 128  # 64 in the dict, 56 for LRU/LFU data, 8 in the eviction
 EXPIRY_BYTES: Final = 96
 
 _SCAN_KEYS: Final = 500  # keys measured between clock checks
-_PLAIN: Final = PACKED_CLASSES | {bytes, int, type(None)}  # immutable: measured when stored
 
 
 def key_bytes(db: Database, key: bytes) -> int:
@@ -60,186 +58,112 @@ def key_bytes(db: Database, key: bytes) -> int:
 
 
 class Ledger:
-    """The running total of the memory used by one database's keys and values."""
+    """The running total of the memory used by one database's keys and values, without TTLs."""
 
-    __slots__ = ("_data", "_ks", "bytes", "dirty", "pending", "sizes", "touched")
+    __slots__ = ("_data", "_ks", "bytes", "dirty", "initial_sizes", "pending", "sizes")
 
-    def __init__(self, ks: Keyspace) -> None:
-        """Start counting at zero bytes."""
+    def __init__(self, ks: Keyspace, data: dict[bytes, Value]) -> None:
+        """Start counting the memory of a database whose keys and values are ``data``."""
         self._ks = ks
-        self._data: dict[bytes, Value] = {}
+        self.begin(data)
+
+    def begin(self, data: dict[bytes, Value]) -> None:
+        """Reset the total, and start the initial scan of the keys that are in ``data``."""
+        self._data = data
         self.bytes = 0
-        self.sizes: dict[bytes, int] = {}  # the last recorded size of each mutable value
-        self.dirty: set[bytes] = set()
-        self.pending: list[bytes] | None = None  # keys that the scan has yet to measure
-        self.touched: dict[bytes, int] = {}
+        self.sizes: dict[bytes, int] = {}  # the last measured size of each mutable value
+        self.dirty: set[bytes] = set()  # the keys whose mutable values must be measured again
+        self.pending: list[bytes] = list(data)  # the keys that the initial scan has yet to visit
+        self.initial_sizes: dict[bytes, int] = {}
+        self._ks.request_memory_check()
+
+    # Reports of the database
 
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         """Record that ``key`` was set to ``new``. ``old`` is its previous value, or None."""
         if old is None:
-            added = weight(key) + KEY_BYTES
-            if self.pending is not None:
-                self.touched.setdefault(key, 0)
-        elif type(old) is bytes is type(new) and len(old) == len(new) and self.pending is None:
-            return
+            self._save_initial_size(key, 0)
+            growth = weight(key) + KEY_BYTES
         else:
-            added = -self.release(key, old)
-        if type(new) is bytes:
-            added += weight(new)
-        elif type(new) in _PLAIN:
-            added += string_bytes(new)
+            growth = -self._release(key, old)
+        if type(new) in IMMUTABLE_CLASSES:
+            growth += string_bytes(new)
         else:
-            self._mark(key)
-        self.bytes += added
-        self._ks.allocated(added)
-
-    def add_bulk(self, keys: Sequence[bytes], values: Sequence[bytes]) -> bool:
-        """Record, in bulk, string values that are about to be stored. O(n).
-
-        Return False and record nothing if the caller must use ``replaced`` for each key: during the
-        initial scan, or for duplicate keys or non-``bytes`` old values.
-        """
-        if self.pending is not None or len(set(keys)) < len(keys):
-            return False
-        total, data = 0, self._data
-        for at, key in enumerate(keys):
-            old = data.get(key)
-            if old is None:
-                total += weight(key) + weight(values[at]) + KEY_BYTES
-            elif type(old) is not bytes:
-                return False
-            elif len(old) != len(values[at]):
-                total += weight(values[at]) - weight(old)
-        self.bytes += total
-        self._ks.allocated(total)
-        return True
+            self._measure_later(key)
+        self.bytes += growth
+        self._ks.allocated(growth)
 
     def changed(self, key: bytes) -> None:
         """Record that the value of ``key`` may have been modified in place."""
-        if type(self._data.get(key)) not in _PLAIN:
-            self._mark(key)
+        if self._is_mutable(key):
+            self._measure_later(key)
 
-    def _mark(self, key: bytes) -> None:
+    def expiry_added(self) -> None:
+        """Record that a key has been given a TTL."""
+        self._ks.allocated(EXPIRY_BYTES)
+
+    def removed(self, key: bytes, old: Value) -> None:
+        """Record that ``key``, whose value was ``old``, has been deleted."""
+        freed = weight(key) + KEY_BYTES + self._release(key, old)
+        self.bytes -= freed
+        self._ks.allocated(-freed)
+
+    def _release(self, key: bytes, old: Value) -> int:
+        """Forget a value that was replaced or deleted; return the size that the total includes."""
+        if type(old) in IMMUTABLE_CLASSES:
+            size = string_bytes(old)
+            self._save_initial_size(key, size)
+            return size
+        self._save_initial_size(key, 0)
+        return self.sizes.pop(key, 0)
+
+    # Mutable values
+
+    def _is_mutable(self, key: bytes) -> bool:
+        return key in self._data and type(self._data[key]) not in IMMUTABLE_CLASSES
+
+    def _measure_later(self, key: bytes) -> None:
         """Have a value measured after the running command, which may still change it."""
         self.dirty.add(key)
         self._ks.unmeasured.add(self)
         self._ks.work_pending = True
 
-    def expiry_added(self) -> None:
-        """Record that a key has been given a TTL. TTLs are not part of ``bytes``."""
-        self._ks.allocated(EXPIRY_BYTES)
-
-    def removed(self, key: bytes, old: Value) -> None:
-        """Record that ``key``, whose value was ``old``, has been deleted."""
-        size = self.release(key, old) + weight(key) + KEY_BYTES
-        self.bytes -= size
-        self._ks.headroom_bytes += size
-
-    def release(self, key: bytes, old: Value) -> int:
-        """Forget a value that is being replaced or deleted, and return the size to subtract."""
-        if type(old) in _PLAIN:
-            size = string_bytes(old)
-            if self.pending is not None:
-                self.touched.setdefault(key, size)
-            return size
-        if self.pending is not None:
-            self.touched.setdefault(key, 0)
-        return self.sizes.pop(key, 0)
-
     def measure_changed(self) -> None:
         """Measure again the values that were modified in place, and update the total."""
-        data, dirty, sizes = self._data, self.dirty, self.sizes
-        added = 0
-        for key in dirty:
-            value = data.get(key)
-            if type(value) in _PLAIN:
-                continue  # deleted or overwritten in the meantime
-            size = BY_CLASS[type(value)].track_memory(value)
-            added += size - sizes.get(key, 0)
-            sizes[key] = size
-            if self.pending is not None:
-                self.touched.setdefault(key, 0)
-        dirty.clear()
-        self.bytes += added
-        self._ks.allocated(added)
+        for key in self.dirty:
+            if self._is_mutable(key):  # the key may have been deleted or overwritten since
+                self._save_initial_size(key, 0)
+                self._measure_mutable(key)
+        self.dirty.clear()
 
-    def begin(self, data: dict[bytes, Value]) -> None:
-        """Reset the total, and start measuring the keys that are already in ``data``."""
-        self._ks.request_memory_check()
-        self._data = data
-        self.bytes = 0
-        self.sizes = {}
-        self.dirty = set()
-        self.touched = {}
-        self.pending = list(data) if data else None
+    def _measure_mutable(self, key: bytes) -> None:
+        value = self._data[key]
+        size = type_of(value).track_memory(value)
+        growth = size - self.sizes.get(key, 0)
+        self.sizes[key] = size
+        self.bytes += growth
+        self._ks.allocated(growth)
+
+    # The initial scan
+
+    def _save_initial_size(self, key: bytes, size: int) -> None:
+        """During the scan, note the size of a key's value before its first change."""
+        if self.pending:
+            self.initial_sizes.setdefault(key, size)
 
     def walk(self, count: int) -> None:
-        """Measure the next ``count`` keys of the scan and add them to the total."""
-        data, pending, touched, sizes = self._data, self.pending, self.touched, self.sizes
-        assert pending is not None
-        page = pending[-count:]
-        del pending[-count:]
-        total = weights(page) + len(page) * KEY_BYTES
-        for key in page:
-            if key in touched:
-                total += touched[key]
-                continue
-            value = data[key]
-            if type(value) is bytes:
-                total += weight(value)
-            elif type(value) in _PLAIN:
-                total += string_bytes(value)
-            elif key not in sizes:
-                sizes[key] = BY_CLASS[type(value)].track_memory(value)
-                total += sizes[key]
-        self.bytes += total
-        if not pending:
-            self.pending = None
-            self.touched = {}
-
-
-def evict(
-    db: Database, victims: Iterable[tuple[bytes, int]], free: Callable[[Value], None] | None = None
-) -> tuple[int, int]:
-    """Delete evicted keys with minimal overhead. Return (keys deleted, bytes freed).
-
-    Each victim is (key, position in the key index). If the position is still correct, the entry is
-    removed directly and leaves no stale entry. ``free``, if given, receives the values for lazy
-    freeing; plain strings are normally skipped.
-    """
-    data, words, expires, waiting = db.data, db.words, db.expires, db.waiting
-    volatile, keys, ledger = db.field_deadlines.when, db.key_index, db.ledger
-    order = keys.order if keys is not None else []
-    count = freed = expired = 0
-    plain = ledger.pending is None  # no scan: strings need no bookkeeping but their size
-    for key, place in victims:
-        value = data.pop(key, None)
-        if value is None:
-            continue  # sampled twice
-        del words[hash(key) >> SHIFT][key]
-        if keys is not None:
-            if 0 <= place < len(order) and order[place] == key:
-                keys.cut(place)
+        """Add the next ``count`` keys of the initial scan to the total."""
+        for _ in range(min(count, len(self.pending))):
+            key = self.pending.pop()
+            self.bytes += weight(key) + KEY_BYTES
+            if key in self.initial_sizes:
+                self.bytes += self.initial_sizes[key]
+            elif self._is_mutable(key):
+                self._measure_mutable(key)
             else:
-                keys.discard(key)
-        if expires and key in expires:
-            db.persist(key)
-            expired += 1
-        if volatile and key in volatile:
-            db.field_deadlines.discard(key)
-        if waiting and key in waiting:
-            db.signal(key)
-        if plain and type(value) is bytes:
-            size = len(value)
-            freed += size + 48 & -16 if size > 1 else 0
-        else:
-            freed += ledger.release(key, value)
-            if free is not None:
-                free(value)
-        freed += weight(key) + KEY_BYTES
-        count += 1
-    ledger.bytes -= freed
-    return count, freed + expired * EXPIRY_BYTES
+                self.bytes += string_bytes(self._data[key])
+        if not self.pending:
+            self.initial_sizes.clear()
 
 
 class MemoryAccounting:
@@ -258,8 +182,7 @@ class MemoryAccounting:
         if not self.is_enabled:
             self.is_enabled = True
             for db in self._ks.dbs:
-                db.ledger = Ledger(self._ks)
-                db.ledger.begin(db.data)
+                db.ledger = Ledger(self._ks, db.data)
 
     def disable(self) -> None:
         """Disable accounting and discard the ledgers."""
@@ -270,13 +193,13 @@ class MemoryAccounting:
     @property
     def complete(self) -> bool:
         """Whether accounting is enabled and the initial measurement of all keys has finished."""
-        return self.is_enabled and all(db.ledger.pending is None for db in self._ks.dbs)
+        return self.is_enabled and not any(db.ledger.pending for db in self._ks.dbs)
 
     def run_initial_scan(self, budget_ns: int) -> bool:
         """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
         end_ns = self._clock.monotonic_ns() + budget_ns
         for db in self._ks.dbs:
-            while db.ledger.pending is not None:
+            while db.ledger.pending:
                 db.ledger.walk(_SCAN_KEYS)
                 if self._clock.monotonic_ns() > end_ns:
                     return self.complete
@@ -286,10 +209,9 @@ class MemoryAccounting:
         """Return the size of all keys and values, without TTLs. O(databases + changed keys)."""
         total = 0
         for db in self._ks.dbs:
-            ledger = db.ledger
-            if ledger.dirty:
-                ledger.measure_changed()
-            total += ledger.bytes
+            if db.ledger.dirty:
+                db.ledger.measure_changed()
+            total += db.ledger.bytes
         return total
 
     def _check(self) -> None:
@@ -307,7 +229,7 @@ class MemoryAccounting:
             ledger.measure_changed()
             assert ledger.bytes == recount(db)
             assert ledger.sizes.keys() == {
-                key for key, value in db.data.items() if type(value) not in _PLAIN
+                key for key, value in db.data.items() if type(value) not in IMMUTABLE_CLASSES
             }
 
 
@@ -316,24 +238,15 @@ def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
 
     Return None if that would require visiting more than ``visits_max`` keys and elements.
     """
-    visits = sum([len(db.data) for db in dbs])
-    if visits > visits_max:
-        return None
-    total = visits * KEY_BYTES
+    visits = sum(len(db.data) for db in dbs)
+    total = 0
     for db in dbs:
-        if not db.data:
-            continue
-        plain = [value for value in db.data.values() if type(value) is bytes]
-        total += weights(db.data) + weights(plain)
-        if len(plain) == len(db.data):
-            continue
-        for value in db.data.values():
-            if type(value) is not bytes:
-                record = type_of(value)
-                visits += record.measure_effort(value)
-                if visits > visits_max:
-                    return None
-                total += record.memory_bytes(value)
+        for key, value in db.data.items():
+            record = type_of(value)
+            visits += record.measure_effort(value)
+            if visits > visits_max:
+                return None
+            total += weight(key) + KEY_BYTES + record.memory_bytes(value)
     return total
 
 

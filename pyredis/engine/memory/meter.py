@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
 _REFRESH_MS: Final = 100
-_MEASURED_MAX: Final = 10_000  # keys and elements that can be measured in about a millisecond
+_MEASURED_MAX: Final = 10_000  # keys and elements that can be measured in a few milliseconds
 _RELEASE_KEYS_MIN: Final = 10_000
 _TRACKED_BYTES: Final = 200  # approximate size of a key in the tracking table
 

@@ -9,97 +9,79 @@
                                     -lrm     least recently modified
 
 Candidates are ordered by *rank*: the last access time, the LFU counter or the expiration time,
-depending on the policy. The lowest rank is evicted first.
+depending on the policy. The candidate with the lowest rank is evicted first.
 
-An exact choice would require keeping all keys ordered. Instead, ``maxmemory-samples`` random keys
-are sampled per database, and the best candidates are kept in a *pool* of 16 between evictions. Over
-time the pool approximates the best candidates overall.
+An exact choice would require keeping all keys in order, at a cost for every command. Instead, for
+each victim ``maxmemory-samples`` random keys are drawn from each database. The 16 best candidates
+that were not evicted stay in a *pool*, and compete again the next time. Over time the pool
+approximates the best candidates of the whole keyspace.
 
 Source: the Redis documentation, "Key eviction". Differs from Redis:
 
-* When several keys must be evicted, their candidates are sampled and sorted at once, for speed.
-* The ranks in the pool are recomputed each time, so a key that was accessed in the meantime is
+* When several keys must be evicted, their candidates are drawn and sorted together.
+* The ranks in the pool are computed again each time, so a key that was accessed in the meantime is
   not evicted because of an outdated rank.
 """
 
 from __future__ import annotations
 
-from itertools import groupby, repeat
-from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
+from pyredis.data.keyspace.database import Database
 
-    from pyredis.data.keyspace.database import Database
+if TYPE_CHECKING:
     from pyredis.data.keyspace.keyspace import Keyspace
 
 POOL_MAX: Final = 16
 
-_COMPACT_STEPS: Final = 8  # index cleanup steps per sampling: a moved victim leaves a stale entry
-
-Candidate = tuple[int, bytes, int, Any]
-"""(rank, key, position in the index it was sampled from, database)."""
-
-_rank = itemgetter(0)
-database_of = itemgetter(3)
+Candidate = tuple[Database, bytes]
+"""A key, with the database that it is in."""
 
 
 class Sampler:
     """The source of victims under one policy, with its pool."""
 
-    __slots__ = ("_ks", "_order", "is_volatile", "pool")
+    __slots__ = ("_is_volatile", "_ks", "_order", "pool")
 
     def __init__(self, ks: Keyspace, policy: str) -> None:
-        """Start with an empty pool."""
-        eligible, _, order = policy.partition("-")
+        """Start with an empty pool. ``policy`` is a value of ``maxmemory-policy``."""
+        scope, _, order = policy.partition("-")
         self._ks = ks
+        self._is_volatile = scope == "volatile"
         self._order = order
-        self.is_volatile = eligible == "volatile"
         self.pool: list[Candidate] = []
 
     def victims(self, wanted: int, samples: int) -> list[Candidate]:
-        """Return about ``wanted`` keys to evict, best first; none only if no key is eligible.
+        """Return up to ``wanted`` keys to evict, best first; none only if no key is eligible.
 
-        ``samples`` keys per database are examined for each. A key may be returned twice.
+        For each victim, about ``samples`` keys are drawn from each database. A key can be returned
+        twice, if it is drawn while it is in the pool.
         """
         if self._order == "random":
             samples = 1
-        found = self._pool_ranked()
-        dbs = [db for db in self._ks.dbs if self._eligible(db)]
+        candidates = [(db, key) for db, key in self.pool if key in self.eligible_keys(db)]
+        dbs = [db for db in self._ks.dbs if self.eligible_keys(db)]
         for db in dbs:
-            found += self._sampled(db, wanted * samples, wanted + POOL_MAX)
+            index = db.expiring() if self._is_volatile else db.indexed()
+            candidates += [(db, key) for key in index.draw(self._ks.rng, wanted * samples)]
         if len(dbs) > 1:
-            self._ks.rng.shuffle(found)  # break ties fairly between databases
-        # The sort is stable: unless shuffled, ties keep pool entries first, then sampling order.
-        found.sort(key=_rank)
-        self.pool = found[wanted : wanted + POOL_MAX]
-        return found[:wanted]
+            # Otherwise the first database would lose its keys first whenever ranks are equal.
+            self._ks.rng.shuffle(candidates)
+        candidates.sort(key=self._rank)
+        self.pool = candidates[wanted : wanted + POOL_MAX]
+        return candidates[:wanted]
 
-    def _eligible(self, db: Database) -> dict[bytes, Any]:
-        return db.expires if self.is_volatile else db.data
+    def eligible_keys(self, db: Database) -> dict[bytes, Any]:
+        """Return the table of the keys that the policy allows to evict from a database."""
+        return db.expires if self._is_volatile else db.data
 
-    def _ranks(self, db: Database, keys: Iterable[bytes]) -> list[int]:
+    def _rank(self, candidate: Candidate) -> int:
+        """Return the rank of a candidate. The lowest rank is evicted first."""
+        db, key = candidate
+        if self._order in ("lru", "lrm"):
+            return db.access.last_used_s(key)
+        if self._order == "lfu":
+            return db.access.frequency(key)
         if self._order == "ttl":
-            return [db.expires[key] for key in keys]
-        return [0 for _ in keys] if self._order == "random" else db.eviction_ranks(keys)
-
-    def _sampled(self, db: Database, count: int, best: int) -> list[Candidate]:
-        """Sample about ``count`` keys of one database, and return the ``best`` of them."""
-        index = db.expiring() if self.is_volatile else db.indexed()
-        if index.stale:
-            index.compact(_COMPACT_STEPS)
-        order, places = index.order, index.draw(self._ks.rng, count)
-        keys = [order[place] for place in places]
-        ranks = self._ranks(db, keys)
-        lowest = sorted(range(len(ranks)), key=ranks.__getitem__)[:best]
-        return [(ranks[at], keys[at], places[at], db) for at in lowest]
-
-    def _pool_ranked(self) -> list[Candidate]:
-        """Return the earlier candidates that are still eligible, with their current ranks."""
-        found: list[Candidate] = []
-        for db, group in groupby(self.pool, key=database_of):
-            table = self._eligible(db)
-            places = {key: place for _, key, place, _ in group if key in table}
-            found += zip(self._ranks(db, places), places, places.values(), repeat(db))
-        return found
+            return db.expires[key]
+        return 0  # under a random policy all keys are equal

@@ -111,12 +111,12 @@ class Dataset:
 
     def _mark(self, ks: Keyspace, db: Database, contents: DatabaseContents) -> None:
         """Restore the keys' LFU counters or LRU idle times, whichever the current policy uses."""
-        if ks.lfu:
+        if ks.access_policy == "lfu":
             for key, frequency in contents.frequencies.items():
-                db.set_frequency(key, frequency)
+                db.access.set_frequency(key, frequency)
         else:
             for key, idle_s in contents.idle_s.items():
-                db.set_idle_seconds(key, idle_s)
+                db.access.set_idle_seconds(key, idle_s)
 
 
 class Loader:

@@ -269,5 +269,5 @@ def _copied_kinds(options: Options) -> dict[type, bytes]:
 def _encode_access_data(db: Database, name: bytes, access_data: AccessData) -> bytes:
     """Encode the LRU idle time or LFU counter that precedes a key."""
     if access_data is AccessData.IDLE:
-        return bytes((IDLE,)) + encode_length(db.idle_seconds(name))
-    return bytes((FREQUENCY, db.frequency(name)))
+        return bytes((IDLE,)) + encode_length(db.access.idle_seconds(name))
+    return bytes((FREQUENCY, db.access.frequency(name)))

@@ -225,7 +225,7 @@ def test_only_records_and_data_commands_know_the_classes_of_values() -> None:
     }
     # These implement or report field TTLs, a feature of hashes alone.
     field_ttls = (
-        *("data/keyspace/database", "data/keyspace/expiry", "data/keyspace/field_expiry"),
+        *("data/keyspace/database", "data/keyspace/field_expiry"),
         *("persistence/rdb/reader", "tools/files/rdb_view"),
     )
     assert users == {(f"pyredis/{name}.py", "Hash") for name in field_ttls}

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from pyredis.data.datatypes.registry import type_of
-from pyredis.data.keyspace.access import TOUCH_LFU, TOUCH_NONE
 from pyredis.data.keyspace.database import Database
 from pyredis.data.keyspace.keyspace import Keyspace
 from pyredis.data.structures.lists import List
@@ -19,7 +18,7 @@ from pyredis.protocol.resp import Error
 
 keys = st.integers(0, 12).map(lambda n: b"k%d" % n)
 numbers = st.integers(0, 1)
-ways = st.sampled_from(["put", "replace", "store", "store_all"])
+ways = st.sampled_from(["put", "replace"])
 
 
 class KeyspaceTwin(RuleBasedStateMachine):
@@ -49,15 +48,7 @@ class KeyspaceTwin(RuleBasedStateMachine):
         value = b"%d" % self.count
         db = self.ks.dbs[number]
         when_ms = self.twin[number][key][1] if key in self.alive(number) and how == "put" else None
-        match how:
-            case "put":
-                db.put(key, value)
-            case "replace":
-                db.replace(key, value)
-            case "store":
-                db.store(key, value, "set")
-            case _:
-                db.store_all((key, key), (b"", value), "set")
+        getattr(db, how)(key, value)
         self.twin[number][key] = value, when_ms
 
     @rule(observed=st.booleans())
@@ -188,51 +179,51 @@ def test_idle_time_survives_growth(db: Database) -> None:
     _pass(db, 100_000)
     for n in range(40_000):
         db.put(b"%d" % n, b"")
-    assert db.idle_seconds(b"old") == 100
+    assert db.access.idle_seconds(b"old") == 100
     _pass(db, 50_000)
-    idle = [db.idle_seconds(b"%d" % n) for n in range(40_000)]
+    idle = [db.access.idle_seconds(b"%d" % n) for n in range(40_000)]
     assert set(idle) == {50}
     db.read(b"7")
-    assert db.idle_seconds(b"7") == 0
-    db.set_idle_seconds(b"7", 33)
-    assert db.idle_seconds(b"7") == 33
+    assert db.access.idle_seconds(b"7") == 0
+    db.access.set_idle_seconds(b"7", 33)
+    assert db.access.idle_seconds(b"7") == 33
     db.read_no_touch(b"7")
-    assert db.idle_seconds(b"7") == 33
+    assert db.access.idle_seconds(b"7") == 33
 
 
 def test_lfu_counter_grows_and_saturates(db: Database) -> None:
     ks = db.ks
-    ks.lfu, ks.touch_mode = True, TOUCH_LFU
+    ks.access_policy = "lfu"
     db.put(b"a", b"")
-    assert db.frequency(b"a") == 5
+    assert db.access.frequency(b"a") == 5
     db.put(b"a", b"")
-    assert db.frequency(b"a") == 5  # the lookup before a write counts, not the write itself
+    assert db.access.frequency(b"a") == 5  # the lookup before a write counts, not the write itself
     db.replace(b"a", b"")
-    assert db.frequency(b"a") == 6
+    assert db.access.frequency(b"a") == 6
     for _ in range(3000):
         db.read(b"a")
-    grown = db.frequency(b"a")
+    grown = db.access.frequency(b"a")
     assert 15 < grown < 60
     _pass(db, 2 * 60_000)
-    assert db.frequency(b"a") == grown - 2
+    assert db.access.frequency(b"a") == grown - 2
     ks.lfu_decay_time = 0
-    assert db.frequency(b"a") == grown
-    db.set_frequency(b"a", 255)
+    assert db.access.frequency(b"a") == grown
+    db.access.set_frequency(b"a", 255)
     db.read(b"a")
-    assert db.frequency(b"a") == 255
+    assert db.access.frequency(b"a") == 255
 
 
 def test_lookup_can_leave_access_data_unchanged(db: Database) -> None:
     db.put(b"a", b"")
     _pass(db, 10_000)
-    db.ks.touch_mode = TOUCH_NONE
+    db.ks.no_touch = True
     for look_up in (db.read, db.write, db.peek):
         look_up(b"a")
     db.put(b"a", b"")
     db.replace(b"a", b"")
-    assert db.idle_seconds(b"a") == 10
+    assert db.access.idle_seconds(b"a") == 10
     db.put(b"b", b"")
-    assert db.idle_seconds(b"b") == 0  # a new key starts with no idle time
+    assert db.access.idle_seconds(b"b") == 0  # a new key starts with no idle time
 
 
 def test_silent_lookups_update_no_statistics(db: Database) -> None:
@@ -241,7 +232,7 @@ def test_silent_lookups_update_no_statistics(db: Database) -> None:
     with db.ks.untracked_access():
         db.read(b"a")
         db.read(b"x")
-    assert (db.ks.hits, db.ks.misses, db.idle_seconds(b"a")) == (0, 0, 10)
+    assert (db.ks.hits, db.ks.misses, db.access.idle_seconds(b"a")) == (0, 0, 10)
 
 
 def test_changes_are_recorded_only_for_observers(db: Database) -> None:
@@ -277,10 +268,8 @@ def test_writing_a_key_signals_blocked_clients(db: Database) -> None:
     assert not told()
     db.replace(b"a", 7)
     assert told()
-    db.store(b"a", 7, "set")
-    assert told()
     db.put(b"a", Stream())
-    db.store_all([b"a"], [b"b"], "set")
+    db.replace(b"a", b"b")
     assert told()
     db.remove(b"a")
     assert told()

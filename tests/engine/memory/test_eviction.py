@@ -142,7 +142,7 @@ def test_candidate_pool_persists_and_tolerates_stale_entries() -> None:
     client("SET", "new", "x" * 100)
     pool = client.node.evictor._sampler.pool
     assert 3 < len(pool) <= 16
-    client("DEL", *(key for _, key, _, _ in pool[:2]))
+    client("DEL", *(key for _, key in pool[:2]))
     client("GET", pool[2][1])
     for number in range(50):
         client("SET", f"new{number}", "x" * 100)
@@ -166,17 +166,17 @@ def test_index_samples_uniformly() -> None:
         index.discard(b"%d" % number)
     counts: dict[bytes, int] = {}
     for _ in range(3000):
-        places = index.draw(rng, 5)
-        assert len(places) >= 4
-        keys = [index.order[place] for place in places]
+        keys = index.draw(rng, 5)
+        assert len(set(keys)) == len(keys) >= 1
         for key in keys:
             counts[key] = counts.get(key, 0) + 1
     assert counts.keys() == set(index.order) - index.stale
     assert max(counts.values()) < 60
+    assert sum(counts.values()) >= 3000 * 5
     few = KeyIndex([b"a", b"b"])
-    assert few.draw(rng, 5) == [0, 1]
+    assert sorted(few.draw(rng, 5)) == [b"a", b"b"]
     few.discard(b"a")
-    assert few.draw(rng, 1) == [1]
+    assert few.draw(rng, 1) == [b"b"]
     index.compact(10_000)
     index._check(counts.keys())
 

@@ -50,7 +50,7 @@ def parse_filter(expressions: Sequence[bytes]) -> list[Matcher]:
 
 
 class LabelIndex:
-    """The keys that have each label. A series that was overwritten by SET may still be listed."""
+    """The keys that have each label."""
 
     __slots__ = ("_keys", "_labels")
 
@@ -97,8 +97,4 @@ def find(db: Database, matchers: Sequence[Matcher]) -> list[bytes]:
     index = db.value_index
     if not isinstance(index, LabelIndex):
         index = db.value_index = LabelIndex(db.data)
-    return sorted(
-        key
-        for key in index.search(matchers)
-        if type(db.data.get(key)) is Series and not db.is_expired(key)
-    )
+    return sorted(key for key in index.search(matchers) if not db.is_expired(key))
