@@ -449,7 +449,7 @@ def _replication(node: DataNode) -> Text:
             f"master_link_status:{'up' if role.link_up else 'down'}\r\n"
             f"master_last_io_seconds_ago:{silent_s if role.link_up else -1}\r\n"
             f"master_sync_in_progress:{_BIT[replica.syncing]}\r\n"
-            f"slave_read_repl_offset:{history.offset + role.unapplied_bytes}\r\n"
+            f"slave_read_repl_offset:{history.offset + role.stream.unapplied_bytes}\r\n"
             f"slave_repl_offset:{history.offset}\r\n"
             "replica_full_sync_buffer_size:0\r\n"
             "replica_full_sync_buffer_peak:0\r\n"

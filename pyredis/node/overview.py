@@ -21,8 +21,8 @@ class Overview:
         self.tables, self.tables_bytes = reading.tables, reading.tables_bytes
         self.keys = reading.keys
         self.clients = reading.clients
-        if replication.session is not None:  # the link to the primary
-            self.clients += replication.session.memory_bytes()
+        if replication.stream.session is not None:  # the link to the primary
+            self.clients += replication.stream.session.memory_bytes()
         self.replicas = 0
         for replica in replication.primary.replicas.values():
             self.replicas += replica.session.memory_bytes()

@@ -4,15 +4,10 @@
 ``primary.py`` serves replicas, and the state machine in ``replica.py`` talks to this server's
 primary. The outputs of that state machine are applied here:
 
-    FullSync      the primary's session is closed; an ``IncomingSnapshot`` follows
+    FullSync      the stream is closed; a snapshot follows (``incoming_snapshot.py``)
     Continue      the stream resumes, possibly under a new replication ID
-    Stream        the bytes are fed to a session, as if a client had sent them
-    Failed        the session is closed; ID and offset are kept for a partial resync
-
-The primary's session is privileged: it bypasses ACLs and gates (the checks that can reject a
-command), it sees expired keys, and its replies are discarded. The offset advances only when a whole
-command or transaction has been applied, and its bytes are then forwarded unchanged to this server's
-own replicas. A command or transaction that is incomplete when the link is lost is requested again.
+    Stream        the bytes are executed (``incoming_stream.py``), and forwarded to our own replicas
+    Failed        the stream is closed; ID and offset are kept for a partial resync
 
 All role changes go through this module: see ``follow`` and ``unfollow``.
 
@@ -37,8 +32,7 @@ from pyredis.engine.gates import (
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.persistence.aof.position import ID_CHARS, Position
-from pyredis.protocol.requests import RequestReader
-from pyredis.protocol.resp import Error, encode_command
+from pyredis.protocol.resp import Error
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
 from pyredis.replication.failover import Failover
@@ -46,6 +40,7 @@ from pyredis.replication.guard import WRITE_DELAY_MS, WRITE_REFUSAL, StartupGuar
 from pyredis.replication.handshake_context import ServerHandshakeContext
 from pyredis.replication.history import NO_OFFSET, NO_REPLID, History
 from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError
+from pyredis.replication.incoming_stream import BrokenStreamError, IncomingStream
 from pyredis.replication.local_expiry import LocalExpiry
 from pyredis.replication.maintenance_notifications import MaintenanceNotifier
 from pyredis.replication.outcomes import (
@@ -63,7 +58,7 @@ from pyredis.replication.replica import Replica, State
 from pyredis.replication.saved_history import SavedHistory, read_saved_history
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
     from pyredis.base.interfaces.machine import Event
     from pyredis.engine.engine import Engine
@@ -73,13 +68,9 @@ if TYPE_CHECKING:
     from pyredis.persistence.saver import Saver
     from pyredis.protocol.specs.registry import Entry
 
-_CHUNK_BYTES: Final = 16384  # the best size for the fast path; the driver reads more at once
 UNBLOCKED: Final = (
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
 )
-
-
-_ANY_SIZE: Final = 1 << 62  # no limit: a truncated last bulk declares more than is present
 
 
 class Replication(StateMachineComponent):
@@ -98,18 +89,13 @@ class Replication(StateMachineComponent):
         self.own_writes = engine.own_writes
         self.divergence = Divergence(engine, lambda: saver.disk)
         self.address: tuple[str, int] | None = None  # of the primary that we follow
-        self.session: Session | None = None  # executes the primary's commands
-        self.has_history = False  # the ID and offset are valid for a partial resync
+        self.stream = IncomingStream(engine)
+        self.has_history = False  # as a replica, we may ask to continue at our ID and offset
         self.was_in_sync = False  # this process has received the stream of a primary
         self.received_bytes = 0
         self.on_role_change: Callable[[], None] = lambda: None
         self.on_snapshot: Callable[[dict[bytes, bytes]], None] = lambda aux: None  # a full sync
         self.hands_over_on_shutdown: Callable[[], bool] = lambda: False
-        self.unapplied_bytes = 0  # received but not yet applied: the sum of the next two
-        self._pending: list[bytes] = []  # an incomplete command or transaction
-        self._buffered: list[bytes] = []  # received during a client pause
-        self._open_multi: object = None  # the open transaction at the start of _pending
-        self._db_index = 0  # what the stream had selected when the link was lost
         self._snapshot_position: tuple[str, int] | None = None  # ID and offset from +FULLRESYNC
         self._snapshot: IncomingSnapshot | None = None
         self._last_content_error = ""  # the content error of the last snapshot
@@ -158,7 +144,7 @@ class Replication(StateMachineComponent):
         if self.address is None:
             # The new primary may be a promoted replica of this server: try a partial resync.
             self.has_history = True
-            self._db_index = max(0, self.primary.selected)
+            self.stream.db_index = max(0, self.primary.selected)
             engine.log(
                 "notice",
                 "Before turning into a replica, using my own master parameters to synthesize a "
@@ -189,9 +175,7 @@ class Replication(StateMachineComponent):
         self.apply_gates()
 
     def start(self) -> None:
-        """Finish startup after loading: note whether the node is empty and, on a replica,
-        connect.
-        """
+        """Finish startup after loading: note whether the node is empty; a replica connects."""
         self.guard.started(self.saver.disk)
         if self.guard.is_active and self.address is None:
             self._writable_ms = self.engine.monotonic_ms + WRITE_DELAY_MS
@@ -215,33 +199,31 @@ class Replication(StateMachineComponent):
         return None
 
     def unfollow(self) -> None:
-        """Become a primary and keep the data, as REPLICAOF NO ONE does.
-
-        This server's replicas are disconnected, so that they learn the new replication ID.
-        """
-        if self.address is None:
+        """Become a primary and keep the data, as REPLICAOF NO ONE does."""
+        if self.address is None:  # We follow nobody, so we are a primary already.
             return
-        engine, history = self.engine, self.history
-        self.perform(self.replica.unfollow())
-        self._drop_session()
+        self.perform(self.replica.unfollow())  # closes the link to the old primary
+        self.stream.close()
         self.address = None
+        # The old primary's other replicas can continue from our offset only if our data is exactly
+        # what its stream has produced.
         if self.own_writes.check():
             self.break_history("This replica has local writes that are not from its primary")
         elif self.divergence.is_detected:
             self.break_history("A command of its primary has failed on this replica")
         else:
-            history.fork()
-            engine.log(
+            self.history.fork()
+            self.engine.log(
                 "notice",
-                f"Setting secondary replication ID to {history.replid2}, valid up to offset: "
-                f"{history.second_offset}. New replication ID is {history.replid}",
+                f"Setting secondary replication ID to {self.history.replid2}, valid up to offset: "
+                f"{self.history.second_offset}. New replication ID is {self.history.replid}",
             )
         self.has_history = False
         self.divergence.clear()
-        self.primary.disconnect_all()
+        self.primary.disconnect_all()  # Our own replicas reconnect, and so learn the new ID.
         self.primary.force_select()
         self._set_role("master")
-        self.apply_gates()
+        self.apply_gates()  # Writes are no longer refused with READONLY.
 
     def break_history(self, reason: str) -> None:
         """Prevent partial resyncs, because the dataset no longer matches the replication stream.
@@ -259,7 +241,7 @@ class Replication(StateMachineComponent):
 
     def _close_link_at_exit(self) -> None:
         """Close the link at shutdown, so that no further acknowledgement reaches the primary."""
-        self._drop_session()
+        self.stream.close()
         self.perform(self.replica.unfollow())
 
     def _set_role(self, role: str) -> None:
@@ -287,9 +269,9 @@ class Replication(StateMachineComponent):
                 engine.unblocker.unblock(session)  # its operation has already completed
             elif hands_over and state is not None and state.entry.spec.name == "SHUTDOWN":
                 continue  # this SHUTDOWN caused the role change; it stays blocked until exit
-            elif not self.notifications.postpone_blocked_write(
-                session
-            ) and engine.unblocker.unblock(session, UNBLOCKED):
+            elif self.notifications.postpone_blocked_write(session):
+                continue
+            elif engine.unblocker.unblock(session, UNBLOCKED):
                 engine.close(session)
 
     def apply_gates(self) -> None:
@@ -315,13 +297,12 @@ class Replication(StateMachineComponent):
     def deadline(self) -> int | None:
         """Return the monotonic time of the next link, loading or FAILOVER timer, or None."""
         own = self.replica.deadline()
-        next_ms = self._snapshot.next_ms if self._snapshot is not None else None
-        if next_ms is not None:
-            return next_ms if own is None else min(own, next_ms)
-        if not self.failover.active:
+        other = self._snapshot.next_ms if self._snapshot is not None else None
+        if other is None and self.failover.active:
+            other = self.failover.deadline()
+        if other is None:
             return own
-        times = (own, self.failover.deadline())
-        return min((each for each in times if each is not None), default=None)
+        return other if own is None else min(own, other)
 
     def catch_up(self) -> None:
         """Run the work that is due: snapshot loading, link timers, FAILOVER and a requested ACK."""
@@ -371,67 +352,40 @@ class Replication(StateMachineComponent):
     # The stream
 
     def _on_stream(self, data: bytes) -> None:
-        """Execute bytes from the primary, or buffer them during a client pause."""
-        if self.session is None:
-            return  # closed by an earlier output of the same batch
+        """Execute bytes from the primary, or postpone them during a client pause."""
+        if self.stream.session is None:
+            return  # An earlier output of the same batch has closed the stream.
         self.received_bytes += len(data)
-        if self._buffered or (self.engine.pause.active and self.failover.is_stream_paused()):
-            self._buffered.append(data)
-            self.unapplied_bytes += len(data)
+        is_paused = self.engine.pause.active and self.failover.is_stream_paused()
+        if is_paused or self.stream.has_postponed:
+            self.stream.postpone(data)
         else:
-            self._execute_stream(self.session, data)
+            self._apply_stream(data)
 
     def _on_pause_end(self) -> None:
-        """Execute the part of the stream that was buffered during a client pause."""
-        data = b"".join(self._buffered)
-        if self.session is not None and data and not self.engine.pause.active:
-            self._buffered.clear()
-            self.unapplied_bytes -= len(data)
-            self._execute_stream(self.session, data)
+        if self.stream.has_postponed and not self.engine.pause.active:
+            self._apply_stream(self.stream.take_postponed())
 
-    def _execute_stream(self, session: Session, data: bytes) -> None:
-        """Execute a chunk of the stream, and forward what was fully applied to sub-replicas."""
-        engine = self.engine
-        ks = engine.ks
-        self.own_writes.begin_stream()
-        ks.ignore_expiry = True
-        fed = 0
+    def _apply_stream(self, data: bytes) -> None:
+        """Execute bytes from the primary, and advance the offset by the complete commands."""
         try:
-            while fed < len(data) and not session.closing:
-                engine.feed(session, data[fed : fed + _CHUNK_BYTES])
-                fed += _CHUNK_BYTES
-        finally:
-            ks.ignore_expiry = False
-            self.own_writes.end_stream()
-        session.out.clear()
-        if session.closing:
-            if session is self.session and self.divergence.is_detected:
-                self._stop_at_error(b"".join([*self._pending, data[:fed]]), session)
-            elif session is self.session:
-                self.has_history = False  # the chunk may be partly applied: no partial resync
-                self.perform(
-                    self.replica.drop(
-                        engine.monotonic_ms, "protocol error in the replication stream"
-                    )
-                )
-            return
-        self._pending.append(data)
-        self.unapplied_bytes += len(data)
-        left, multi = session.reader.unfinished_bytes, session.multi
-        if left == self.unapplied_bytes or (multi is not None and multi is self._open_multi):
-            return  # only complete commands and transactions advance the offset
-        self._open_multi = multi
-        whole = b"".join(self._pending)
-        end = len(whole) - left if multi is None else _last_multi(whole, left, multi)
-        self._pending = [whole[end:]] if end < len(whole) else []
-        self.unapplied_bytes = len(whole) - end
-        if end:
-            self.primary.append_to_stream(whole[:end])
+            self._forward(self.stream.apply(data))
+        except BrokenStreamError:
+            if self.divergence.is_detected:
+                self._stop_at_failed_command()
+            else:
+                self.has_history = False  # We do not know how much was applied.
+                reason = "protocol error in the replication stream"
+                self.perform(self.replica.drop(self.engine.monotonic_ms, reason))
 
-    def _stop_at_error(self, stream: bytes, session: Session) -> None:
+    def _forward(self, applied: bytes) -> None:
+        """Add applied bytes to our own offset and backlog, and send them to our own replicas."""
+        if applied:
+            self.primary.append_to_stream(applied)
+
+    def _stop_at_failed_command(self) -> None:
         """Close the link after a command has failed, and advance the offset up to that command."""
-        if end := _last_unit(stream[: len(stream) - session.reader.unfinished_bytes]):
-            self.primary.append_to_stream(stream[:end])
+        self._forward(self.stream.units_before_failure())
         now_ms, divergence = self.engine.monotonic_ms, self.divergence
         wait_ms = max(0, divergence.next_repair_ms - now_ms)
         reason = "a command of the primary failed here"  # the log has its error already
@@ -440,41 +394,18 @@ class Replication(StateMachineComponent):
         self.perform(self.replica.drop(now_ms, f"{reason}: {divergence.error}", wait_ms))
         self.apply_gates()
 
-    def _open_session(self) -> None:
-        """Create the session that executes the primary's commands."""
-        engine = self.engine
+    def _open_stream(self) -> None:
         assert self.address is not None
         host, port = self.address
-        session = engine.connect(self.replica.address or Address(f"{host}:{port}", ""))
-        engine.stats.connections -= 1
-        session.from_primary = session.trusted = True
-        session.user = None
-        session.authenticated = True
-        session.restricted = None
-        session.reader.accepts_inline = False  # an inline command means that framing was lost
-        session.db = engine.ks.dbs[min(self._db_index, len(engine.ks.dbs) - 1)]
-        self.session = session
+        self.stream.open(self.replica.address or Address(f"{host}:{port}", ""))
         self.was_in_sync = True
-        self._pending.clear()
-        self._buffered.clear()
-        self.unapplied_bytes = 0
-        engine.refresh(session)
-
-    def _drop_session(self) -> None:
-        session, self.session = self.session, None
-        self._pending.clear()
-        self._buffered.clear()
-        self.unapplied_bytes = 0
-        if session is not None:
-            self._db_index = session.db.index
-            self.engine.disconnect(session)
 
     def _on_disconnect(self, session: Session) -> None:
         """Handle a closed session: remove the replica, or drop the link if it was the primary's."""
         if session.replica is not None:
             self.primary.remove_replica(session)
-        if session is self.session:
-            self._drop_session()
+        if session is self.stream.session:
+            self.stream.close()
             self.perform(self.replica.drop(self.engine.monotonic_ms, "killed by a client"))
             self.apply_gates()
 
@@ -487,12 +418,12 @@ class Replication(StateMachineComponent):
             self.primary.disconnect_all()  # they must learn the new ID
         self.has_history = True
         self.primary.ensure_backlog()
-        self._open_session()
+        self._open_stream()
         self.failover.on_accepted()
 
     def _on_link_lost(self) -> None:
         """Clean up after the link is lost. The ID and offset are kept for a partial resync."""
-        self._drop_session()
+        self.stream.close()
         self._close_snapshot()
         self._snapshot_position = None
 
@@ -502,7 +433,7 @@ class Replication(StateMachineComponent):
         """Handle +FULLRESYNC: record the replication ID and offset of the coming snapshot."""
         self._snapshot_position = (sync.replid, sync.offset)
         self.divergence.on_sync_began()
-        self._drop_session()
+        self.stream.close()
         self.failover.on_accepted()
 
     def _on_snapshot_start(self, size: int) -> None:
@@ -574,13 +505,13 @@ class Replication(StateMachineComponent):
             self.history.offset = 0
         self.has_history = bool(replid)
         saved = read_saved_history(dataset.aux)
-        self._db_index = saved.stream_db
+        self.stream.db_index = saved.stream_db
         self.divergence.on_sync_loaded()
         self.own_writes.reset()
         self.own_writes.found = saved.is_present and not saved.is_valid
         self.primary.ensure_backlog()
         self.primary.force_select()
-        self._open_session()
+        self._open_stream()
         self.on_snapshot(dataset.aux)
         engine.data_replaced()
 
@@ -667,10 +598,10 @@ class Replication(StateMachineComponent):
             if self.primary.backlog is None:
                 return {}
             stream_db = max(0, self.primary.selected)
-        elif self.session is not None:
-            stream_db = self.session.db.index
+        elif self.stream.session is not None:
+            stream_db = self.stream.session.db.index
         elif self.has_history:
-            stream_db = self._db_index
+            stream_db = self.stream.db_index
         else:
             return {}
         if self._is_ahead_of_history():
@@ -702,7 +633,7 @@ class Replication(StateMachineComponent):
         history, replid, offset = self.history, saved.replid, saved.offset
         if self.address is not None:
             history.adopt(replid, offset)
-            self._db_index = saved.stream_db
+            self.stream.db_index = saved.stream_db
             self.has_history = True
             self.primary.ensure_backlog()
             return
@@ -732,30 +663,3 @@ class Replication(StateMachineComponent):
             if each.phase is Phase.ONLINE and each.host
         ]
         return [b"master", self.history.offset, replicas]
-
-
-def _last_multi(stream: bytes, unfinished: int, queued: list[tuple[Entry, list[bytes]]]) -> int:
-    """Return the byte position of the MULTI that opened a transaction with these commands.
-
-    The last ``unfinished`` bytes of ``stream`` are an incomplete request.
-    """
-    transaction = b"".join(map(encode_command, [[b"MULTI"], *(argv for _, argv in queued)]))
-    end = len(stream) - unfinished
-    if stream.endswith(transaction, 0, end):
-        return end - len(transaction)
-    return _last_unit(stream[:end])  # it was not encoded in the usual way
-
-
-def _last_unit(stream: bytes) -> int:
-    """Return the byte position of the last command or transaction, by parsing the whole stream."""
-    reader = RequestReader()
-    reader.receive(stream)
-    begin = at = 0
-    in_transaction = False
-    while (argv := reader.next(_ANY_SIZE)) is not None:
-        name = argv[0].upper()
-        if not in_transaction:
-            begin = at
-        in_transaction = name == b"MULTI" or (in_transaction and name != b"EXEC")
-        at = len(stream) - reader.unfinished_bytes
-    return begin

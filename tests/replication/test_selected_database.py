@@ -81,7 +81,7 @@ def test_a_transaction_that_a_lost_link_has_cut_leaves_no_state() -> None:
     primary.client.pipeline("MULTI", "INCR a", "SELECT 5", "SET c 1", "DEL c", "EXEC")
     wire.room = b"".join(wire.down).index(b"EXEC")
     group.settle()
-    assert replica.replication.session.multi is not None
+    assert replica.replication.stream.session.multi is not None
     group.cut(replica, primary)
     check_next_write(group, primary, replica)
     assert replica.digest() == primary.digest()
