@@ -409,8 +409,8 @@ class ClusterNode(DataNode):
         self.shutdown_failover = ShutdownFailover(self, self.service)
         self.replication.hands_over_on_shutdown = self.shutdown_failover.is_enabled
         engine.ctx = ClusterContext(engine, self)
-        self.replication.primary.may_full_sync = self._may_full_sync
-        self.replication.replica.may_full_sync = self._may_copy_primary
+        self.replication.primary.why_no_full_sync = self._why_no_full_sync
+        self.replication.replica.why_no_full_sync = self._why_not_copy_primary
         self.replication.on_snapshot = partial(foreign_stream.on_snapshot, self.service.cluster)
 
     def start(self) -> None:
@@ -445,17 +445,17 @@ class ClusterNode(DataNode):
         self.shutdown_failover.log_failure()
         return super().prepare_exit(wanted)
 
-    def _may_copy_primary(self) -> str | None:
+    def _why_not_copy_primary(self) -> str | None:
         """Return None if this replica may accept a full sync, else the reason to postpone it."""
         is_checked = "addresses" in self.engine.config.ha_extensions
         return addresses.why_no_full_sync(self.service.cluster) if is_checked else None
 
-    def _may_full_sync(self, has_history: bool) -> str | None:
+    def _why_no_full_sync(self, has_history: bool) -> str | None:
         """Return None if a replica may start a full synchronization, otherwise the error text."""
         is_checked = "addresses" in self.engine.config.ha_extensions
         if is_checked and addresses.is_newcomer(self.service.cluster):
             return "NOMASTERLINK this node has no slots and is not part of a cluster yet"
-        return self.replication.guard.may_full_sync(has_history)
+        return self.replication.guard.why_no_full_sync(has_history)
 
     def bus_buffers(self) -> list[int]:
         """Return the size of each bus link's send buffer, in bytes."""

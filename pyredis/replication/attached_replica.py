@@ -76,7 +76,7 @@ class AttachedReplica:
         self.has_aof = False  # its last ACK had an FACK
         self.acked_ms = monotonic_ms
         self.since_ms = monotonic_ms
-        self.starts_on_ack = False
+        self.starts_on_ack = False  # it has a diskless snapshot; its first ACK starts the stream
         self.has_acked = False  # it has acknowledged, so it has the snapshot
         self.buffered: list[bytes] = []
         self.buffered_bytes = 0
@@ -90,6 +90,21 @@ class AttachedReplica:
     def is_buffering(self) -> bool:
         """Whether the stream is held back, because the replica has yet to get or load its RDB."""
         return self.phase in (Phase.WAIT_END, Phase.SEND) or self.starts_on_ack
+
+    @property
+    def supports_diskless(self) -> bool:
+        """Whether the replica accepts a snapshot of unknown length, which ends with a marker."""
+        return "eof" in self.capabilities
+
+    @property
+    def is_receiving_diskless(self) -> bool:
+        """Whether a snapshot is being written straight to the replica's connection."""
+        return self.phase is Phase.WAIT_END and self.is_diskless
+
+    def can_share_snapshot_of(self, other: AttachedReplica) -> bool:
+        """Return whether the snapshot that is being made for ``other`` suits this replica too."""
+        can_read = other.capabilities.issubset(self.capabilities)
+        return can_read and not other.is_diskless and other.snapshot_parts == self.snapshot_parts
 
     @property
     def attached(self) -> bool:

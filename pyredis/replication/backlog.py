@@ -1,12 +1,11 @@
 """The replication backlog: the end of the stream, kept for partial resynchronizations.
 
 The backlog is a deque of the same ``bytes`` objects that were sent to the replicas and the AOF, so
-a chunk costs a reference, not a copy. Chunks entirely outside the window of ``size`` bytes are
-dropped, so the backlog may exceed ``size`` by part of one chunk. If the excess is larger than
-``size`` (a long transaction or pipeline came as one chunk), that chunk is truncated.
+each such *piece* costs a reference, not a copy. A piece is dropped when it lies entirely outside
+the last ``size`` bytes, so the backlog may exceed ``size`` by a part of its oldest piece.
 
-Offsets count from 1: ``first`` is the offset of the oldest byte held, and the next byte appended
-has the offset ``first + length``.
+The bytes of the stream are numbered from 1. The backlog holds those from ``first`` up to, but not
+including, ``end``.
 """
 
 from __future__ import annotations
@@ -17,11 +16,9 @@ from collections import deque
 class Backlog:
     """A sliding window over the end of the replication stream. ``append`` is amortized O(1).
 
-    Bytes that are buffered for a synchronizing replica anyway can be *pinned*. They then stay
-    regardless of ``size``, and are available for partial resyncs of other replicas too.
+    The bytes that wait for a replica during its full sync are in memory anyway. They can be
+    *pinned*: they then stay regardless of ``size``, and serve other replicas' partial resyncs.
     """
-
-    __slots__ = ("_pieces", "_pinned", "first", "length", "size")
 
     def __init__(self, size: int, offset: int) -> None:
         """Create an empty backlog whose first byte will have the offset ``offset + 1``."""
@@ -31,8 +28,13 @@ class Backlog:
         self._pieces: deque[bytes] = deque()
         self._pinned: int | None = None  # bytes from this offset on are never dropped
 
+    @property
+    def end(self) -> int:
+        """The offset that the next appended byte will have."""
+        return self.first + self.length
+
     def append(self, data: bytes) -> None:
-        """Append bytes of the stream, and drop chunks that have left the window."""
+        """Append bytes of the stream, and drop the pieces that have left the window."""
         self._pieces.append(data)
         self.length += len(data)
         if self.length > self.size:
@@ -44,45 +46,45 @@ class Backlog:
         self._trim()
 
     def pin(self, offset: int | None) -> None:
-        """Keep all bytes from ``offset`` on, even beyond the backlog's size. None ends that."""
+        """Keep all bytes from ``offset`` on, even beyond ``size``. None removes the pin."""
         if offset != self._pinned:
             self._pinned = offset
             self._trim()
 
     def holds(self, offset: int) -> bool:
         """Return whether a partial resync can start with the byte at ``offset``."""
-        return self.first <= offset <= self.first + self.length
+        return self.first <= offset <= self.end  # At ``end``, the replica has missed nothing.
 
     def since(self, offset: int) -> bytes:
         """Return the stream from ``offset`` on. Requires ``holds(offset)``. O(result)."""
-        wanted = self.first + self.length - offset
-        found: list[bytes] = []
+        missing = self.end - offset
+        newest_first: list[bytes] = []
         for piece in reversed(self._pieces):
-            if wanted <= 0:
+            if missing <= 0:
                 break
-            found.append(piece if len(piece) <= wanted else piece[-wanted:])
-            wanted -= len(piece)
-        return b"".join(reversed(found))
+            newest_first.append(piece[-missing:])  # all of the piece, unless it is longer
+            missing -= len(piece)
+        return b"".join(reversed(newest_first))
 
     def _trim(self) -> None:
-        pieces, size = self._pieces, self._wanted
-        while pieces and self.length - len(pieces[0]) >= size:
-            gone = len(pieces.popleft())
-            self.length -= gone
-            self.first += gone
-        excess = self.length - size
-        if excess > size:
+        pieces, keep = self._pieces, self._bytes_to_keep()
+        while pieces and self.length - len(pieces[0]) >= keep:
+            dropped = len(pieces.popleft())
+            self.length -= dropped
+            self.first += dropped
+        # Cutting a piece copies it. That is worthwhile only if the piece, such as a long
+        # transaction, makes the backlog more than twice as large as it should be.
+        excess = self.length - keep
+        if excess > keep:
             pieces[0] = pieces[0][excess:]
             self.length -= excess
             self.first += excess
 
-    @property
-    def _wanted(self) -> int:
-        """The number of bytes to retain: ``size``, or more while a syncing replica needs them."""
+    def _bytes_to_keep(self) -> int:
         if self._pinned is None:
             return self.size
-        return max(self.size, self.first + self.length - self._pinned)
+        return max(self.size, self.end - self._pinned)
 
     def _check(self) -> None:
         assert self.length == sum(map(len, self._pieces))
-        assert not self._pieces or self.length - len(self._pieces[0]) < self._wanted
+        assert not self._pieces or self.length - len(self._pieces[0]) < self._bytes_to_keep()

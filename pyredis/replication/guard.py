@@ -115,7 +115,7 @@ class StartupGuard:
             )
         self._mark()
 
-    def may_full_sync(self, has_history: bool = True) -> str | None:
+    def why_no_full_sync(self, has_history: bool = True) -> str | None:
         """Return None if a full synchronization is allowed, otherwise the error to reply with.
 
         ``has_history`` means that the replica sent a replication ID, so it has data.

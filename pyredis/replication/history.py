@@ -3,13 +3,14 @@
 All writes form one byte stream, the replication stream. A replication ID (*replid*) identifies the
 stream and the *offset* counts its bytes. The pair is called a *history*: it identifies the dataset
 that the first ``offset`` bytes produce. A primary starts a stream, and its replicas adopt its ID.
-When a replica is promoted, the stream forks: the replica takes a new ID, and the old one stays
-valid as *replid2* up to ``second_offset``. The other replicas, and the old primary itself, can
-therefore follow the promoted replica without a full synchronization.
 
-``PSYNC replid offset`` asks to continue that stream with the byte at ``offset``. The request is
-accepted if the ID is one of the two and the backlog (the end of the stream, kept in memory) still
-holds every byte from there on; see ``History.why_no_partial_resync``.
+Bytes are numbered from 1, so a replica with offset 100 sends ``PSYNC replid 101``. If the primary
+still has all bytes from there on in its backlog, it sends only those: a *partial resync*. Otherwise
+the replica needs a *full sync*, which begins with a snapshot of the whole dataset.
+
+When a replica is promoted, the stream forks. The replica takes a new ID, and remembers the old one
+as ``replid2`` and the first byte after the fork as ``second_offset``. So every server that has not
+gone beyond the fork can follow the promoted replica with a partial resync.
 
 Source: redis.io, "Replication", section "Replication ID explained"; Redis'
 ``masterTryPartialResynchronization`` and ``shiftReplicationId``.
@@ -33,8 +34,8 @@ class Refusal(Enum):
 
     FULL_SYNC_REQUESTED = auto()  # the ID is "?"
     UNKNOWN_REPLID = auto()  # the replica has followed another stream
-    PAST_THE_FORK = auto()  # it has bytes of the old stream that this server has not
-    NOT_IN_BACKLOG = auto()
+    PAST_THE_FORK = auto()  # the replica has bytes of the old stream that this server lacks
+    NOT_IN_BACKLOG = auto()  # this server does not have the requested bytes
 
 
 def new_replid(rng: Rng) -> str:
@@ -45,13 +46,11 @@ def new_replid(rng: Rng) -> str:
 class History:
     """The replication IDs and the replication offset of a server."""
 
-    __slots__ = ("offset", "replid", "replid2", "rng", "second_offset")
-
     def __init__(self, rng: Rng) -> None:
         self.rng = rng
         self.replid = new_replid(rng)
         self.offset = 0  # bytes of the stream that the dataset reflects
-        self.replid2 = NO_REPLID  # the stream this one has forked from
+        self.replid2 = NO_REPLID  # the ID of the stream from which ours has forked
         self.second_offset = NO_OFFSET  # the first byte in which the two streams differ
 
     def start_new(self) -> None:
@@ -68,8 +67,9 @@ class History:
         self.shift_replid(new_replid(self.rng))
 
     def shift_replid(self, replid: str) -> None:
-        """Switch to ``replid``. The old ID stays valid as the secondary ID up to this offset."""
-        self.replid2, self.second_offset = self.replid, self.offset + 1
+        """Switch to ``replid``. The old ID stays valid, as the secondary ID, up to our offset."""
+        self.replid2 = self.replid
+        self.second_offset = self.offset + 1
         self.replid = replid
 
     def adopt(self, replid: str, offset: int) -> None:
@@ -88,12 +88,12 @@ class History:
            point where the two streams forked.
         2. The backlog holds the stream from ``offset`` to its end (which may be zero bytes).
         """
-        name = replid.lower()
-        if name == "?":
+        replid = replid.lower()
+        if replid == "?":
             return Refusal.FULL_SYNC_REQUESTED
-        if name not in (self.replid, self.replid2):
+        if replid not in (self.replid, self.replid2):
             return Refusal.UNKNOWN_REPLID
-        if name != self.replid and offset > self.second_offset:
+        if replid != self.replid and offset > self.second_offset:
             return Refusal.PAST_THE_FORK
         if backlog is None or not backlog.holds(offset):
             return Refusal.NOT_IN_BACKLOG

@@ -1,7 +1,8 @@
 """The primary's side of replication: full and partial synchronization, then the stream.
 
 A replica is an ordinary client session until it sends PSYNC. It then goes through the phases in
-``attached_replica.py`` until it is online and receives the replication stream.
+``attached_replica.py`` until it is online and receives the replication stream. Every server has a
+``Primary``, because a replica can have replicas of its own.
 
 Replicas that ask at about the same time share one snapshot. A replica joins a running disk-based
 snapshot if their requirements match, and a diskless snapshot is delayed by
@@ -36,16 +37,15 @@ if TYPE_CHECKING:
     from pyredis.persistence.saver import RdbFile, Saver
     from pyredis.replication.history import History
 
-PERIOD_MS: Final = 1000
+PERIOD_MS: Final = 1000  # between two runs of the periodic tasks
 PING: Final = encode_command((b"PING",))
 GETACK: Final = encode_command((b"REPLCONF", b"GETACK", b"*"))
-_NEWLINE: Final = b"\n"
 
 
 class Primary:
     """The replicas of this server, and the producer of the replication stream that they receive."""
 
-    kind = "replicas"
+    kind = "replicas"  # as a ``Feed``, which gets every write through ``take``
 
     def __init__(self, engine: Engine, saver: Saver, history: History) -> None:
         self.engine = engine
@@ -55,18 +55,19 @@ class Primary:
         self.backlog: Backlog | None = None
         self.replicas: dict[Session, AttachedReplica] = {}
         self.reset_stats()
-        self.may_full_sync: Callable[[bool], str | None] = lambda has_history: None
+        # ``role.py`` sets these three callbacks. The first returns an error text, or None to allow.
+        self.why_no_full_sync: Callable[[bool], str | None] = lambda has_history: None
         self.is_failing_over: Callable[[], bool] = lambda: False  # in FAILOVER: no PING is sent
         self.on_replica_attached: Callable[[], None] = lambda: None
-        self._selected = -1
-        self._online: list[Session] = []
-        self._buffering: list[AttachedReplica] = []
+        self.selected = -1  # the database of the stream's last SELECT; -1 forces a new SELECT
+        self._online: list[Session] = []  # the replicas that are sent the stream at once
+        self._buffering: list[AttachedReplica] = []  # those that must load their snapshot first
         self._bgsave_is_for_replicas = False  # the running BGSAVE was started only for replicas
         self._no_replicas_since_ms = engine.monotonic_ms
         self._pinged_ms = engine.monotonic_ms
-        self._period_ms = -PERIOD_MS
+        self._next_period_ms = 0
         self._diskless = Diskless(self, saver)
-        self._sync_file: RdbFile | None = None  # for rdb-del-sync-files
+        self._sync_file: RdbFile | None = None  # the last snapshot's file, for rdb-del-sync-files
         saver.on_save_end.append(self._snapshot_ended)
         engine.cron_jobs.append(self.cron)
         engine.config.subscribe(("repl-backlog-size",), self._resize)
@@ -85,19 +86,19 @@ class Primary:
     def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
         """Append propagated commands (``wire``, in RESP) to the stream, after a SELECT if needed.
 
-        ``head`` is written before that SELECT. Without a backlog there is no stream; the offset is
-        then only incremented, so that WAITAOF can tell which writes are fsynced.
+        ``head`` is the MULTI of a transaction, or empty. It is written before that SELECT.
         """
         if self.backlog is None:
+            # Without a backlog there is no stream, but WAITAOF still needs a number for each write.
             self.history.offset += 1
         else:
-            if db_index != self._selected:
-                self._selected = db_index
+            if db_index != self.selected:
+                self.selected = db_index
                 head += encode_command((b"SELECT", b"%d" % db_index))
-            self.append_to_stream(head + wire if head else wire)
-        writer = self.engine.running
-        if writer is not None:
-            writer.write_offset = self.history.offset
+            self.append_to_stream(head + wire)
+        client = self.engine.running
+        if client is not None:  # A later WAIT of this client waits for this offset.
+            client.write_offset = self.history.offset
 
     def append_to_stream(self, wire: bytes) -> None:
         """Append bytes to the stream: advance the offset, and feed the backlog and the replicas."""
@@ -107,20 +108,14 @@ class Primary:
         self.sent_bytes += len(wire) * len(self._online)
         for session in self._online:
             session.out.append(wire)
-            if not session.queued:
-                self.engine.queue_output(session)
-        for replica in self._buffering:
+            self.engine.queue_output(session)
+        for replica in self._buffering:  # It gets these bytes after its snapshot.
             replica.buffered.append(wire)
             replica.buffered_bytes += len(wire)
 
     def force_select(self) -> None:
         """Force a SELECT before the next command, because a new replica has not seen the last."""
-        self._selected = -1
-
-    @property
-    def selected(self) -> int:
-        """The database that the stream has selected, -1 if none."""
-        return self._selected
+        self.selected = -1
 
     def ensure_backlog(self) -> None:
         """Create the backlog if there is none. On a primary this also starts the stream."""
@@ -136,24 +131,24 @@ class Primary:
         self.subscribe()
 
     def subscribe(self) -> None:
-        """Subscribe to propagated commands on a primary with a backlog or AOF; else unsubscribe."""
+        """Be one of the engine's feeds while this server is a primary with a backlog or AOF."""
         engine = self.engine
-        wanted = engine.role == "master" and (self.backlog is not None or engine.config.appendonly)
-        if wanted != (self in engine.feeds):
-            if wanted:
-                engine.feeds.append(self)
-            else:
-                engine.feeds.remove(self)
+        needs_offsets = self.backlog is not None or engine.config.appendonly
+        is_needed = engine.role == "master" and needs_offsets
+        if is_needed and self not in engine.feeds:
+            engine.feeds.append(self)
+            engine.update_observers()
+        elif not is_needed and self in engine.feeds:
+            engine.feeds.remove(self)
             engine.update_observers()
 
     # Synchronization requests
 
     def replica_state(self, session: Session) -> AttachedReplica:
         """Return the replica state of a session, creating it on first use."""
-        known = session.replica
-        if not isinstance(known, AttachedReplica):
-            known = session.replica = AttachedReplica(session, self.engine.monotonic_ms)
-        return known
+        if not isinstance(session.replica, AttachedReplica):
+            session.replica = AttachedReplica(session, self.engine.monotonic_ms)
+        return session.replica
 
     def psync(self, session: Session, replid: str, offset: int, uses_sync: bool = False) -> Reply:
         """Handle PSYNC: start a partial resync from the backlog, or else a full synchronization.
@@ -163,44 +158,33 @@ class Primary:
         refused.
         """
         replica = self.replica_state(session)
-        if session in self.replicas:
+        if session in self.replicas:  # A second PSYNC on the same connection is ignored.
             return NO_REPLY
         if session.out or session.unsent_bytes:
             raise Error("ERR SYNC and PSYNC are invalid with pending output")
-        if replica.snapshot_parts != ALL and "eof" not in replica.capabilities:
+        if replica.snapshot_parts != ALL and not replica.supports_diskless:
             raise Error("ERR Filtered replica requires EOF capability")
-        engine, log = self.engine, self.engine.log
-        name = replica.name
-        log("notice", f"Replica {name} asks for synchronization")
+        self.engine.log("notice", f"Replica {replica.name} asks for synchronization")
         if not uses_sync:
             refusal = self.history.why_no_partial_resync(self.backlog, replid, offset)
             if refusal is None:
                 self._accept_partial_resync(replica, offset)
                 return NO_REPLY
-            self.partial_refusals += refusal is not Refusal.FULL_SYNC_REQUESTED
-            self._log_refusal(refusal, name, replid, offset)
-        # Only an empty node can join a shard, but it sends the ID that it had as a primary.
-        is_joining = engine.config.cluster_enabled and offset == 1
-        reason = self.may_full_sync(replid != "?" and not is_joining)
-        if reason is not None:
-            raise Error(reason)
+            if refusal is not Refusal.FULL_SYNC_REQUESTED:
+                self.partial_refusals += 1
+            self._log_refusal(refusal, replica.name, replid, offset)
+        # A primary that has restarted empty must not wipe a replica that has data (``guard.py``).
+        # A new cluster node sends a replication ID too, but its offset shows that it is empty.
+        is_new_node = self.engine.config.cluster_enabled and offset == 1
+        has_history = replid != "?" and not is_new_node
+        if error := self.why_no_full_sync(has_history):
+            raise Error(error)
         replica.uses_sync = uses_sync
-        self.full_syncs += 1
-        self._attach(replica, Phase.WAIT_START)
-        if self.backlog is None:
-            self.history.start_new()
-            self.ensure_backlog()
-            log(
-                "notice",
-                f"Replication backlog created, my new replication IDs are '{self.history.replid}' "
-                f"and '{self.history.replid2}'",
-            )
-        self._find_snapshot(replica)
-        engine.refresh(session)
+        self._accept_full_sync(replica)
         return NO_REPLY
 
     def _log_refusal(self, refusal: Refusal, name: str, replid: str, offset: int) -> None:
-        """Log why the replica ``name`` gets a full sync, in the words that tools know of Redis."""
+        """Log why the replica ``name`` gets a full sync, in Redis' words, which tools look for."""
         history, log = self.history, self.engine.log
         texts = {
             Refusal.FULL_SYNC_REQUESTED: f"Full resync requested by replica {name}",
@@ -225,8 +209,10 @@ class Primary:
         data = self.backlog.since(offset)
         self.partial_syncs += 1
         self.sent_bytes += len(data)
-        name = b" " + self.history.replid.encode() if "psync2" in replica.capabilities else b""
-        replica.session.out += (b"+CONTINUE%b\r\n" % name, data)
+        line = "+CONTINUE"
+        if "psync2" in replica.capabilities:  # The replica can follow a change of replication ID.
+            line += f" {self.history.replid}"
+        replica.session.out += [f"{line}\r\n".encode(), data]
         self._attach(replica, Phase.ONLINE)
         self.engine.log(
             "notice",
@@ -234,12 +220,26 @@ class Primary:
             f"{len(data)} bytes of backlog starting from offset {offset}.",
         )
 
+    def _accept_full_sync(self, replica: AttachedReplica) -> None:
+        self.full_syncs += 1
+        self._attach(replica, Phase.WAIT_START)
+        if self.backlog is None:  # The offset has not counted bytes so far, so a new stream begins.
+            self.history.start_new()
+            self.ensure_backlog()
+            self.engine.log(
+                "notice",
+                f"Replication backlog created, my new replication IDs are '{self.history.replid}' "
+                f"and '{self.history.replid2}'",
+            )
+        self._find_snapshot(replica)
+        self.engine.refresh(replica.session)
+
     def _attach(self, replica: AttachedReplica, phase: Phase) -> None:
         replica.acked_ms = replica.since_ms = self.engine.monotonic_ms
         for each in self.replicas.values():
             if each.port and (each.host, each.port) == (replica.host, replica.port):
-                # Probably the same replica, back after a host failure that left its connection
-                # open. Ignore the old connection until its next ACK, or WAIT would count both.
+                # This is probably the same replica, whose old connection stayed open when its host
+                # failed. We ignore that connection until its next ACK, or WAIT would count both.
                 each.has_acked = False
         self.replicas[replica.session] = replica
         self._set_phase(replica, phase)
@@ -250,58 +250,33 @@ class Primary:
         self.on_replica_attached()
 
     def _set_phase(self, replica: AttachedReplica, phase: Phase) -> None:
+        """Change a replica's phase, and update the two lists that ``append_to_stream`` uses."""
         replica.phase = phase
         replicas = self.replicas.values()
         self._buffering = [each for each in replicas if each.is_buffering]
-        self._online = [
-            each.session
-            for each in replicas
-            if each.phase is Phase.ONLINE and not each.starts_on_ack
-        ]
-        self._pin()
+        self._online = [each.session for each in replicas if each.online and not each.is_buffering]
+        self._pin_buffered_bytes()
 
-    def _pin(self) -> None:
+    def _in_phase(self, *phases: Phase) -> list[AttachedReplica]:
+        return [each for each in self.replicas.values() if each.phase in phases]
+
+    def _pin_buffered_bytes(self) -> None:
         """Keep the backlog from dropping the bytes that synchronizing replicas still need."""
         if self.backlog is not None:
-            most = max((each.buffered_bytes for each in self._buffering), default=None)
-            self.backlog.pin(None if most is None else self.history.offset + 1 - most)
+            starts = [self.history.offset + 1 - each.buffered_bytes for each in self._buffering]
+            self.backlog.pin(min(starts, default=None))
 
     def _find_snapshot(self, replica: AttachedReplica) -> None:
         """Attach a replica to a running snapshot, start one, or leave it waiting for ``cron``."""
         config, log = self.engine.config, self.engine.log
-        purpose = self._child.purpose
-        if purpose == "rdb":
-            attached = next(
-                (
-                    each
-                    for each in self.replicas.values()
-                    if each.phase is Phase.WAIT_END
-                    and not each.is_diskless
-                    and each.capabilities <= replica.capabilities
-                    and each.snapshot_parts == replica.snapshot_parts
-                ),
-                None,
-            )
-            if attached is None:
-                log(
-                    "notice",
-                    "Can't attach the replica to the current BGSAVE. Waiting for next BGSAVE "
-                    "for SYNC",
-                )
-                return
-            replica.buffered, replica.buffered_bytes = (
-                attached.buffered.copy(),
-                attached.buffered_bytes,
-            )
-            self._send_fullresync(replica, self.history.offset - attached.buffered_bytes)
-            log("notice", "Waiting for end of BGSAVE for SYNC")
+        is_delayed = config.repl_diskless_sync_delay or self._diskless.started_recently()
+        if self._child.purpose == "rdb":  # A child process is writing an RDB file.
+            self._join_running_snapshot(replica)
         elif self._diskless.running:
             log("notice", "Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC")
-        elif self._is_diskless([replica]) and (
-            config.repl_diskless_sync_delay or self._diskless.started_recently()
-        ):
+        elif self._is_diskless([replica]) and is_delayed:
             log("notice", "Delay next BGSAVE for diskless SYNC")
-        elif purpose:
+        elif self._child.purpose:  # Only one child process may run at a time.
             log(
                 "notice",
                 "No BGSAVE in progress, but another BG operation is active. BGSAVE for "
@@ -309,6 +284,21 @@ class Primary:
             )
         else:
             self._start_snapshot([replica])
+
+    def _join_running_snapshot(self, replica: AttachedReplica) -> None:
+        """Let a replica share the RDB file that is being written for another one, if it can."""
+        for other in self._in_phase(Phase.WAIT_END):
+            if replica.can_share_snapshot_of(other):
+                # The other replica's buffer holds all writes since the snapshot began.
+                replica.buffered = other.buffered.copy()
+                replica.buffered_bytes = other.buffered_bytes
+                self._send_fullresync(replica, self.history.offset - other.buffered_bytes)
+                self.engine.log("notice", "Waiting for end of BGSAVE for SYNC")
+                return
+        self.engine.log(
+            "notice",
+            "Can't attach the replica to the current BGSAVE. Waiting for next BGSAVE for SYNC",
+        )
 
     def _send_fullresync(self, replica: AttachedReplica, offset: int) -> None:
         """Send +FULLRESYNC with the snapshot's ID and offset, and move the replica to WAIT_END."""
@@ -323,11 +313,12 @@ class Primary:
     def _start_snapshot(self, waiting: list[AttachedReplica]) -> None:
         """Start one snapshot for the ``waiting`` replicas, which all request the same content."""
         engine, log = self.engine, self.engine.log
-        streams = self._is_diskless(waiting)
-        target = "replicas sockets" if streams else "disk"
+        is_diskless = self._is_diskless(waiting)
+        target = "replicas sockets" if is_diskless else "disk"
         log("notice", f"Starting BGSAVE for SYNC with target: {target}")
         self.force_select()
-        if not (self._diskless.start(waiting) if streams else self._saver.start()):
+        has_started = self._diskless.start(waiting) if is_diskless else self._saver.start()
+        if not has_started:
             log("warning", "BGSAVE for replication failed")
             for each in waiting:
                 each.session.out.append(b"-ERR BGSAVE failed, replication can't continue\r\n")
@@ -335,43 +326,41 @@ class Primary:
                 engine.close(each.session)
                 self.remove_replica(each.session)
             return
-        self._bgsave_is_for_replicas = not streams
+        self._bgsave_is_for_replicas = not is_diskless
         if self._saver.running is not None:
             self._sync_file = self._saver.running.file
         for each in waiting:
-            each.is_diskless = streams
+            each.is_diskless = is_diskless
             self._send_fullresync(each, self.history.offset)
-            if streams:
+            if is_diskless:  # ``refill`` is called whenever the session has sent all its output.
                 each.session.refill = self._diskless.pump
-        if streams:
+        if is_diskless:
             self._diskless.pump()
 
     def _is_diskless(self, waiting: list[AttachedReplica]) -> bool:
         """Return whether these replicas get a diskless snapshot.
 
-        A filtered snapshot is always diskless, because it must not replace the RDB file.
+        A snapshot of only a part of the data is always diskless: it must not replace the RDB file.
         """
         wanted = self.engine.config.repl_diskless_sync or waiting[0].snapshot_parts != ALL
-        return wanted and all("eof" in each.capabilities for each in waiting)
+        return wanted and all(each.supports_diskless for each in waiting)
 
-    def _snapshot_ended(self, made: RdbFile | None) -> None:
-        """Send the finished RDB file to the waiting replicas. ``made`` is None on failure."""
+    def _snapshot_ended(self, rdb: RdbFile | None) -> None:
+        """Send the finished RDB file to the waiting replicas. ``rdb`` is None on failure."""
         engine = self.engine
         self._bgsave_is_for_replicas = False
-        for each in list(self.replicas.values()):
-            if each.phase is not Phase.WAIT_END or each.is_diskless:
+        for each in self._in_phase(Phase.WAIT_END):
+            if each.is_diskless:
                 continue
-            if made is None:
+            if rdb is None:
                 engine.log("warning", "SYNC failed. BGSAVE child returned an error")
                 engine.kill(each.session)
                 continue
             try:
-                file = made.open()
+                file = rdb.open()
             except OSError as error:
-                engine.log(
-                    "warning",
-                    f"SYNC failed. Can't open/stat DB after BGSAVE: {error.strerror}",
-                )
+                text = f"SYNC failed. Can't open/stat DB after BGSAVE: {error.strerror}"
+                engine.log("warning", text)
                 engine.kill(each.session)
                 continue
             self._set_phase(each, Phase.SEND)
@@ -379,37 +368,38 @@ class Primary:
         self.start_waiting_snapshot()
 
     def _send_file(self, replica: AttachedReplica, file: Input) -> None:
+        """Send an RDB file one chunk at a time, so that it is never in memory as a whole."""
         engine, session = self.engine, replica.session
-        pieces = self._file_chunks(replica, file)
+        chunks = self._file_chunks(replica, file)
 
-        def source() -> None:
+        def send_next_chunk() -> None:
             try:
-                piece = next(pieces, None)
+                chunk = next(chunks, None)
             except OSError as error:
                 engine.log("warning", f"Read error sending DB to replica: {error.strerror}")
                 engine.kill(session)
                 return
-            if piece is None:
+            if chunk is None:
                 session.refill = None
                 self._go_online(replica)
             else:
-                self.sent_bytes += len(piece)
-                session.out.append(piece)
+                self.sent_bytes += len(chunk)
+                session.out.append(chunk)
                 engine.queue_output(session)
 
-        session.refill = source
-        source()
+        session.refill = send_next_chunk  # called whenever the session has sent all its output
+        send_next_chunk()
 
     def _file_chunks(self, replica: AttachedReplica, file: Input) -> Iterator[bytes]:
         try:
             left = file.size
-            yield b"$%d\r\n" % left
+            yield b"$%d\r\n" % left  # The file's length comes first.
             while left and replica.session in self.replicas:
-                piece = file.read(min(left, CHUNK_BYTES))
-                if not piece:
+                chunk = file.read(min(left, CHUNK_BYTES))
+                if not chunk:
                     raise OSError(0, "premature EOF")
-                left -= len(piece)
-                yield piece
+                left -= len(chunk)
+                yield chunk
         finally:
             file.close()
 
@@ -418,7 +408,8 @@ class Primary:
         replica.starts_on_ack = True
         replica.acked_ms = self.engine.monotonic_ms
         self._set_phase(replica, Phase.ONLINE)
-        if replica.has_acked or replica.rdb_only:  # the ACK may precede the child's exit
+        # A fast replica has sent its ACK already, and a tool that wants only the RDB sends none.
+        if replica.has_acked or replica.rdb_only:
             self._go_online(replica)
 
     def _go_online(self, replica: AttachedReplica) -> None:
@@ -447,18 +438,18 @@ class Primary:
         replica = self.replicas.get(session)
         if replica is None:
             return
-        # Differs from Redis: an offset beyond our own would confirm writes that are yet to come.
-        sent = self.history.offset
-        replica.acked_offset = max(replica.acked_offset, min(offset, sent))
+        # Unlike Redis, we cap the offsets at our own. A larger one would confirm future writes.
+        own_offset = self.history.offset
+        replica.acked_offset = max(replica.acked_offset, min(offset, own_offset))
         replica.has_aof = fsynced is not None
         if fsynced is not None:
-            replica.fsynced_offset = max(replica.fsynced_offset, min(fsynced, sent))
+            replica.fsynced_offset = max(replica.fsynced_offset, min(fsynced, own_offset))
         replica.acked_ms = self.engine.monotonic_ms
         replica.has_acked = True
         if replica.starts_on_ack and replica.phase is Phase.ONLINE:
             self._go_online(replica)
         self.check_min_replicas()
-        self.engine.unblocker.ack_received = True
+        self.engine.unblocker.ack_received = True  # Clients blocked in WAIT are checked again.
 
     def remove_replica(self, session: Session) -> None:
         """Remove a disconnected replica, and stop a snapshot that is no longer needed."""
@@ -472,11 +463,9 @@ class Primary:
         self.engine.log("notice", f"Connection with replica {replica.name} lost.")
         if not self.replicas:
             self._no_replicas_since_ms = self.engine.monotonic_ms
-        if self._bgsave_is_for_replicas and not any(
-            each.phase is Phase.WAIT_END for each in self.replicas.values()
-        ):
+        if self._bgsave_is_for_replicas and not self._in_phase(Phase.WAIT_END):
             self._bgsave_is_for_replicas = False
-            if not self.engine.config.save:
+            if not self.engine.config.save:  # Otherwise the file is useful as a regular save.
                 self.engine.log(
                     "notice",
                     "No replica is waiting for the snapshot any more: killing the child process.",
@@ -520,33 +509,26 @@ class Primary:
         Differs from Redis: a replica that has sent no ACK yet does not count even if ``offset`` is
         0, because it may still be loading its snapshot.
         """
-        return sum(
-            each.phase is Phase.ONLINE and each.has_acked and each.acked_offset >= offset
-            for each in self.replicas.values()
-        )
+        online = self._in_phase(Phase.ONLINE)
+        return sum(each.has_acked and each.acked_offset >= offset for each in online)
 
     def count_fsynced(self, offset: int) -> int:
         """Return the number of online replicas that have fsynced ``offset`` to their AOF."""
-        count = 0
-        for each in self.replicas.values():
-            count += each.phase is Phase.ONLINE and each.fsynced_offset >= offset
-        return count
+        return sum(each.fsynced_offset >= offset for each in self._in_phase(Phase.ONLINE))
 
     @property
     def good_replicas(self) -> int:
         """The number of online replicas that have sent an ACK within ``min-replicas-max-lag``."""
-        monotonic_ms, limit_s = self.engine.monotonic_ms, self.engine.config.min_replicas_max_lag
-        return sum(
-            each.phase is Phase.ONLINE and each.lag_s(monotonic_ms) <= limit_s
-            for each in self.replicas.values()
-        )
+        lags_s = [each.lag_s(self.engine.monotonic_ms) for each in self._in_phase(Phase.ONLINE)]
+        return sum(lag_s <= self.engine.config.min_replicas_max_lag for lag_s in lags_s)
 
     def check_min_replicas(self) -> None:
         """Refuse writes while there are too few good replicas (min-replicas-to-write)."""
-        engine, config = self.engine, self.engine.config
-        wanted = config.min_replicas_to_write if config.min_replicas_max_lag else 0
-        lacking = bool(wanted) and engine.role == "master" and self.good_replicas < wanted
-        engine.set_gate(GateOrder.REPLICAS, too_few_replicas, lacking)
+        config = self.engine.config
+        is_enabled = config.min_replicas_to_write > 0 and config.min_replicas_max_lag > 0
+        applies = is_enabled and self.engine.role == "master"
+        has_too_few = applies and self.good_replicas < config.min_replicas_to_write
+        self.engine.set_gate(GateOrder.REPLICAS, too_few_replicas, has_too_few)
 
     # Periodic tasks
 
@@ -558,55 +540,56 @@ class Primary:
         engine = self.engine
         for session in list(self.replicas):
             check_output(engine, session)  # includes writes buffered during a full sync
-        monotonic_ms = engine.monotonic_ms
-        if monotonic_ms - self._period_ms < PERIOD_MS:
+        now_ms = engine.monotonic_ms
+        if now_ms < self._next_period_ms:
             return
-        self._period_ms = monotonic_ms
-        self._ping(monotonic_ms)
+        self._next_period_ms = now_ms + PERIOD_MS
+        self._ping(now_ms)
         if self.replicas:
-            self._disconnect_timed_out(monotonic_ms)
+            self._disconnect_timed_out(now_ms)
             self.check_min_replicas()
         elif self.backlog is not None and engine.role == "master":
-            ttl_s = engine.config.repl_backlog_ttl
-            if ttl_s and monotonic_ms - self._no_replicas_since_ms > ttl_s * 1000:
-                # Without a backlog the offset no longer counts bytes, so the ID must change.
-                self.history.start_new()
-                self.drop_backlog()
-                engine.log(
-                    "notice",
-                    f"Replication backlog freed after {ttl_s} seconds without connected replicas.",
-                )
+            self._expire_backlog(now_ms)
         self.start_waiting_snapshot()
-        if self._sync_file is not None and not any(
-            each.phase in (Phase.WAIT_START, Phase.WAIT_END, Phase.SEND)
-            for each in self.replicas.values()
-        ):
+        syncing = self._in_phase(Phase.WAIT_START, Phase.WAIT_END, Phase.SEND)
+        if self._sync_file is not None and not syncing:
             self._saver.remove_sync_file("used to feed replicas", self._sync_file)
             self._sync_file = None
 
-    def _ping(self, monotonic_ms: int) -> None:
+    def _expire_backlog(self, now_ms: int) -> None:
+        """Free the backlog after ``repl-backlog-ttl`` seconds without a replica."""
+        ttl_s = self.engine.config.repl_backlog_ttl
+        if ttl_s and now_ms - self._no_replicas_since_ms > ttl_s * 1000:
+            # Without a backlog the offset no longer counts bytes, so the ID must change.
+            self.history.start_new()
+            self.drop_backlog()
+            text = f"Replication backlog freed after {ttl_s} seconds without connected replicas."
+            self.engine.log("notice", text)
+
+    def _ping(self, now_ms: int) -> None:
+        """Show the replicas that we are alive, so that they do not time out."""
         engine = self.engine
         period_ms = engine.config.repl_ping_replica_period * 1000
-        if engine.role == "master" and monotonic_ms - self._pinged_ms >= period_ms:
-            self._pinged_ms = monotonic_ms  # the timer also runs without replicas, as in Redis
+        if engine.role == "master" and now_ms - self._pinged_ms >= period_ms:
+            self._pinged_ms = now_ms  # As in Redis, this timer also runs without replicas.
             if self.replicas and not self.is_failing_over():
                 self.append_to_stream(PING)
-        for each in self.replicas.values():
-            if each.phase is Phase.WAIT_START or (
-                each.phase is Phase.WAIT_END and not each.is_diskless
-            ):
-                each.session.out.append(_NEWLINE)  # a keep-alive; not counted in the offset
+        # A replica that waits for its snapshot gets no stream yet, so it is sent a newline instead.
+        for each in self._in_phase(Phase.WAIT_START, Phase.WAIT_END):
+            if not each.is_receiving_diskless:
+                each.session.out.append(b"\n")
                 engine.queue_output(each.session)
 
-    def _disconnect_timed_out(self, monotonic_ms: int) -> None:
+    def _disconnect_timed_out(self, now_ms: int) -> None:
+        """Disconnect the replicas that have shown no sign of life for ``repl-timeout``."""
         limit_ms = self.engine.config.repl_timeout * 1000
         for each in list(self.replicas.values()):
-            if each.uses_sync or monotonic_ms - each.acked_ms <= limit_ms:
+            if each.uses_sync or now_ms - each.acked_ms <= limit_ms:  # After SYNC, no ACK is due.
                 continue
             if each.phase is Phase.ONLINE:
                 kind = "streaming sync"
-            elif each.phase is Phase.WAIT_END and each.is_diskless and each.session.unsent_bytes:
-                kind = "full sync"  # the replica is not reading the snapshot
+            elif each.is_receiving_diskless and each.session.unsent_bytes:
+                kind = "full sync"  # The replica has stopped reading its snapshot.
             else:
                 continue
             self.engine.log("warning", f"Disconnecting timedout replica ({kind}): {each.name}")
@@ -614,21 +597,22 @@ class Primary:
 
     def start_waiting_snapshot(self) -> None:
         """Start a snapshot for waiting replicas, unless a child process runs or a delay applies."""
-        engine, config = self.engine, self.engine.config
-        waiting = [each for each in self.replicas.values() if each.phase is Phase.WAIT_START]
+        waiting = self._in_phase(Phase.WAIT_START)
         if not waiting or self._child.purpose or self._diskless.running:
             return
+        # One snapshot serves all replicas that want the same parts of the data as the first.
         waiting = [each for each in waiting if each.snapshot_parts == waiting[0].snapshot_parts]
-        if self._is_diskless(waiting):
-            most = config.repl_diskless_sync_max_replicas
-            oldest_ms = min(each.since_ms for each in waiting)
-            waited_ms = engine.monotonic_ms - oldest_ms
-            enough = bool(most) and len(waiting) >= most
-            if not enough and waited_ms < config.repl_diskless_sync_delay * 1000:
-                return
-            if self._diskless.started_recently():
-                return
-        self._start_snapshot(waiting)
+        if not (self._is_diskless(waiting) and self._waits_for_more_replicas(waiting)):
+            self._start_snapshot(waiting)
+
+    def _waits_for_more_replicas(self, waiting: list[AttachedReplica]) -> bool:
+        """Return whether to delay a diskless snapshot, which no replica can join once it runs."""
+        config = self.engine.config
+        max_replicas = config.repl_diskless_sync_max_replicas  # 0 means no limit
+        has_enough = max_replicas > 0 and len(waiting) >= max_replicas
+        waited_ms = self.engine.monotonic_ms - min(each.since_ms for each in waiting)
+        is_delay_over = waited_ms >= config.repl_diskless_sync_delay * 1000
+        return self._diskless.started_recently() or not (has_enough or is_delay_over)
 
     def _resize(self) -> None:
         if self.backlog is not None:
@@ -642,10 +626,7 @@ class Primary:
     @property
     def buffer_bytes(self) -> int:
         """The total size of the replicas' output buffers, in bytes, not counting the backlog."""
-        total = 0
-        for each in self.replicas.values():
-            total += each.session.output_bytes() + each.session.unsent_bytes
-        return total
+        return sum(session.output_bytes() + session.unsent_bytes for session in self.replicas)
 
     def not_counted_bytes(self) -> int:
         """Return the bytes exempt from ``maxmemory``: replica buffers and the backlog's excess."""

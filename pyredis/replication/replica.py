@@ -9,13 +9,13 @@
     any state --lost, refused, timed out, dropped--> connect
     any state --unfollow--> none
 
-The handshake starts with PING, which checks that the peer speaks RESP; an authentication error is
-an acceptable reply. AUTH and the REPLCONF commands (port, announced address, capabilities) are then
-pipelined, and only a rejected AUTH ends the attempt. PSYNC requests the stream from the replica's
-offset. If the primary cannot provide it, a snapshot comes first (``transfer.py`` parses its
-framing). The link is not read while the snapshot is loaded, so the stream accumulates on the
-primary, subject to its output buffer limit for replicas. If the primary does not support PSYNC, the
-replica falls back to SYNC, which has no offsets or acknowledgements.
+1. PING checks that the peer speaks RESP. An authentication error is an acceptable reply.
+2. AUTH and the REPLCONF commands (port, address, capabilities, version) are sent together. The
+   states in brackets are skipped if their command is not needed. Only a rejected AUTH is fatal.
+3. PSYNC requests the stream from the replica's offset. A primary that does not know PSYNC is sent
+   the older SYNC, which has no offsets or acknowledgements.
+4. If the primary cannot continue at that offset, it sends a snapshot first (``transfer.py``). While
+   the replica loads the snapshot it does not read the link, so the stream waits on the primary.
 
 Both sides must detect a dead link. The replica sends REPLCONF ACK with its offset once a second, or
 a newline while it loads a snapshot (neither counts in the offset), and closes the link after
@@ -49,6 +49,7 @@ from pyredis.base.interfaces.machine import (
 )
 from pyredis.config.config import encode
 from pyredis.protocol.resp import encode_command
+from pyredis.replication.history import NO_OFFSET
 from pyredis.replication.outcomes import (
     Continue,
     Failed,
@@ -66,9 +67,11 @@ if TYPE_CHECKING:
 
     from pyredis.base.interfaces.machine import Address
 
-_SECOND_MS: Final = 1000  # between attempts, acknowledgements and newlines
+_SECOND_MS: Final = 1000  # the period of connection attempts, acknowledgements and newlines
 _FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,18})\Z")
 _CONTINUE: Final = re.compile(rb"\+CONTINUE ([0-9A-Za-z]{40})\Z")
+_CONNECTING: Final = "Connecting to MASTER {}:{}"
+_RECONNECTING: Final = "Reconnecting to MASTER {}:{}"
 _VALKEY_VERSION: Final = b"10.0.0"  # Valkey selects the RDB format by the replica's version
 _TRANSIENT_ERRORS: Final = (b"-NOMASTERLINK", b"-LOADING")
 _VALID_PING_REPLIES: Final = (b"+", b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
@@ -177,33 +180,37 @@ class Replica:
 
     def __init__(self, context: HandshakeContext) -> None:
         self.context = context
-        self.may_full_sync: Callable[[], str | None] = lambda: None  # None, or why it may not
+        self.why_no_full_sync: Callable[[], str | None] = lambda: None  # None allows a full sync
         self.state = State.NONE
-        self.link_up = False  # the state is CONNECTED
-        self.is_suspended = False  # in CONNECT, but nothing is tried before the next ``follow``
+        self.is_suspended = False  # if True, no connection is attempted before the next ``follow``
         self.host = ""
         self.port = 0
         self.transfer = Transfer()  # the full sync in progress, or the last one
         self.down_since_ms: int | None = None  # when an established link was last lost
         self.up_since_ms = 0  # when the link was last established
-        self.down_total_ms = 0  # from each loss of a link until the next was established
-        self.attempts = 0  # to connect, since the link was last lost
-        self.attempts_total = 0  # since the primary was chosen
+        self.down_total_ms = 0  # the total time between losing a link and establishing the next
+        self.attempts = 0  # connection attempts since the link was last lost
+        self.attempts_total = 0  # connection attempts since ``follow``
         self.address: Address | None = None  # both endpoints of the link, once it is open
         self.last_io_ms = 0  # when data last arrived, or the attempt began
-        self._link: int | None = None
+        self._link: int | None = None  # the number of the open link; each attempt gets a new one
         self._next_link = 1
-        self._attempt_ms: int | None = None
-        self._sent_ms = 0  # the last acknowledgement or newline
-        self._failover = False
+        self._next_attempt_ms = 0  # the earliest time of the next connection attempt
+        self._sent_ms = 0  # when we last sent an acknowledgement or a newline
+        self._failover = False  # whether our PSYNC orders the server to become a primary
         self._has_offsets = True  # False after SYNC, which has no offsets
-        self._announced_ip = b""  # what this attempt has sent to the primary
+        self._announced_ip = b""  # the address that this handshake has announced, if any
         self._line = b""  # an incomplete reply line
-        self._early_stream: list[bytes] = []  # stream that came in one read with the snapshot's end
-        self._connect_message = "Connecting to MASTER {}:{}"  # the log message of the next attempt
-        self._out: list[Outcome] = []
+        self._early_stream: list[bytes] = []  # bytes of the stream that came before loading ended
+        self._connect_message = _CONNECTING  # the log message of the next attempt
+        self._out: list[Outcome] = []  # what the running method will return
 
     # Queries
+
+    @property
+    def link_up(self) -> bool:
+        """Whether the replica is synchronized and receives the stream."""
+        return self.state is State.CONNECTED
 
     @property
     def syncing(self) -> bool:
@@ -212,19 +219,19 @@ class Replica:
 
     def deadline(self) -> int | None:
         """Return the monotonic time at which the next ``Tick`` is due, or None if no timer runs."""
-        if self.link_up and self._has_offsets:
-            ack_ms = self._sent_ms + _SECOND_MS
-            silence_ends_ms = self.last_io_ms + self.context.repl_timeout * 1000
-            return ack_ms if ack_ms < silence_ends_ms else silence_ends_ms
         state = self.state
-        if state is State.NONE:
+        if state is State.NONE or self.is_suspended:
             return None
         if state is State.CONNECT:
-            if self.is_suspended:
-                return None
-            return 0 if self._attempt_ms is None else self._attempt_ms + _SECOND_MS
-        if state is State.LOADING:
-            return self._sent_ms + _SECOND_MS if self._link is not None else None
+            return self._next_attempt_ms
+        next_send_ms = self._sent_ms + _SECOND_MS
+        if state is State.LOADING:  # The link is not read, so silence is no reason to time out.
+            return next_send_ms if self._link is not None else None
+        if state is State.CONNECTED and self._has_offsets:
+            return min(next_send_ms, self._timeout_at_ms())
+        return self._timeout_at_ms()
+
+    def _timeout_at_ms(self) -> int:
         return self.last_io_ms + self.context.repl_timeout * 1000
 
     def due(self, now_ms: int) -> bool:
@@ -247,7 +254,7 @@ class Replica:
         self.is_suspended = False
         self.attempts = self.attempts_total = 0
         self._set_state(State.CONNECT)
-        self._connect_message = "Connecting to MASTER {}:{}"
+        self._connect_message = _CONNECTING
         self._connect(now_ms)
         return self._take_outputs()
 
@@ -256,7 +263,7 @@ class Replica:
         self._close_link("replication was stopped")
         self._set_state(State.NONE)
         self._failover = self.is_suspended = False
-        self._attempt_ms = self.down_since_ms = None
+        self.down_since_ms = None
         return self._take_outputs()
 
     def loaded(self, now_ms: int, ok: bool) -> list[Outcome]:
@@ -278,10 +285,9 @@ class Replica:
         if self._early_stream:
             self._out.append(Stream(b"".join(self._early_stream)))
             self._early_stream.clear()
-        if self._link is None:
-            self._on_established_link_lost(
-                now_ms, "the link was lost while the snapshot was loaded"
-            )
+        if self._link is None:  # The snapshot is still good, and a partial resync can follow.
+            reason = "the link was lost while the snapshot was loaded"
+            self._on_established_link_lost(now_ms, reason)
         return self._take_outputs()
 
     def ack(self, now_ms: int) -> list[Outcome]:
@@ -293,7 +299,7 @@ class Replica:
     def drop(self, now_ms: int, reason: str, wait_ms: int = 0) -> list[Outcome]:
         """Close the link because its data cannot be used; reconnect after at least ``wait_ms``."""
         if wait_ms > _SECOND_MS:
-            self._attempt_ms = now_ms + wait_ms - _SECOND_MS  # attempts are a second apart
+            self._next_attempt_ms = now_ms + wait_ms
         if self.state is State.CONNECTED:
             self._on_established_link_lost(now_ms, reason)
         elif self.state not in (State.NONE, State.CONNECT):
@@ -307,44 +313,36 @@ class Replica:
 
     def step(self, now_ms: int, event: Event) -> list[Outcome]:
         """Process a link event or a ``Tick``, and return the resulting outputs in order."""
-        if type(event) is Received:
-            if event.link == self._link:
-                self.last_io_ms = now_ms
-                if self.link_up:
-                    return [Stream(event.data)]
-                self._on_data(now_ms, event.data)
-        elif type(event) is Tick:
-            self._tick(now_ms)
-        elif type(event) is Connected:
-            if event.link == self._link:
-                self.last_io_ms = now_ms
-                self.address = event.address
-                self._log("notice", "Non blocking connect for SYNC fired the event.")
-                self._send(b"PING")
-                self._set_state(State.RECEIVE_PING_REPLY)
-        elif type(event) is Lost and event.link == self._link:
+        # Events of any link but the present one are left over from an earlier attempt.
+        if isinstance(event, Received) and event.link == self._link:
+            self.last_io_ms = now_ms
+            self._on_data(now_ms, event.data)
+        elif isinstance(event, Connected) and event.link == self._link:
+            self.last_io_ms = now_ms
+            self.address = event.address
+            self._log("notice", "Non blocking connect for SYNC fired the event.")
+            self._send(b"PING")
+            self._set_state(State.RECEIVE_PING_REPLY)
+        elif isinstance(event, Lost) and event.link == self._link:
             self._link = None
             self._on_lost(now_ms, event.reason)
+        elif isinstance(event, Tick) and self.due(now_ms):
+            self._on_deadline(now_ms)
         return self._take_outputs()
 
     # Time
 
-    def _tick(self, now_ms: int) -> None:
-        state = self.state
-        if state is State.NONE or self.is_suspended:
-            return
-        if state is State.CONNECT:
-            if self._attempt_ms is None or now_ms - self._attempt_ms >= _SECOND_MS:
-                self._connect(now_ms)
-        elif state is State.LOADING:
-            if self._link is not None and now_ms - self._sent_ms >= _SECOND_MS:
-                self._sent_ms = now_ms
-                self._out.append(Send(self._link, b"\n"))
-        elif now_ms - self.last_io_ms >= self.context.repl_timeout * 1000:
+    def _on_deadline(self, now_ms: int) -> None:
+        """Do what ``deadline`` has been waiting for."""
+        if self.state is State.CONNECT:
+            self._connect(now_ms)
+        elif self.state is State.LOADING:  # A newline tells the primary that we are alive.
+            assert self._link is not None
+            self._out.append(Send(self._link, b"\n"))
+            self._sent_ms = now_ms
+        elif now_ms >= self._timeout_at_ms():
             self._time_out(now_ms)
-        elif (
-            state is State.CONNECTED and self._has_offsets and now_ms - self._sent_ms >= _SECOND_MS
-        ):
+        else:
             self._send_ack(now_ms)
 
     def _time_out(self, now_ms: int) -> None:
@@ -370,11 +368,12 @@ class Replica:
         self._next_link += 1
         self.attempts += 1
         self.attempts_total += 1
-        self._attempt_ms = self.last_io_ms = now_ms
+        self._next_attempt_ms = now_ms + _SECOND_MS
+        self.last_io_ms = now_ms
         self._line = b""
         self.address = None
         self._out.append(Connect(self._link, self.host, self.port, self.context.tls_replication))
-        self._connect_message = "Connecting to MASTER {}:{}"
+        self._connect_message = _CONNECTING
         self._log("notice", "MASTER <-> REPLICA sync started")
         self._set_state(State.CONNECTING)
 
@@ -391,7 +390,7 @@ class Replica:
             self._on_established_link_lost(now_ms, reason)
             return
         if state is State.LOADING:
-            return  # the snapshot is complete: ``loaded`` handles the lost link
+            return  # We have the whole snapshot. ``loaded`` will handle the lost link.
         if state is State.CONNECTING:
             self._log("warning", f"Error condition on socket for SYNC: {reason}")
         elif state is State.TRANSFER:
@@ -407,14 +406,12 @@ class Replica:
         self.attempts = 0
         self.down_since_ms = now_ms
         self._fail(reason or "the link was lost")
-        self._connect_message = "Reconnecting to MASTER {}:{}"
+        self._connect_message = _RECONNECTING
 
     def _fail(self, reason: str) -> None:
-        self._connect_message = (
-            "Reconnecting to MASTER {}:{} after failure"
-            if reason == "timeout" or self.syncing
-            else "Connecting to MASTER {}:{}"
-        )
+        """Close the link, and wait for the next attempt."""
+        is_retry = reason == "timeout" or self.syncing  # Redis words its log line differently then.
+        self._connect_message = f"{_RECONNECTING} after failure" if is_retry else _CONNECTING
         self._close_link(reason)
         self._set_state(State.CONNECT)
 
@@ -436,13 +433,13 @@ class Replica:
             return
         argv = [b"REPLCONF", b"ACK", b"%d" % self.context.ack_offset()]
         if (fsynced := self.context.fsynced_offset()) is not None:
-            argv += [b"FACK", b"%d" % fsynced]
+            argv += [b"FACK", b"%d" % fsynced]  # the offset that is on disk, for WAITAOF
         self._send(*argv)
 
     # Handshake and transfer
 
     def _on_data(self, now_ms: int, data: bytes) -> None:
-        """Process input until the link is up: handshake replies line by line, then a snapshot."""
+        """Process input. One read can hold handshake replies, a snapshot and the stream."""
         while data and self._link is not None:
             if self.state is State.CONNECTED:
                 self._out.append(Stream(data))
@@ -452,16 +449,22 @@ class Replica:
                 return
             if self.state is State.TRANSFER:
                 data = self._receive_snapshot(now_ms, data)
-                continue
-            line, newline, data = (self._line + data).partition(b"\n")
-            if not newline:
-                self._line = line
-                if len(line) > LINE_MAX_BYTES:
-                    self._abort_attempt("warning", "The primary sent a line that is too long")
-                return
-            self._line = b""
-            if line := line.rstrip(b"\r"):
-                self._on_handshake_reply(now_ms, line)
+            else:
+                data = self._receive_line(now_ms, data)
+
+    def _receive_line(self, now_ms: int, data: bytes) -> bytes:
+        """Process one reply line of the handshake, and return the bytes that follow it."""
+        line, newline, rest = (self._line + data).partition(b"\n")
+        if not newline:  # The end of the line has not arrived yet.
+            self._line = line
+            if len(line) > LINE_MAX_BYTES:
+                self._abort_attempt("warning", "The primary sent a line that is too long")
+            return b""
+        self._line = b""
+        line = line.rstrip(b"\r")
+        if line:  # An empty line only shows that the primary is alive.
+            self._on_handshake_reply(now_ms, line)
+        return rest
 
     def _receive_snapshot(self, now_ms: int, data: bytes) -> bytes:
         """Process bytes of the transfer, and return those that follow the snapshot."""
@@ -471,14 +474,14 @@ class Replica:
             self._abort_attempt("warning", str(error))
             return b""
         for piece in pieces:
-            if type(piece) is SnapshotStart:
+            if isinstance(piece, SnapshotStart):
                 self._log_transfer(piece.size)
+            elif isinstance(piece, SnapshotEnd):
+                assert self._link is not None
+                self._out.append(Hold(self._link))  # The link is not read until ``loaded``.
+                self._set_state(State.LOADING)
+                self._sent_ms = now_ms
             self._out.append(piece)
-        if pieces and type(pieces[-1]) is SnapshotEnd:
-            assert self._link is not None
-            self._out.insert(-1, Hold(self._link))
-            self._set_state(State.LOADING)
-            self._sent_ms = now_ms
         return rest
 
     def _log_transfer(self, size: int) -> None:
@@ -487,7 +490,7 @@ class Replica:
         self._log("notice", f"MASTER <-> REPLICA sync: receiving {what} to {target}")
 
     def _on_handshake_reply(self, now_ms: int, line: bytes) -> None:
-        """Process one reply line of the handshake."""
+        """Process the reply that the present state waits for. An error begins with "-"."""
         state = self.state
         if state is State.RECEIVE_PING_REPLY:
             self._on_ping_reply(line)
@@ -498,8 +501,10 @@ class Replica:
                 self._set_state(State.RECEIVE_PORT_REPLY)
         elif state is State.RECEIVE_PORT_REPLY:
             self._log_replconf_error(line, "listening-port")
-            announces = bool(self._announced_ip)
-            self._set_state(State.RECEIVE_IP_REPLY if announces else State.RECEIVE_CAPA_REPLY)
+            if self._announced_ip:
+                self._set_state(State.RECEIVE_IP_REPLY)
+            else:
+                self._set_state(State.RECEIVE_CAPA_REPLY)
         elif state is State.RECEIVE_IP_REPLY:
             self._log_replconf_error(line, "ip-address")
             self._set_state(State.RECEIVE_CAPA_REPLY)
@@ -507,7 +512,7 @@ class Replica:
             self._log_replconf_error(line, "capa")
             self._set_state(State.RECEIVE_VERSION_REPLY)
         elif state is State.RECEIVE_VERSION_REPLY:
-            self._send_psync()  # the reply is ignored: only Valkey supports REPLCONF version
+            self._send_psync()  # An error is normal here: only Valkey knows REPLCONF version.
         else:
             assert state is State.RECEIVE_PSYNC_REPLY, state
             self._on_psync_reply(now_ms, line)
@@ -519,24 +524,24 @@ class Replica:
         self._log("notice", "Master replied to PING, replication can continue...")
         context = self.context
         password, user = encode(context.masterauth), encode(context.masteruser)
-        if password:
-            self._send(b"AUTH", *([user] if user else []), password)
-        self._send(
-            b"REPLCONF", b"listening-port", b"%d" % (context.replica_announce_port or context.port)
-        )
+        if password and user:
+            self._send(b"AUTH", user, password)
+        elif password:
+            self._send(b"AUTH", password)
+        port = context.replica_announce_port or context.port
+        self._send(b"REPLCONF", b"listening-port", b"%d" % port)
         self._announced_ip = encode(context.replica_announce_ip)
         if self._announced_ip:
             self._send(b"REPLCONF", b"ip-address", self._announced_ip)
+        # Our capabilities: we accept a diskless snapshot (eof) and a new replication ID (psync2).
         self._send(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")
         self._send(b"REPLCONF", b"version", _VALKEY_VERSION)
         self._set_state(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)
 
     def _log_replconf_error(self, line: bytes, option: str) -> None:
         if line.startswith(b"-"):
-            self._log(
-                "notice",
-                f"(Non critical) Master does not understand REPLCONF {option}: {_text(line)}",
-            )
+            text = f"(Non critical) Master does not understand REPLCONF {option}: {_text(line)}"
+            self._log("notice", text)
 
     def _send_psync(self) -> None:
         replid, offset = self.context.psync_request()
@@ -552,40 +557,41 @@ class Replica:
 
     def _on_psync_reply(self, now_ms: int, line: bytes) -> None:
         if line.startswith(b"+FULLRESYNC"):
-            self._begin_transfer(line)
+            self._on_fullresync(line)
         elif line.startswith(b"+CONTINUE"):
-            self._failover = False
-            self._log("notice", "Successful partial resynchronization with master.")
-            found = _CONTINUE.match(line)
-            self._out.append(Continue(found[1].decode() if found else ""))
-            self._establish(now_ms)
-            self._has_offsets = True
-            self._sent_ms = now_ms
-            self._log(
-                "notice",
-                "MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.",
-            )
+            self._on_continue(now_ms, line)
         elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))
-            self._abort_attempt(
-                "notice",
-                "Master is currently unable to PSYNC but should be in the future: " + _text(line),
-            )
+            text = f"Master is currently unable to PSYNC but should be in the future: {_text(line)}"
+            self._abort_attempt("notice", text)
         else:
-            if line.startswith(b"-ERR"):
-                self._log(
-                    "notice",
-                    f"Master does not support PSYNC or is in error state (reply: {_text(line)})",
-                )
-            else:
-                self._log("warning", f"Unexpected reply to PSYNC from master: {_text(line)}")
-            self._log("notice", "Retrying with SYNC...")
-            assert self._link is not None
-            self._out.append(Send(self._link, b"SYNC\r\n"))
-            self._expect_snapshot(FullSync("", -1))
+            self._fall_back_to_sync(line)
 
-    def _begin_transfer(self, line: bytes) -> None:
+    def _on_continue(self, now_ms: int, line: bytes) -> None:
+        """Handle ``+CONTINUE [replid]``: the stream follows, from the offset that we asked for."""
+        self._failover = False
+        self._log("notice", "Successful partial resynchronization with master.")
+        found = _CONTINUE.match(line)
+        self._out.append(Continue(replid=found[1].decode() if found else ""))
+        self._establish(now_ms)
+        self._has_offsets = True
+        self._sent_ms = now_ms
+        self._log("notice", "MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.")
+
+    def _fall_back_to_sync(self, line: bytes) -> None:
+        if line.startswith(b"-ERR"):
+            text = f"Master does not support PSYNC or is in error state (reply: {_text(line)})"
+            self._log("notice", text)
+        else:
+            self._log("warning", f"Unexpected reply to PSYNC from master: {_text(line)}")
+        self._log("notice", "Retrying with SYNC...")
+        assert self._link is not None
+        self._out.append(Send(self._link, b"SYNC\r\n"))
+        self._expect_snapshot(FullSync(replid="", offset=NO_OFFSET))
+
+    def _on_fullresync(self, line: bytes) -> None:
+        """Handle ``+FULLRESYNC replid offset``: a snapshot of that history follows."""
         found = _FULL_RESYNC.match(line)
         if found:
             self._failover = False
@@ -596,11 +602,11 @@ class Replica:
             self._abort_attempt("warning", "Master replied with wrong +FULLRESYNC syntax.")
 
     def _expect_snapshot(self, sync: FullSync) -> None:
-        if (reason := self.may_full_sync()) is not None:
+        if (reason := self.why_no_full_sync()) is not None:
             self._abort_attempt("warning", f"Full resync postponed: {reason}")
             return
         self._out.append(sync)
-        self._has_offsets = sync.offset >= 0
+        self._has_offsets = sync.offset != NO_OFFSET
         self.transfer = Transfer()
         self._set_state(State.TRANSFER)
 
@@ -613,12 +619,9 @@ class Replica:
 
     def _set_state(self, state: State) -> None:
         """Change the state, asserting that ``TRANSITIONS`` allows it."""
-        assert state in TRANSITIONS[self.state] or state in (State.CONNECT, State.NONE), (
-            self.state,
-            state,
-        )
+        allowed = (*TRANSITIONS[self.state], State.CONNECT, State.NONE)
+        assert state in allowed, (self.state, state)
         self.state = state
-        self.link_up = state is State.CONNECTED
 
     def _log(self, level: str, text: str) -> None:
         self._out.append(Log(level, text))

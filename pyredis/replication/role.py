@@ -109,7 +109,7 @@ class Replication(StateMachineComponent):
             lambda: any(db.data for db in engine.ks.dbs),
             lambda: engine.ks.dirty,
         )
-        self.primary.may_full_sync = self.guard.may_full_sync
+        self.primary.why_no_full_sync = self.guard.why_no_full_sync
         self.primary.on_replica_attached = self.guard.on_replica_attached
         engine.config.subscribe(("replica-read-only", "replica-serve-stale-data"), self.apply_gates)
         engine.on_exit.append(self._close_link_at_exit)

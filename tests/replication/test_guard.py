@@ -36,55 +36,55 @@ class Primary:
 
 def test_replicas_with_data_are_refused_until_something_is_written() -> None:
     node = Primary(SimDisk(), startup_guard="yes")
-    assert node.guard.may_full_sync() == REFUSAL
+    assert node.guard.why_no_full_sync() == REFUSAL
     assert "Full sync refused" in node.log()
-    assert node.guard.may_full_sync() == REFUSAL
+    assert node.guard.why_no_full_sync() == REFUSAL
     assert not node.log(), "the warning is logged only once"
     node.changes = 1
-    assert node.guard.may_full_sync() is None
+    assert node.guard.why_no_full_sync() is None
     node.changes = 0
-    assert node.guard.may_full_sync() is None, "the guard is lifted permanently"
+    assert node.guard.why_no_full_sync() is None, "the guard is lifted permanently"
 
 
 def test_guard_can_be_lifted_manually() -> None:
     node = Primary(SimDisk(), startup_guard="yes")
-    assert node.guard.may_full_sync() == REFUSAL
+    assert node.guard.why_no_full_sync() == REFUSAL
     node.log()
     node.config.set([("startup-guard", "no")])
-    assert node.guard.may_full_sync() is None
+    assert node.guard.why_no_full_sync() is None
     assert "The replica will lose its data" in node.log()
 
 
 def test_guard_is_inactive_on_a_node_with_data() -> None:
     node = Primary(SimDisk(), keys=3, startup_guard="yes")
-    assert node.guard.may_full_sync() is None
+    assert node.guard.why_no_full_sync() is None
     node.keys = 0
-    assert node.guard.may_full_sync() is None
+    assert node.guard.why_no_full_sync() is None
     assert not node.log()
 
 
 def test_data_received_by_a_sync_lift_the_guard() -> None:
     node = Primary(SimDisk(), startup_guard="yes")
     node.keys = 5
-    assert node.guard.may_full_sync() is None
+    assert node.guard.why_no_full_sync() is None
 
 
 def test_new_replicas_are_accepted_unless_the_node_had_replicas_before() -> None:
     disk = SimDisk()
     first = Primary(disk, startup_guard="yes", save="")
-    assert first.guard.may_full_sync(has_history=False) is None
+    assert first.guard.why_no_full_sync(has_history=False) is None
     first.guard.on_replica_attached()
     assert "persistence is off" in first.log()
     assert safe_bytes(disk, MARKER.name).startswith(b"Replicas have")
     again = Primary(disk, startup_guard="yes")
     assert "started empty, but it had replicas before. They keep their data" in again.log()
-    assert again.guard.may_full_sync(has_history=False) == REFUSAL
+    assert again.guard.why_no_full_sync(has_history=False) == REFUSAL
 
 
 def test_disabled_guard_only_logs_warnings() -> None:
     disk = SimDisk()
     node = Primary(disk, save="", appendonly="no")
-    assert node.guard.may_full_sync() is None
+    assert node.guard.why_no_full_sync() is None
     assert "The replica will lose its data" in node.log()
     node.guard.on_replica_attached()
     assert "persistence is off" in node.log()
@@ -112,7 +112,7 @@ def test_unwritable_marker_file_is_logged() -> None:
     without = StartupGuard(node.config, print, lambda: False, lambda: 0)
     without.started(None)
     without.on_replica_attached()
-    assert without.may_full_sync() == REFUSAL
+    assert without.why_no_full_sync() == REFUSAL
 
 
 def test_writes_wait_five_seconds_and_then_cost_no_further_check() -> None:
