@@ -35,6 +35,10 @@ from pyredis.cluster.rules import (
 from pyredis.cluster.rules.redirects import Request, redirect, stable_slots
 from tests.cluster.rig import A, Rig, candidate, fail
 
+NODE_TIMEOUT_MS = 2000
+MANUAL_TIMEOUT_MS = 5000
+DATA_AGE_MAX_MS = 10_000 + 11 * NODE_TIMEOUT_MS  # with the default ping period and validity factor
+
 # PFAIL and FAIL
 
 
@@ -43,7 +47,7 @@ def test_fail_requires_our_own_pfail() -> None:
     for voter in (rig.b, rig.c):
         health.add_report(rig.cluster, rig.t, voter)
     assert not rig.cluster.fail_nodes
-    rig.t.ping_pending_since_ms = rig.now - 1999
+    rig.t.ping_pending_since_ms = rig.now - NODE_TIMEOUT_MS + 1
     for duration_ms, flag in ((0, Health.OK), (1, Health.PFAIL)):
         rig.wait(duration_ms)
         cron.watch(rig.cluster, rig.t)
@@ -72,7 +76,7 @@ def test_fail_is_cleared_late_only_for_a_slot_owner() -> None:
     for node in (rig.b, rig.c, rig.t):
         health.on_pong(rig.cluster, node)
     assert (rig.cluster.fail_nodes, rig.cluster.pfail_nodes) == ([rig.b], [])
-    for duration_ms, flag in ((4000, Health.FAIL), (1, Health.OK)):
+    for duration_ms, flag in ((2 * NODE_TIMEOUT_MS, Health.FAIL), (1, Health.OK)):
         rig.wait(duration_ms)
         health.on_pong(rig.cluster, rig.b)
         assert rig.b.health is flag
@@ -88,7 +92,7 @@ def test_a_fail_message_applies_to_other_known_nodes() -> None:
 def test_the_only_voter_sets_fail_without_a_report() -> None:
     rig = Rig("a")
     rig.cluster.assign(rig.cluster.table.owned, rig.a)
-    rig.r.ping_pending_since_ms = rig.now - 2000
+    rig.r.ping_pending_since_ms = rig.now - NODE_TIMEOUT_MS
     health.check_timeout(rig.cluster, rig.r)
     assert rig.r.health is Health.FAIL
 
@@ -126,10 +130,13 @@ def test_the_delay_is_half_a_second_to_one_and_a_second_for_each_rank(
     sibling: str, rank: int
 ) -> None:
     rig = candidate()
-    rig.s.offset, rig.s.no_failover = 10 + (sibling not in ("equal", "late")), sibling == "barred"
-    fail(rig, *[rig.s] * (sibling == "failed"))
+    rig.s.offset = 10 if sibling in ("equal", "late") else 11  # Our own offset is 10.
+    rig.s.no_failover = sibling == "barred"
+    if sibling == "failed":
+        fail(rig, rig.s)
     assert (run_after(rig, 0), rig.sent_to(PONG)) == ("", "s")
-    rig.s.offset += sibling == "late"
+    if sibling == "late":
+        rig.s.offset = 11
     assert not run_after(rig, 499 + 1000 * rank)
     assert run_after(rig, 500)
 
@@ -148,12 +155,16 @@ def test_an_election_expires_after_two_node_timeouts_and_is_repeated_after_four(
     rig = candidate()
     election.schedule(rig.cluster, 0)
     assert run_after(rig, 0)
-    rig.wait(4001)
+    rig.wait(2 * NODE_TIMEOUT_MS + 1)
     for voter in (rig.b, rig.c):
         rig.receive(voter, AUTH_ACK)
     if is_manual:
         manual_failover.request(rig.cluster, rig.a, FailoverMode.FORCE)
-    assert (run_after(rig, 0), run_after(rig, 3999), rig.r.is_replica) == ("", "", True)
+    assert (run_after(rig, 0), run_after(rig, 2 * NODE_TIMEOUT_MS - 1), rig.r.is_replica) == (
+        "",
+        "",
+        True,
+    )
     assert bool(run_after(rig, 1)) == is_manual
     run_after(rig, 1000)
     assert (rig.cluster.current_epoch, rig.r.is_replica) == (5, True)
@@ -180,7 +191,7 @@ OBSTACLES = {
         rig.cluster.settings, "cluster_replica_no_failover", True
     ),
     Ineligibility.DATA_TOO_OLD: lambda rig: setattr(
-        rig.server, "last_contact_ms", rig.now - 32_001
+        rig.server, "last_contact_ms", rig.now - DATA_AGE_MAX_MS - 1
     ),
 }
 
@@ -188,7 +199,7 @@ OBSTACLES = {
 @pytest.mark.parametrize("reason", OBSTACLES)
 def test_each_reason_for_ineligibility_prevents_an_election(reason: Ineligibility) -> None:
     rig = candidate()
-    rig.server.last_contact_ms = rig.now - 32_000
+    rig.server.last_contact_ms = rig.now - DATA_AGE_MAX_MS
     assert election.why_ineligible(rig.cluster) is None
     OBSTACLES[reason](rig)
     assert election.why_ineligible(rig.cluster) is reason
@@ -263,23 +274,37 @@ def test_a_primary_pauses_only_for_its_own_replica() -> None:
     rig.receive(rig.t, MFSTART)
     rig.receive(rig.r, MFSTART, primary_id="")
     assert not rig.cluster.actions
+
+
+def paused_primary() -> Rig:
+    """Return the view of the primary ``a``, whose replica ``r`` has begun a manual failover."""
+    rig = Rig("a")
     rig.receive(rig.r, MFSTART)
-    assert (len(rig.actions_of(PauseWrites)), rig.sent_to(PING), rig.cluster.rules_are_due) == (
-        1,
-        "r",
-        True,
-    )
+    return rig
+
+
+def test_a_primary_pauses_and_keeps_sending_its_offset() -> None:
+    rig = paused_primary()
+    assert len(rig.actions_of(PauseWrites)) == 1
+    assert (rig.sent_to(PING), rig.cluster.rules_are_due) == ("r", True)
     rig.receive(rig.r, PONG)
     cron.watch(rig.cluster, rig.r)
-    assert rig.sent_to(PING) == "rr", "the offset is sent again"
+    assert rig.sent_to(PING) == "rr"
+
+
+def test_the_request_of_another_replica_ends_the_first_pause() -> None:
+    rig = paused_primary()
     rig.receive(rig.s, MFSTART)
-    assert (rig.cluster.manual_failover.peer, len(rig.actions_of(ResumeWrites))) == (rig.s, 1)
-    rig.wait(5001)
+    assert rig.cluster.manual_failover.peer is rig.s
+    assert len(rig.actions_of(ResumeWrites)) == 1
+
+
+def test_a_paused_primary_resumes_after_the_timeout() -> None:
+    rig = paused_primary()
+    rig.wait(MANUAL_TIMEOUT_MS + 1)
     manual_failover.check_timeout(rig.cluster)
-    assert (rig.cluster.manual_failover.state, len(rig.actions_of(ResumeWrites))) == (
-        ManualState.IDLE,
-        2,
-    )
+    assert rig.cluster.manual_failover.state is ManualState.IDLE
+    assert len(rig.actions_of(ResumeWrites)) == 1
 
 
 def test_a_replica_does_not_pause_for_a_replica_of_its_own() -> None:
@@ -336,14 +361,14 @@ def test_full_coverage_is_required_only_by_its_setting(needs_all: bool) -> None:
     assert availability.why_down(rig.cluster) is (DownReason.FAILED_OWNER if needs_all else None)
 
 
-@pytest.mark.parametrize(("me", "delay_ms"), [("a", 2000), ("r", 0)])
+@pytest.mark.parametrize(("me", "delay_ms"), [("a", NODE_TIMEOUT_MS), ("r", 0)])
 def test_a_primary_that_rejoins_the_majority_waits_before_it_serves(me: str, delay_ms: int) -> None:
     rig = Rig(me)
     fail(rig, rig.b, rig.c, how=Health.PFAIL)
     availability.update(rig.cluster)
     assert not rig.cluster.is_ok
     health.set_health(rig.cluster, rig.b, Health.OK)
-    for duration_ms, is_ok in ((1999, not delay_ms), (1, True)):
+    for duration_ms, is_ok in ((NODE_TIMEOUT_MS - 1, not delay_ms), (1, True)):
         rig.wait(duration_ms)
         availability.update(rig.cluster)
         assert rig.cluster.is_ok == is_ok

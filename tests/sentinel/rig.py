@@ -22,6 +22,17 @@ from tests.sentinel.world import World
 
 E = TypeVar("E")
 
+# The settings of the rig's group, and the periods of Redis.
+DOWN_AFTER_MS = 1000
+FAILOVER_TIMEOUT_MS = 20_000
+INFO_PERIOD_MS = 10_000
+HELLO_PERIOD_MS = 2000
+ELECTION_TIMEOUT_MS = 10_000
+RECONF_TIMEOUT_MS = 10_000
+REPLY_VALID_MS = 5000  # for how long a reply to PING, or a peer's opinion, counts
+DESYNC_MS = 1000  # the most that is added at random to a wait
+RETRY_MS = 2 * FAILOVER_TIMEOUT_MS  # from one attempt to the next
+
 
 class Rig:
     """One Sentinel's view of a test group, with helpers to deliver replies and inspect actions.

@@ -19,7 +19,16 @@ from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import detection, election, hello
 from pyredis.sentinel.rules.hello import Hello, switch_primary
-from tests.sentinel.rig import Rig, address
+from tests.sentinel.rig import (
+    DESYNC_MS,
+    DOWN_AFTER_MS,
+    HELLO_PERIOD_MS,
+    INFO_PERIOD_MS,
+    REPLY_VALID_MS,
+    RETRY_MS,
+    Rig,
+    address,
+)
 
 ASK = "SENTINEL is-master-down-by-addr"
 
@@ -42,7 +51,7 @@ def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
 
 
 def test_a_reply_includes_an_sdown_that_is_due_now(rig: Rig) -> None:
-    rig.a.link.ping_pending_since_ms = rig.now - 1000
+    rig.a.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
     rig.group.schedule_rules()
     assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")[0]
     rig.clear()
@@ -57,18 +66,19 @@ def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:
     detection.check_odown(rig.group, rig.now)
     assert not rig.events
     rig.a.down_since_ms = rig.now
-    detection.check_odown(rig.group, rig.now + 4999)
+    detection.check_odown(rig.group, rig.now + REPLY_VALID_MS - 1)
     assert rig.events == ["+odown"]
     rig.clear()
-    detection.check_odown(rig.group, rig.now + 5000)
+    detection.check_odown(rig.group, rig.now + REPLY_VALID_MS)
     assert (rig.events, rig.group.odown_since_ms) == (["-odown"], None)
 
 
 def test_sdown_is_set_and_cleared(rig: Rig) -> None:
-    for since_ms in (rig.now - 999, rig.now - 1000, rig.now - 1000, None):
+    too_long_ago_ms = rig.now - DOWN_AFTER_MS
+    for since_ms in (too_long_ago_ms + 1, too_long_ago_ms, too_long_ago_ms, None):
         rig.b.link.ping_pending_since_ms = since_ms
         detection.check_sdown(rig.group, rig.now)
-        assert rig.b.is_down == (since_ms == rig.now - 1000)
+        assert rig.b.is_down == (since_ms == too_long_ago_ms)
     assert rig.events == ["+sdown", "-sdown"]
 
 
@@ -76,33 +86,63 @@ def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig) -> None:
     rig.b.link.ping_error, rig.b.link.ping_reply_ms = "BUSY", rig.now
     detection.check_sdown(rig.group, rig.now)
     assert not rig.sent(rig.b)
-    rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.now - 1000
+    rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
     for _ in range(2):
         detection.check_sdown(rig.group, rig.now)
     assert (rig.sent(rig.b), rig.sent(rig.c)) == (["SCRIPT KILL"], [])
 
 
-def test_when_a_primary_that_reports_the_replica_role_is_down(rig: Rig) -> None:
-    def delay_ms() -> int:
-        return detection.down_at(rig.group, rig.a)[0] - rig.now
-
+def demote_primary(rig: Rig, follows: tuple[str, int], **facts: Any) -> None:
+    """Make the primary ``a`` report, from now on, that it is a replica of ``follows``."""
     rig.a.role_since_ms = rig.now
-    rig.report(rig.a, is_primary=False, primary=("10.9.9.9", 1))
-    assert delay_ms() == 1000 + 2 * 10_000
-    rig.report(rig.a, primary=address(rig.b))
-    assert delay_ms() == 1000, "they follow each other"
-    rig.report(rig.a, failover="failover-in-progress")
-    assert delay_ms() == 21_000
+    rig.report(rig.a, is_primary=False, primary=follows, **facts)
+
+
+def time_to_sdown_ms(rig: Rig) -> int:
+    down_at_ms, _ = detection.down_at(rig.group, rig.a)
+    return down_at_ms - rig.now
+
+
+def test_a_primary_that_follows_a_stranger_gets_two_more_info_periods(rig: Rig) -> None:
+    demote_primary(rig, ("10.9.9.9", 1))
+    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
+
+
+def test_a_primary_that_follows_its_own_replica_is_down_after_the_usual_time(rig: Rig) -> None:
+    demote_primary(rig, address(rig.b))
+    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS
+
+
+def test_a_primary_that_is_handing_over_gets_two_more_info_periods(rig: Rig) -> None:
+    demote_primary(rig, address(rig.b), failover="failover-in-progress")
+    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
+
+
+def test_a_primary_that_hands_over_to_a_dead_replica_is_down_at_once(rig: Rig) -> None:
+    demote_primary(rig, address(rig.b), failover="failover-in-progress")
     rig.b.down_since_ms = rig.now
-    assert delay_ms() == 0, "it follows a dead member"
-    rig.report(rig.a, is_synced=True)
-    assert delay_ms() == 21_000
+    assert time_to_sdown_ms(rig) == 0
+
+
+def test_a_primary_that_reaches_a_successor_that_we_do_not_gets_two_more_periods(rig: Rig) -> None:
+    demote_primary(rig, address(rig.b), is_synced=True)
+    rig.b.down_since_ms = rig.now
+    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
+
+
+def test_a_primary_that_has_handed_over_is_down_unless_a_hello_announces_that(rig: Rig) -> None:
+    demote_primary(rig, address(rig.b), is_synced=True)
     rig.report(rig.b, is_primary=True)
-    assert delay_ms() == 4 * 2000, "a hello would have announced this switch"
+    assert time_to_sdown_ms(rig) == 4 * HELLO_PERIOD_MS
+
+
+def test_a_primary_that_has_handed_over_is_down_at_once_if_the_leader_has_stopped(rig: Rig) -> None:
+    demote_primary(rig, address(rig.b), is_synced=True)
+    rig.report(rig.b, is_primary=True)
     election.vote(rig.group, rig.now, 1, "x")
-    rig.group.last_attempt_ms = None
+    rig.group.last_attempt_ms = None  # We no longer wait for the leader that we voted for.
     rig.extension(FailedHandover).act(rig.now)
-    assert delay_ms() == 0, "its leader has stopped"
+    assert time_to_sdown_ms(rig) == 0
 
 
 def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) -> None:
@@ -157,7 +197,7 @@ def test_a_reply_carries_a_vote_and_its_epoch(rig: Rig) -> None:
 def test_one_vote_in_an_epoch_is_saved_and_delays_our_own_attempt(rig: Rig) -> None:
     assert election.vote(rig.group, rig.now, 3, "x") == Vote("x", 3)
     assert (rig.events, rig.is_saved) == (["+new-epoch", "+vote-for-leader"], True)
-    assert 40_000 <= election.next_attempt_ms(rig.group) - rig.now < 41_000
+    assert RETRY_MS <= election.next_attempt_ms(rig.group) - rig.now < RETRY_MS + DESYNC_MS
     rig.clear()
     assert election.vote(rig.group, rig.now, 3, "y") == Vote("x", 3)
     assert (rig.events, rig.is_saved) == ([], False)
@@ -186,15 +226,33 @@ def test_a_candidate_that_has_voted_for_a_later_one_yields_with_quick_retry(
     assert rig.group.failover.is_active == (extensions == "none")
 
 
-def test_only_votes_of_our_epoch_count(rig: Rig) -> None:
+def candidate_in_epoch_5() -> Rig:
+    rig = Rig()
     rig.shared.current_epoch = 4
     rig.stand()
+    return rig
+
+
+def test_a_vote_of_an_earlier_epoch_does_not_count() -> None:
+    rig = candidate_in_epoch_5()
     rig.p.reported_vote = Vote(rig.my_id, 4)
+    assert election.tally(rig.group).votes == (rig.my_id,)
     assert toolkit.is_election_open(rig.group, rig.now)
-    rig.group.vote = rig.q.reported_vote = Vote("", 5)  # as after a restart
-    assert toolkit.is_election_open(rig.group, rig.now)
-    rig.p.answered_epoch = 5
-    assert not toolkit.is_election_open(rig.group, rig.now), "one outstanding vote is too few"
+
+
+@pytest.mark.parametrize(("answers", "is_open"), [(0, True), (1, False)])
+def test_an_election_is_open_while_enough_votes_are_outstanding(
+    answers: int, is_open: bool
+) -> None:
+    rig = candidate_in_epoch_5()
+    rig.group.vote = rig.q.reported_vote = Vote("", 5)  # A restart forgets who got a vote.
+    for peer in [rig.p, rig.q][:answers]:
+        peer.answered_epoch = 5
+    assert toolkit.is_election_open(rig.group, rig.now) == is_open
+
+
+def test_the_votes_of_our_epoch_can_elect_another_candidate() -> None:
+    rig = candidate_in_epoch_5()
     rig.p.reported_vote = rig.q.reported_vote = Vote("x", 5)
     assert election.tally(rig.group).winner == "x"
 
@@ -265,8 +323,8 @@ def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_w
     rig.fail_primary()
     rig.p.link.commands.is_open = False
     rig.q.link.ping_pending_since_ms = rig.now - 501
-    assert rig.group.extensions.delay(rig.now + 39_999)
-    assert not rig.group.extensions.delay(rig.now + 40_000)
+    assert rig.group.extensions.delay(rig.now + RETRY_MS - 1)
+    assert not rig.group.extensions.delay(rig.now + RETRY_MS)
     rig.q.link.ping_pending_since_ms = None
     assert not rig.group.extensions.delay(rig.now)
 
@@ -274,10 +332,10 @@ def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_w
 def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:
     rig.fail_primary()
     rig.group.last_attempt_ms = rig.now
-    for later_ms in (0, 39_999):
+    for later_ms in (0, RETRY_MS - 1):
         election.start_if_needed(rig.group, rig.now + later_ms)
     assert (len(rig.shared.outbox.actions), rig.group.failover.is_active) == (1, False)
-    election.start_if_needed(rig.group, rig.now + 40_000)
+    election.start_if_needed(rig.group, rig.now + RETRY_MS)
     assert rig.sent(rig.p, ASK)[0].endswith(f"1 {rig.my_id}")
 
 
@@ -337,7 +395,7 @@ def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
 
 def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) -> None:
     rig.p.reported_vote, rig.p.announced_ms = Vote("x", 3), rig.now
-    scheduler.receive_hello(rig.group, rig.now + 3999, hello_of(rig, port=1))
+    scheduler.receive_hello(rig.group, rig.now + 2 * HELLO_PERIOD_MS - 1, hello_of(rig, port=1))
     assert not rig.events
     rig.p.link.commands.is_open = False
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig, port=1))
@@ -350,7 +408,9 @@ def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) ->
     assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.rules_are_due) == ([], True, True)
     assert rig.p.link not in rig.shared.peer_links.values()
     rig.q.announced_ms = rig.now
-    scheduler.receive_hello(rig.group, rig.now + 4000, hello_of(rig, run_id=rig.q.run_id, port=2))
+    scheduler.receive_hello(
+        rig.group, rig.now + 2 * HELLO_PERIOD_MS, hello_of(rig, run_id=rig.q.run_id, port=2)
+    )
     assert rig.group.peers[rig.q.run_id].port == 2
 
 

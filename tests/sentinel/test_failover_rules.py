@@ -19,7 +19,19 @@ from pyredis.sentinel.model.instances import Node, Reconf
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, reconfigure, selection
 from pyredis.sentinel.server import admin
-from tests.sentinel.rig import Rig, address, reach
+from tests.sentinel.rig import (
+    DESYNC_MS,
+    ELECTION_TIMEOUT_MS,
+    FAILOVER_TIMEOUT_MS,
+    HELLO_PERIOD_MS,
+    INFO_PERIOD_MS,
+    RECONF_TIMEOUT_MS,
+    REPLY_VALID_MS,
+    RETRY_MS,
+    Rig,
+    address,
+    reach,
+)
 
 EXTERNAL = ("10.9.9.9", 1)
 EMPTY = {"is_empty": True, "has_never_synced": True}
@@ -159,11 +171,11 @@ def test_a_handover_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
 def test_an_election_without_result_times_out() -> None:
     rig = Rig("none")
     rig.stand()
-    rig.step(10_000)
+    rig.step(ELECTION_TIMEOUT_MS)
     assert rig.group.failover.is_active
-    rig.step(11_000)
+    rig.step(ELECTION_TIMEOUT_MS + DESYNC_MS)
     assert rig.events[-1] == "-failover-abort-not-elected"
-    assert 40_000 <= election.next_attempt_ms(rig.group) - rig.now < 41_000
+    assert RETRY_MS <= election.next_attempt_ms(rig.group) - rig.now < RETRY_MS + DESYNC_MS
 
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
@@ -231,9 +243,10 @@ def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
     rig.b.link.commands.is_open = False
     rig.step()
     assert rig.group.failover.state is state
-    rig.step(20_001)
+    rig.step(FAILOVER_TIMEOUT_MS + 1)
     assert rig.events[-1] == "-failover-abort-slave-timeout"
-    assert rig.extension(QuickRetry).retry_ms == rig.now + 21_001
+    aborted_ms = rig.now + FAILOVER_TIMEOUT_MS + 1
+    assert rig.extension(QuickRetry).retry_ms == aborted_ms + 1000
 
 
 def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
@@ -255,7 +268,7 @@ def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
     assert rig.group.failover.target is rig.c
 
 
-@pytest.mark.parametrize(("later_ms", "repeats"), [(2, True), (20_001, False)])
+@pytest.mark.parametrize(("later_ms", "repeats"), [(2, True), (FAILOVER_TIMEOUT_MS + 1, False)])
 def test_an_order_lost_with_its_connection_is_repeated(
     rig: Rig, later_ms: int, repeats: bool
 ) -> None:
@@ -300,8 +313,8 @@ def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() ->
     assert [node.reconf for node in (c, d, e)] == [Reconf.NONE, Reconf.SENT, Reconf.NONE]
     rig.step()
     rig.clear()
-    d.commanded_ms = rig.now + 20_000
-    rig.step(20_001)
+    d.commanded_ms = rig.now + FAILOVER_TIMEOUT_MS
+    rig.step(FAILOVER_TIMEOUT_MS + 1)
     assert rig.events[:3] == ["+failover-end-for-timeout", "+slave-reconf-sent-be", "+failover-end"]
     assert [len(rig.sent(node, "SLAVEOF")) for node in (c, d, e)] == [0, 0, 1]
     assert not rig.group.failover.is_active
@@ -311,7 +324,7 @@ def test_a_replica_that_ignores_its_order_does_not_hold_up_the_end(rig: Rig) -> 
     reach(rig, State.RECONF_SLAVES)
     rig.step()
     rig.clear()
-    rig.step(10_001)
+    rig.step(RECONF_TIMEOUT_MS + 1)
     assert rig.events[:3] == ["-slave-reconf-sent-timeout", "+failover-end", "+switch-master"]
 
 
@@ -417,7 +430,7 @@ def test_clients_are_disconnected_once_the_peers_know_the_new_primary(rig: Rig, 
 
 def misconfigure(rig: Rig) -> None:
     """Make replica ``b`` report the primary role for so long that Sentinel reconfigures it."""
-    rig.b.role_since_ms = rig.now - 8001
+    rig.b.role_since_ms = rig.now - 4 * HELLO_PERIOD_MS - 1
     rig.report(rig.b, is_primary=True)
 
 
@@ -435,8 +448,12 @@ DOUBTS = {
     "the primary is down": lambda rig: setattr(rig.a, "down_since_ms", 1),
     "the primary is a replica": lambda rig: rig.report(rig.a, is_primary=False),
     "the primary has sent no INFO": lambda rig: setattr(rig.a, "info_ms", None),
-    "the primary's INFO is old": lambda rig: setattr(rig.a, "info_ms", rig.now - 20_000),
-    "the replica was down": lambda rig: setattr(rig.b, "last_down_ms", rig.now - 8000),
+    "the primary's INFO is old": lambda rig: setattr(
+        rig.a, "info_ms", rig.now - 2 * INFO_PERIOD_MS
+    ),
+    "the replica was down": lambda rig: setattr(
+        rig.b, "last_down_ms", rig.now - 4 * HELLO_PERIOD_MS
+    ),
     "the replica is disconnected": lambda rig: rig.b.link.close(),
     "the replica is the primary": lambda rig: setattr(rig.b, "run_id", rig.a.run_id),
 }
@@ -463,14 +480,24 @@ def test_an_old_primary_is_demoted_early_only_from_the_majority(is_in_contact: b
 
 
 def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> None:
-    rig.report(rig.b, primary=EXTERNAL)
-    assert not early_demotion.is_outdated(rig.group, rig.b)
-    rig.report(rig.b, primary=address(rig.c))
-    assert not early_demotion.is_outdated(rig.group, rig.b)
     rig.c.was_primary = True
+    rig.report(rig.b, primary=address(rig.c))
     assert early_demotion.is_outdated(rig.group, rig.b)
+
+
+def test_a_replica_of_a_server_that_was_never_the_primary_is_not_outdated(rig: Rig) -> None:
+    for followed in (EXTERNAL, address(rig.c)):
+        rig.report(rig.b, primary=followed)
+        assert not early_demotion.is_outdated(rig.group, rig.b)
+
+
+def test_just_after_a_switch_a_replica_of_the_former_primary_is_left_to_the_leader(
+    rig: Rig,
+) -> None:
+    rig.c.was_primary = True
+    rig.report(rig.b, primary=address(rig.c))
     rig.group.switched_ms = rig.now
-    assert not early_demotion.is_outdated(rig.group, rig.b), "the leader is responsible for it"
+    assert not early_demotion.is_outdated(rig.group, rig.b)
 
 
 def test_a_connection_blocked_by_a_hello_is_reopened_once() -> None:
@@ -520,7 +547,7 @@ def test_abandoning_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool)
 def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE)
     rig.report(rig.b, priority=0)
-    rig.c.link.valid_reply_ms = rig.now - 5001
+    rig.c.link.valid_reply_ms = rig.now - REPLY_VALID_MS - 1
     rig.step()
     assert rig.events[-1] == "-failover-abort-no-good-slave"
     reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]

@@ -19,6 +19,7 @@ from pyredis.sentinel.rules import detection
 from pyredis.sentinel.rules.selection import select, sort_key, why_ineligible
 from pyredis.sentinel.server.admin import find, reset, set_options
 from pyredis.sentinel.server.status import flags
+from tests.sentinel.rig import DOWN_AFTER_MS, INFO_PERIOD_MS, REPLY_VALID_MS, Rig
 from tests.sentinel.world import NAME, World, names, ready, why_reply
 
 
@@ -53,24 +54,35 @@ def test_nothing_happens_before_the_deadline() -> None:
 # Failure detection
 
 
-def test_the_conditions_for_sdown() -> None:
-    world = ready(down_after_ms=1000)
+def test_a_primary_that_answers_never_becomes_sdown() -> None:
+    group = first(ready())
+    assert detection.down_at(group, group.primary)[0] == NEVER
+
+
+def test_the_time_to_sdown_runs_from_the_oldest_unanswered_ping() -> None:
+    world = ready(down_after_ms=DOWN_AFTER_MS)
+    group, pinged_ms = first(world), world.now_ms - 10
+    group.primary.link.ping_pending_since_ms = pinged_ms
+    assert detection.down_at(group, group.primary)[0] == pinged_ms + DOWN_AFTER_MS
+
+
+def test_a_primary_that_reports_the_replica_role_becomes_sdown() -> None:
+    world = ready(down_after_ms=DOWN_AFTER_MS)
     group, now_ms = first(world), world.now_ms
-    primary = group.primary
-    assert detection.down_at(group, primary)[0] == NEVER
-    primary.link.ping_pending_since_ms = now_ms - 10
-    assert detection.down_at(group, primary)[0] == now_ms + 990
-    primary.link.ping_pending_since_ms = None
-    primary.report, primary.role_since_ms = Report(is_primary=False), now_ms
-    assert detection.down_at(group, primary)[0] == now_ms + 1000 + 20_000
-    primary.report = Report(is_primary=True)
-    primary.rebooted_ms, group.settings.reboot_down_after_ms = now_ms, 300
-    primary.link.pong_ms = now_ms - 5
-    assert detection.down_at(group, primary)[0] == now_ms + 300
-    assert "master_reboot" in flags(group, now_ms, primary)
-    primary.link.pong_ms = now_ms + 1
-    assert "master_reboot" not in flags(group, now_ms, primary)
-    assert detection.down_at(group, primary)[0] == NEVER
+    group.primary.report, group.primary.role_since_ms = Report(is_primary=False), now_ms
+    assert detection.down_at(group, group.primary)[0] == now_ms + DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
+
+
+@pytest.mark.parametrize("has_answered", [False, True])
+def test_a_restarted_primary_has_a_limit_of_its_own_until_it_answers(has_answered: bool) -> None:
+    world = ready()
+    group, now_ms, limit_ms = first(world), world.now_ms, 300
+    group.settings.reboot_down_after_ms = limit_ms
+    group.primary.rebooted_ms = now_ms
+    group.primary.link.pong_ms = now_ms + 1 if has_answered else now_ms - 5
+    down_at_ms, _ = detection.down_at(group, group.primary)
+    assert down_at_ms == (NEVER if has_answered else now_ms + limit_ms)
+    assert ("master_reboot" in flags(group, now_ms, group.primary)) != has_answered
 
 
 @pytest.mark.slow
@@ -111,30 +123,36 @@ def test_sdown_reports_of_peers_expire() -> None:
     assert seen() == {"sentinel"}
 
 
-def test_why_a_replica_is_ineligible() -> None:
-    world = ready()
-    group, now_ms = first(world), world.now_ms
-    replica = next(iter(group.replicas.values()))
-    assert why_ineligible(group, now_ms, replica) is None
-    good = replica.report
-    for report, reason in (
-        (good._replace(priority=0), Ineligibility.PRIORITY_ZERO),
-        (good._replace(link_down_ms=10_001), Ineligibility.LINK_DOWN_TOO_LONG),
-    ):
-        replica.report = report
-        assert why_ineligible(group, now_ms, replica) is reason
-    replica.report = good
-    assert (
-        why_ineligible(group, replica.link.valid_reply_ms + 5001, replica)
-        is Ineligibility.NO_RECENT_PING
-    )
-    replica.link.valid_reply_ms = now_ms + 40_000
-    assert why_ineligible(group, now_ms + 40_000, replica) is Ineligibility.NO_RECENT_INFO
-    replica.link.commands.is_open = False
-    assert why_ineligible(group, now_ms, replica) is Ineligibility.DISCONNECTED
-    replica.down_since_ms = now_ms
-    assert why_ineligible(group, now_ms, replica) is Ineligibility.DOWN
-    assert replica not in select(group, now_ms, Mode.AUTOMATIC).eligible
+DEFECTS = {
+    Ineligibility.DOWN: lambda rig: setattr(rig.b, "down_since_ms", rig.now),
+    Ineligibility.DISCONNECTED: lambda rig: setattr(rig.b.link.commands, "is_open", False),
+    Ineligibility.NO_RECENT_PING: lambda rig: setattr(
+        rig.b.link, "valid_reply_ms", rig.now - REPLY_VALID_MS - 1
+    ),
+    Ineligibility.PRIORITY_ZERO: lambda rig: rig.report(rig.b, priority=0),
+    Ineligibility.NO_RECENT_INFO: lambda rig: setattr(
+        rig.b, "info_ms", rig.now - 3 * INFO_PERIOD_MS - 1
+    ),
+    Ineligibility.LINK_DOWN_TOO_LONG: lambda rig: rig.report(
+        rig.b, link_down_ms=10 * DOWN_AFTER_MS + 1
+    ),
+}
+
+
+@pytest.mark.parametrize("reason", DEFECTS)
+def test_why_a_replica_is_ineligible(reason: Ineligibility) -> None:
+    rig = Rig()
+    assert why_ineligible(rig.group, rig.now, rig.b) is None
+    DEFECTS[reason](rig)
+    assert why_ineligible(rig.group, rig.now, rig.b) is reason
+    assert rig.b not in select(rig.group, rig.now, Mode.AUTOMATIC).eligible
+
+
+def test_of_several_defects_of_a_replica_the_most_basic_is_reported() -> None:
+    rig = Rig()
+    for reason in (Ineligibility.NO_RECENT_INFO, Ineligibility.DISCONNECTED, Ineligibility.DOWN):
+        DEFECTS[reason](rig)
+        assert why_ineligible(rig.group, rig.now, rig.b) is reason
 
 
 def test_the_order_of_replicas() -> None:
