@@ -66,7 +66,7 @@ def winning_slots(cluster: Cluster, claimant: KnownNode, config_epoch: int, want
 def accept(
     cluster: Cluster, claimant: KnownNode, epoch: int, claimed: int, is_first_hand: bool = True
 ) -> None:
-    """Apply a primary's claim with the config epoch ``epoch``: from its header, or an UPDATE."""
+    """Apply a primary's claim: first-hand from its own header, or else from an UPDATE."""
     epochs.observe_config_epoch(cluster, claimant, epoch)
     # A slot that its owner no longer claims is only marked as released. It keeps that owner until
     # another node claims it, because a slot without an owner would take the cluster down.
@@ -98,7 +98,7 @@ def give_up(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
         cluster.log("warning", f"No slots left in this shard: now a replica of {claimant.id}")
         roles.become_replica(cluster, claimant, RoleReason.LOST_LAST_SLOT)
     elif not cluster.myself.is_replica:
-        # Keys left behind would reappear, outdated, if the slot ever came back.
+        # If the slot ever came back, clients would see the outdated values of these keys.
         cluster.actions.append(DropKeys(lost))
 
 

@@ -11,6 +11,9 @@ A ``Cluster`` is the view of one node, which is called ``myself`` there. The *no
 ``cluster-node-timeout``. It runs from a ping, not from the loss of a link, so a dead node is
 noticed 1 to 1.5 node timeouts after its death.
 
+In all rules, ``cluster.emit`` reports a decision to the log and the simulator, and
+``cluster.changed`` has the view saved and ``after_change`` called.
+
 Redis: ``clusterCron``, ``clusterBeforeSleep``. Specification: "Heartbeat and gossip messages".
 """
 

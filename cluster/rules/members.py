@@ -41,7 +41,7 @@ def add(cluster: Cluster, node: KnownNode) -> None:
 def remove(cluster: Cluster, node: KnownNode) -> None:
     """Remove a node with its slots, links and failure reports (``clusterDelNode``)."""
     cluster.assign(node.slots, None)
-    for moves in (cluster.migrating, cluster.importing):
+    for moves in (cluster.migrating, cluster.importing):  # Each maps a slot to the other node.
         ended = [slot for slot, other in moves.items() if other is node]
         for slot in ended:
             del moves[slot]
@@ -82,7 +82,7 @@ def on_ping(cluster: Cluster, link: Link, sender: KnownNode | None, message: Mes
     # A node learns its own address from the links that others open to it.
     if link.local_host and (message.type == messages.MEET or _has_moved(cluster, link)):
         myself.host = cluster.settings.cluster_announce_ip or link.local_host
-    host = header.host or link.host
+    host = header.host or link.host  # An announced address overrides that of the connection.
     if sender is not None:
         update_address(cluster, sender, host, header.port, header.other_port, header.bus_port)
     elif message.type == messages.MEET and header.node_id != myself.id:
@@ -108,7 +108,7 @@ def on_wrong_id(cluster: Cluster, link: Link, peer: Peer) -> None:
 def apply_ping_extensions(
     cluster: Cluster, sender: KnownNode, before: tuple[PingExtension, ...]
 ) -> None:
-    """Apply a node's ping extensions, which differ from its previous ones, ``before``."""
+    """Apply a node's new ping extensions (``heartbeats.py``). ``before`` are its previous ones."""
     texts = {each.type: each.text for each in sender.ping_extensions if messages.is_word(each.text)}
     # A restarted node sends no extensions until it knows that we support them, so we keep its
     # names. Only for Redis 7.0, which sends no shard ID, does their absence mean "no host name".

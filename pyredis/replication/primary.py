@@ -55,9 +55,9 @@ class Primary:
         self.backlog: Backlog | None = None
         self.replicas: dict[Session, AttachedReplica] = {}
         self.reset_stats()
-        # ``role.py`` sets these three callbacks. The first returns an error text, or None to allow.
+        # ``role.py`` replaces these three callbacks.
         self.why_no_full_sync: Callable[[bool], str | None] = lambda has_history: None
-        self.is_failing_over: Callable[[], bool] = lambda: False  # in FAILOVER: no PING is sent
+        self.is_failing_over: Callable[[], bool] = lambda: False
         self.on_replica_attached: Callable[[], None] = lambda: None
         self.selected = -1  # the database of the stream's last SELECT; -1 forces a new SELECT
         self._online: list[Session] = []  # the replicas that are sent the stream at once
@@ -109,7 +109,7 @@ class Primary:
         for session in self._online:
             session.out.append(wire)
             self.engine.queue_output(session)
-        for replica in self._buffering:  # It gets these bytes after its snapshot.
+        for replica in self._buffering:  # These replicas get the bytes after their snapshot.
             replica.buffered.append(wire)
             replica.buffered_bytes += len(wire)
 
@@ -173,7 +173,7 @@ class Primary:
             if refusal is not Refusal.FULL_SYNC_REQUESTED:
                 self.partial_refusals += 1
             self._log_refusal(refusal, replica.name, replid, offset)
-        # A primary that has restarted empty must not wipe a replica that has data (``guard.py``).
+        # If we have restarted empty, ``guard.py`` may refuse to wipe a replica that has data.
         # A new cluster node sends a replication ID too, but its offset shows that it is empty.
         is_new_node = self.engine.config.cluster_enabled and offset == 1
         has_history = replid != "?" and not is_new_node
@@ -243,7 +243,7 @@ class Primary:
                 each.has_acked = False
         self.replicas[replica.session] = replica
         self._set_phase(replica, phase)
-        self.engine.refresh(replica.session)
+        self.engine.refresh(replica.session)  # The engine treats it as a replica from now on.
         if self.engine.config.repl_disable_tcp_nodelay:
             self.engine.enable_nagle(replica.session)
         self.check_min_replicas()
@@ -572,6 +572,7 @@ class Primary:
         period_ms = engine.config.repl_ping_replica_period * 1000
         if engine.role == "master" and now_ms - self._pinged_ms >= period_ms:
             self._pinged_ms = now_ms  # As in Redis, this timer also runs without replicas.
+            # During FAILOVER the offset must stand still, so that the target can reach it.
             if self.replicas and not self.is_failing_over():
                 self.append_to_stream(PING)
         # A replica that waits for its snapshot gets no stream yet, so it is sent a newline instead.

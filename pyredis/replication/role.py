@@ -245,9 +245,10 @@ class Replication(StateMachineComponent):
         self.perform(self.replica.unfollow())
 
     def _set_role(self, role: str) -> None:
+        """Tell the engine and the other components that we are a "master" or a "replica"."""
         engine = self.engine
         unit = engine.ks.unit
-        if unit.commands:  # a transaction changes the role: propagate its earlier writes first
+        if unit.commands:  # REPLICAOF is inside a transaction, whose earlier writes go first.
             unit.propagate_to(engine.feeds)
         if role != engine.role:
             self.own_writes.reset()

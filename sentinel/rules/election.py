@@ -92,11 +92,11 @@ def ask(group: Group, now_ms: int, peer: Peer) -> None:
     """
     if not peer.link.is_open or peer.link.is_overloaded:
         return
-    if group.failover.is_undecided:  # We are a candidate until we have promoted a replica.
+    if group.failover.is_undecided:  # We request votes until we have promoted a replica.
         candidate, epoch = group.my_id, group.failover.epoch
         peer.asked_epoch = epoch
     else:
-        candidate, epoch = NO_CANDIDATE, group.shared.current_epoch
+        candidate, epoch = NO_CANDIDATE, group.shared.current_epoch  # "*" requests no vote.
         peer.asked_epoch = 0
     peer.asked_ms = now_ms
     primary = group.primary
@@ -166,18 +166,19 @@ def votes_needed(group: Group) -> int:
 
 
 def tally(group: Group) -> Tally:
-    """Count our own vote and the peers' votes, as far as they are in the epoch of our attempt."""
+    """Count the votes, ours and the peers', that were cast in the epoch of our attempt."""
     votes = [group.vote] + [peer.reported_vote for peer in group.peers.values()]
+    # ``leader`` is empty in a vote from before a restart, of which only the epoch was saved.
     chosen = [each.leader for each in votes if each.leader and each.epoch == group.failover.epoch]
     return Tally(tuple(chosen), votes_needed(group))
 
 
 def cast_own_vote(group: Group, now_ms: int) -> None:
     """Vote for the candidate that is ahead, or else for ourselves. Redis: ``sentinelGetLeader``."""
-    # Another election may have advanced the current epoch since our attempt began. Nobody who knows
-    # of it votes in an older epoch, so our attempt moves to the current one.
+    # Another election may have advanced the current epoch since our attempt began. A vote in an
+    # older epoch would be refused, so our attempt moves to the current epoch.
     epoch = group.failover.epoch = group.shared.current_epoch
-    if group.vote.epoch < epoch:
+    if group.vote.epoch < epoch:  # We have not voted in this epoch yet.
         votes = tally(group).votes
         candidate = max(votes, key=votes.count, default=group.my_id)
         vote(group, now_ms, epoch, candidate)

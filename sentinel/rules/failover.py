@@ -52,7 +52,7 @@ def select_slave(group: Group, now_ms: int) -> None:
 
 
 def send_slaveof_noone(group: Group, now_ms: int) -> None:
-    """Send the promotion once the link is open. Redis: ``sentinelFailoverSendSlaveOfNoOne``."""
+    """Send the command once the link is open. Redis: ``sentinelFailoverSendSlaveOfNoOne``."""
     target = group.target
     if target.link.is_open:
         node_commands.promote(group, now_ms, target)
@@ -67,7 +67,7 @@ def wait_promotion(group: Group, now_ms: int) -> None:
     The reply to SLAVEOF is not used: it can be lost although the command has taken effect.
     """
     target = group.target
-    is_info_fresh = (target.info_ms or 0) >= group.failover.state_ms
+    is_info_fresh = target.info_ms is not None and target.info_ms >= group.failover.state_ms
     if is_info_fresh and target.report.is_primary:
         commit(group, now_ms)
     elif _has_timed_out(group, now_ms):
@@ -102,7 +102,7 @@ def reconf_slaves(group: Group, now_ms: int) -> None:
         syncing = [node for node in remaining if node.reconf is not Reconf.NONE]
         room = max(0, group.settings.parallel_syncs - len(syncing))
         _point_at_target(group, now_ms, waiting[:room], ReconfigurationReason.NEW_PRIMARY)
-    elif not group.target.is_down:
+    elif not group.target.is_down:  # For a target that is down, we wait until the timeout.
         end(group, now_ms)
 
 
@@ -145,7 +145,7 @@ def end(group: Group, now_ms: int) -> None:
     target = group.target
     group.notify_reconf("warning", "+failover-end")
     group.change_state(now_ms, Transition.RECONFIGURED)
-    if target is not group.primary:
+    if target is not group.primary:  # An extension may have switched to the target already.
         hello.switch_primary(group, now_ms, target, group.config_epoch, SwitchReason.OWN_FAILOVER)
 
 

@@ -5,7 +5,9 @@ replies and messages only record facts, on which the rules act at the next tick.
 advances by one state per tick. Only a vote request, a hello message and a misconfigured replica's
 INFO are acted on at once.
 
-With ``ha-extensions none`` the calls of ``group.extensions`` do nothing, so skip them at first.
+Three kinds of call can be skipped at first. ``group.extensions`` does nothing with ``ha-extensions
+none``. ``group.emit`` reports a decision to the log and the simulator. ``group.schedule_rules``
+makes sure that the next tick runs, because idle ticks are left out (``scheduler.py``).
 """
 
 from pyredis.base.interfaces.system import Rng
