@@ -1,6 +1,6 @@
 """Create values of every type under maxmemory, query them, and watch the resident memory.
 
-    python -m tests.soak maxmemory                  # every type; a few minutes
+    python -m tests.soak maxmemory                  # every type; about two minutes
     python -m tests.soak maxmemory timeseries set   # some types
 
 For each type, a real server gets four rounds of new keys, and each round is several times as much
@@ -10,6 +10,7 @@ data as the limit allows. The check fails if the process keeps growing after the
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 from collections.abc import Iterator
 
@@ -40,7 +41,8 @@ SCRIPTS = {
 
 The script of a family has all its commands.
 """
-SCRIPTS["timeseries"] = SCRIPTS["timeseries"].replace("LABELS room a", "LABELS room a host {k}")
+# Each key gets labels of its own, so that the label index grows and a query finds few series.
+SCRIPTS["timeseries"] = re.sub(r"(?<=[ =(,])([ab])(?=[;,)]|$)", r"\1{k}", SCRIPTS["timeseries"])
 
 KEYSPACE_QUERIES = (["SCAN", "0"], ["RANDOMKEY"], ["TS.QUERYINDEX", "room=a"])
 """The requests that build an index of a whole database. Expiry and eviction build one, too."""

@@ -180,11 +180,13 @@ def parse_options(
 
 def compare(ctx: Context, value: bytes, condition: bytes, operand: bytes) -> bool:
     """Return whether a string meets an IFEQ, IFNE, IFDEQ or IFDNE condition."""
-    if condition == b"IFEQ" or condition == b"IFNE":
-        return (value == operand) is (condition == b"IFEQ")
-    if len(operand) != DIGEST_LENGTH:
+    if condition in (b"IFEQ", b"IFNE"):
+        is_equal = value == operand
+    elif len(operand) == DIGEST_LENGTH:
+        is_equal = digest_of(ctx, value) == operand.lower()
+    else:
         raise Error(f"ERR must be exactly {DIGEST_LENGTH} hexadecimal characters")
-    return (digest_of(ctx, value) == operand.lower()) is (condition == b"IFDEQ")
+    return is_equal if condition in (b"IFEQ", b"IFDEQ") else not is_equal
 
 
 def digest_of(ctx: Context, value: bytes) -> bytes:
@@ -218,7 +220,7 @@ def expiry_ms(ctx: Context, unit: bytes, amount: bytes, name: str) -> int:
 def _set_with_options(ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...]) -> Reply:
     """Run SET with options. Return OK, None if the condition fails, or with GET the old value."""
     options = parse_options(words, SET_LIFETIMES)
-    when_ms = 0
+    when_ms = 0  # no expiry time
     if options.amount is not None:
         when_ms = expiry_ms(ctx, options.lifetime, options.amount, "set")
     reply: Reply = as_reply(ctx.db.read(key)) if options.get_old else OK
@@ -229,13 +231,21 @@ def _set_with_options(ctx: Context, key: bytes, value: bytes, words: tuple[bytes
         delete_instead(ctx, key)
         return reply
     _store(ctx.db, key, value, when_ms, keeps_ttl=options.lifetime == b"KEEPTTL")
-
-    # A replica must get the same result, whatever its clock shows and without comparing values.
-    if options.condition in COMPARISONS or (when_ms and options.lifetime != b"PXAT"):
-        ctx.propagate(b"SET", key, value, *lifetime_options(options.lifetime, when_ms))
-    elif options.get_old and not when_ms:
-        ctx.propagate(b"SET", key, value, *(word for word in words if word.upper() != b"GET"))
+    if ctx.ks.has_feeds:
+        _propagate_outcome(ctx, key, value, words, options, when_ms)
     return reply
+
+
+def _propagate_outcome(
+    ctx: Context, key: bytes, value: bytes, words: tuple[bytes, ...], options: Options, when_ms: int
+) -> None:
+    """Replace the request by a SET that has the same result on a replica, where that is needed."""
+    needs_absolute_time = when_ms > 0 and options.lifetime != b"PXAT"
+    if needs_absolute_time or options.condition in COMPARISONS:
+        ctx.propagate(b"SET", key, value, *lifetime_options(options.lifetime, when_ms))
+    elif options.get_old and when_ms == 0:
+        without_get = [word for word in words if word.upper() != b"GET"]
+        ctx.propagate(b"SET", key, value, *without_get)
 
 
 def _condition_holds(ctx: Context, key: bytes, options: Options) -> bool:
@@ -256,7 +266,7 @@ def _store(db: Database, key: bytes, value: bytes, when_ms: int, keeps_ttl: bool
     db.changed(key, "set")
     if when_ms:
         db.set_expiry(key, when_ms)
-        db.changed(key, "expire", count=0)
+        db.notify(key, "expire")
 
 
 def lifetime_options(lifetime: bytes, when_ms: int) -> list[bytes]:
@@ -285,7 +295,8 @@ def delete_instead(ctx: Context, key: bytes) -> None:
 def _set_with_expiry(ctx: Context, key: bytes, value: bytes, when_ms: int) -> None:
     """Store a value that expires at Unix time ``when_ms``, and propagate that time."""
     _store(ctx.db, key, value, when_ms)
-    ctx.propagate(b"SET", key, value, b"PXAT", b"%d" % when_ms)
+    if ctx.ks.has_feeds:
+        ctx.propagate(b"SET", key, value, b"PXAT", b"%d" % when_ms)
 
 
 @command(

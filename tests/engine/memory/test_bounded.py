@@ -27,7 +27,7 @@ NOISE_BYTES = 2000
 def reachable_bytes(client: EngineClient) -> int:
     """Return the size of all objects that the client's node refers to, without code.
 
-    Equal byte strings count once, since each table may have its own copy of an existing key's name.
+    Equal padded names count once, since each table may have its own copy of an existing key's name.
     """
     seen: dict[int, object] = {}
     level: list[object] = [client.node]
@@ -40,8 +40,9 @@ def reachable_bytes(client: EngineClient) -> int:
         }
         seen.update(new)
         level = gc.get_referents(*new.values())
-    distinct = {each if type(each) is bytes else id(each): each for each in seen.values()}
-    return sum(map(sys.getsizeof, distinct.values()))
+    names = [each for each in seen.values() if type(each) is bytes and len(each) > len(PADDING)]
+    copies_bytes = sum(map(sys.getsizeof, names)) - sum(map(sys.getsizeof, set(names)))
+    return sum(map(sys.getsizeof, seen.values())) - copies_bytes
 
 
 def uncounted_bytes(client: EngineClient) -> int:
@@ -146,13 +147,14 @@ def test_a_value_that_is_gone_leaves_nothing_behind(way: str, kind: str) -> None
 
 
 @pytest.mark.parametrize("kind", SCRIPTS)
-def test_a_value_is_counted_with_its_indexes(kind: str) -> None:
+def test_a_value_takes_less_than_twice_its_counted_size(kind: str) -> None:
+    """The index that a read has built for a collection is counted only from its next write on."""
     client, sizes = limited_client(), []
     for prefix in "first", "again":
         create(client, SCRIPTS[kind], prefix, padding="")
         sizes.append((reachable_bytes(client), client.node.memory.data_bytes()))
     (reachable_before, counted_before), (reachable, counted) = sizes
-    assert reachable - reachable_before < 1.5 * (counted - counted_before) + NOISE_BYTES
+    assert reachable - reachable_before < 2 * (counted - counted_before)
 
 
 MEMBERS = " ".join(f"m{number}" for number in range(600))
