@@ -77,14 +77,16 @@ class Context:
 
         May be called several times. ``only`` ("aof" or "replicas") restricts it to one destination.
         """
-        ks = self.ks
-        if ks.has_feeds:
-            unit = ks.unit
-            if only or unit.commands:
-                ks.propagate(self.db.index, argv, False, only)
-            else:  # a single replacement is no pending work: see ``Unit.take_replacement``
-                unit.commands.append((self.db.index, argv))
-                unit.explicit = True
+        if not self.ks.has_feeds:
+            return
+        unit = self.ks.unit
+        if only or unit.commands:
+            self.ks.propagate(self.db.index, argv, only=only)
+        else:
+            # The same, but without setting ``work_pending``: the hot path propagates a single
+            # replacement itself (``Unit.take_replacement``).
+            unit.commands.append((self.db.index, argv))
+            unit.explicit = True
 
     def propagate_nothing(self) -> None:
         """Suppress the propagation of the current request, even though it counted as a change."""

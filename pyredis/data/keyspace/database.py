@@ -45,7 +45,7 @@ IMMUTABLE_CLASSES: Final = PACKED_CLASSES | {bytes, int}
 """The classes of the values that no command changes in place."""
 
 _RANDOM_KEY_TRIES: Final = 100
-_SHRINK_RATIO: Final = 8  # the tables are rebuilt when only 1/8 of their keys are left
+_SHRINK_RATIO: Final = 8  # the tables are rebuilt when fewer than 1/8 of their keys are left
 _NOT_SWAPPED: Final = ("ks", "index", "watched", "waiting")  # the attributes that SWAPDB leaves
 
 
@@ -204,7 +204,8 @@ class Database:
         An existing key keeps its TTL.
         """
         if key in self.expires and self._expire_if_needed(key) and key in self.data:
-            # A replica only hides an expired key. The new value must not inherit that key's TTL.
+            # The key has expired but still exists, because a replica only hides such a key.
+            # Delete it, or the new value would inherit its TTL.
             self.delete_expired(key)
         old = self.data.get(key)
         if self.ledger is not None:
@@ -241,7 +242,7 @@ class Database:
 
     def _forget_value(self, key: bytes, old: Value) -> None:
         """Drop what refers to the value of a key that is being overwritten or deleted."""
-        if type(old) not in STRING_TYPES:
+        if type(old) not in STRING_TYPES:  # the tables below never list a string
             self.packer.discard(key)
             self.field_deadlines.discard(key)
             if self.value_index is not None:
@@ -287,11 +288,12 @@ class Database:
         ks = self.ks
         if not ks.observed:
             return
-        if event not in ks.ignored or key in self.watched or key in ks.tracked:
+        is_published = event not in ks.ignored
+        if is_published or key in self.watched or key in ks.tracked:
             ks.unit.changes.append((self, key, event, subkeys))
             ks.work_pending = True
         elif ks.broadcast is not None and event not in UNWATCHED:
-            ks.broadcast(key)
+            ks.broadcast(key)  # clients in BCAST mode need only the key, once per batch
 
     def signal(self, key: bytes) -> None:
         """Mark ``key`` as ready, so that clients blocked on it are retried after this command."""
@@ -314,6 +316,7 @@ class Database:
                 self.ledger.expiry_added()
         self.expires[key] = when_ms
         if self.ks.on_expiry is not None and not self.ks.ignore_expiry:
+            # A client of a writable replica has set this TTL, so the primary will send no DEL.
             self.ks.on_expiry(self, key, when_ms)
 
     def persist(self, key: bytes) -> bool:

@@ -126,7 +126,8 @@ class Unit:
 
     def end_command(self, dirty: int, db_index: int, argv: Sequence[bytes]) -> None:
         """Finish a command: record it for propagation if it changed data and set no replacement."""
-        if dirty != self.mark and not self.explicit:
+        has_changed_data = dirty != self.mark
+        if has_changed_data and not self.explicit:
             self.commands.append((db_index, tuple(argv)))
         self.mark = dirty
         self.explicit = False
@@ -145,8 +146,9 @@ class Unit:
 
         Commands caused by expiry still go to all feeds.
         """
-        places = range(since, len(self.commands))
-        self.limits.update(dict.fromkeys((at for at in places if at not in self.implied), kind))
+        for position in range(since, len(self.commands)):
+            if position not in self.implied:
+                self.limits[position] = kind
 
     def propagate_separately(self) -> None:
         """Propagate the recorded commands individually, unless inside a transaction or script.
@@ -163,10 +165,10 @@ class Unit:
         self.commands, self.limits, self.is_unwrapped = [], {}, False
         self.implied.clear()
         for feed in feeds:
-            wanted = encoded
-            if limits:
-                kind = feed.kind
-                wanted = [each for at, each in enumerate(encoded) if limits.get(at, kind) == kind]
+            wanted = []
+            for position, command in enumerate(encoded):
+                if position not in limits or limits[position] == feed.kind:
+                    wanted.append(command)
             if len(wanted) > 1 and not is_unwrapped:
                 _send_transaction(feed, wanted)
             else:
@@ -175,7 +177,7 @@ class Unit:
 
 
 def _send_transaction(feed: Feed, commands: list[tuple[int, bytes]]) -> None:
-    """Send encoded commands between MULTI and EXEC, in one piece for each run of a database."""
+    """Send encoded commands between MULTI and EXEC, in one piece for each database in turn."""
     last_db_index = commands[-1][0]
     head = _MULTI
     for db_index, run in groupby([*commands, (last_db_index, _EXEC)], key=itemgetter(0)):

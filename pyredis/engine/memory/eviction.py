@@ -4,7 +4,8 @@
 check of the limit computes the *headroom*, which is the distance to the limit. Every write
 subtracts its growth from the headroom, and the command that makes it negative is followed by the
 next check. So usage exceeds the limit by at most the growth of one command, transaction or script.
-Memory that grows without a write, such as a client's buffers, is noticed later, by the cron.
+Memory that grows without a write, such as a client's buffers, is noticed later, by the cron:
+the periodic tasks that run ``hz`` times a second.
 
 A check that finds usage too high starts an eviction *cycle*. The cycle first packs all small
 collections (``data/keyspace/packing.py``), and then evicts the keys that ``sampling.py`` chooses.
@@ -46,10 +47,11 @@ if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Entry
 
 _VICTIMS_MAX: Final = 64  # the most victims that are chosen at once
-_KEYS_PER_SPARE: Final = 250  # a cycle evicts one spare key for every so many keys
+_KEYS_PER_SPARE: Final = 250  # a cycle evicts one spare key for every 250 keys that exist
 _SPARE_KEYS_MAX: Final = 48
 _INITIAL_SCAN_NS: Final = 5_000_000
-_NS_PER_TENACITY: Final = 50_000  # the time limit for each step of tenacity, up to 10
+_NS_PER_US: Final = 1000
+_US_PER_TENACITY: Final = 50  # the time limit for each step of tenacity, up to 10
 _LIMIT_GROWTH: Final = 1.15  # the factor for each step beyond 10
 OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
 
@@ -68,10 +70,9 @@ def time_limit_ns(tenacity: int) -> int:
     The limit grows linearly to 500 microseconds at 10, then exponentially. At 100 there is none.
     """
     if tenacity <= 10:
-        return _NS_PER_TENACITY * tenacity
+        return _US_PER_TENACITY * tenacity * _NS_PER_US
     if tenacity < 100:
-        limit_us = _NS_PER_TENACITY * 10 // 1000 * _LIMIT_GROWTH ** (tenacity - 10)
-        return int(limit_us) * 1000
+        return int(_US_PER_TENACITY * 10 * _LIMIT_GROWTH ** (tenacity - 10)) * _NS_PER_US
     return NO_LIMIT
 
 
@@ -123,8 +124,9 @@ class Evictor:
         self._sampler = Sampler(engine.ks, engine.config.maxmemory_policy)
         self._tolerated_bytes = NO_LIMIT
         self.on = engine.config.maxmemory > 0
-        engine.before_reply.set(BeforeReplyOrder.MEMORY, self.end_batch, self.on)
-        engine.deadlines.set(0, self._deadline, self.on)
+        # The engine calls these two methods only while a limit is set.
+        engine.before_reply.set(BeforeReplyOrder.MEMORY, self.end_batch, wanted=self.on)
+        engine.deadlines.set(0, self._deadline, wanted=self.on)
         if self.on:
             self._account.enable()
             self.unfinished = True
@@ -157,15 +159,15 @@ class Evictor:
         """After a batch of commands, evict keys if usage has grown or eviction is unfinished."""
         engine = self._engine
         if engine.client_memory.stale:
-            engine.client_memory.measure_stale()
+            engine.client_memory.measure_stale()  # clients' buffers count toward the limit
         if self.unfinished or self.full or engine.ks.headroom_bytes < 0:
-            self.unfinished = False  # if this attempt raises, the cron retries
+            self.unfinished = False  # so that a defect in eviction cannot cause a busy loop
             self.evict_to_fit()
 
     def cron(self) -> None:
         """Check the limit periodically, because buffers can grow without any command running."""
         if self.on:
-            self.unfinished = True
+            self.unfinished = True  # makes ``end_batch`` check the limit
             self.end_batch()
             self._lift_gate()
 
@@ -240,6 +242,7 @@ class Evictor:
         engine = self._engine
         keys = sum(len(db.data) for db in engine.ks.dbs)
         mean_bytes = max(1, self._account.current_bytes() // max(1, keys))
+        # A few more keys than necessary leave headroom, so that the next writes need no cycle.
         spare_keys = min(_SPARE_KEYS_MAX, keys // _KEYS_PER_SPARE)
         while True:
             wanted = min(_VICTIMS_MAX, math.ceil(excess / mean_bytes) + spare_keys)
