@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import random
-import time
 from itertools import product
 from typing import Any
 
@@ -384,6 +383,5 @@ def test_a_stored_result_has_no_time_to_live(client: EngineClient) -> None:
 )
 def test_option_parsing_takes_linear_time(client: EngineClient, start: str) -> None:
     client("GEOADD", "g", 1, 1, "a")
-    started_s = time.process_time()
-    assert client(*start.split(), *["ASC"] * 80_000, "COUNT", 1) == [b"a"]
-    assert time.process_time() - started_s < 5  # quadratic parsing would take four times as long
+    # Copying the remaining options at each step would take minutes, and exceed the timeout.
+    assert client(*start.split(), *["ASC"] * 400_000, "COUNT", 1) == [b"a"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import time
 from typing import Any
 
 import pytest
@@ -94,9 +93,9 @@ def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
     """Stream IDs that are chosen to have equal hashes do not slow down a consumer group.
 
     Python hashes an integer modulo 2**61 - 1, so all of these IDs have the same integer hash.
+    Putting them into one dict or set would take minutes, and exceed the timeout.
     """
-    ids = [format_id(number * (2**61 - 1)) for number in range(1, 15_001)]
-    started_s = time.process_time()
+    ids = [format_id(number * (2**61 - 1)) for number in range(1, 120_001)]
     for entry_id in ids:
         client("XADD", "s", entry_id, "f", "v")
     client("XGROUP", "CREATE", "s", "g", 0)
@@ -107,7 +106,6 @@ def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
     assert client("COPY", "s", "other") == 1
     assert client("XACK", "s", "g", *ids) == len(ids)
     assert client("XDEL", "s", *ids[::2]) == len(ids) / 2
-    assert time.process_time() - started_s < 10  # with collisions it would take a minute
 
 
 def test_groups_are_freed_with_their_key(client: EngineClient) -> None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import random
-import time
 
 import pytest
 
 from tests.commands.zsets import events, follow, select_protocol, zset_of
 from tests.support import EngineClient, Twin, new_client
+from tests.support.steps import at_most_lines
 
 INPUTS = [
     "1 x",
@@ -192,8 +192,7 @@ def test_a_key_that_is_repeated_often_is_visited_once(
 
 def test_source_repeated_thousands_of_times_is_handled(client: EngineClient) -> None:
     client("ZADD", "a", *(word for number in range(1000) for word in (number / 8, number)))
-    started_s = time.process_time()
-    found = client("ZINTER", 5000, *["a"] * 5000, "WITHSCORES")
-    assert found[:4] == [b"0", b"0", b"1", b"625"]
-    assert client("ZINTERCARD", 5000, *["a"] * 5000) == 1000
-    assert time.process_time() - started_s < 3
+    with at_most_lines(1_000_000):  # visiting each repetition would take 5 million
+        found = client("ZINTER", 5000, *["a"] * 5000, "WITHSCORES")
+        assert found[:4] == [b"0", b"0", b"1", b"625"]
+        assert client("ZINTERCARD", 5000, *["a"] * 5000) == 1000

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Callable
-from types import FrameType
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
@@ -13,6 +10,7 @@ from pyredis.commands.table import command_table
 from pyredis.protocol.specs.registry import Table
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support.simserver import SimServer
+from tests.support.steps import lines_of
 
 OTHERS: Final = {
     "idle": b"PING\r\n",
@@ -38,24 +36,6 @@ SETTINGS: Final[dict[str, dict[str, object]]] = {
 @pytest.fixture(scope="module")
 def table() -> Table:
     return command_table()
-
-
-def lines_of(work: Callable[[], object]) -> int:
-    """Return the number of Python lines that the call executes."""
-    count = 0
-
-    def trace(frame: FrameType, event: str, arg: Any) -> Any:
-        nonlocal count
-        count += event == "line"
-        return trace
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        work()
-    finally:
-        sys.settrace(before)
-    return count
 
 
 def cost(table: Table, doing: bytes, clients: int, settings: dict[str, object]) -> int:

@@ -12,7 +12,7 @@ from pyredis.data.codec.encoding import Encoder
 from pyredis.data.codec.legacy import decode_ziplist
 from pyredis.data.codec.lzf import decompress
 from pyredis.data.codec.repeated import LOOSE, Layout
-from tests.soak.fuzz_restore import costs_too_much, lines_of, mutant, read
+from tests.soak.fuzz_restore import costs_too_much, mutant, read
 from tests.support import new_client
 from tests.support.payloads import (
     expanding,
@@ -22,6 +22,7 @@ from tests.support.payloads import (
     seal,
     string,
 )
+from tests.support.steps import lines_of
 
 MANY = 300_000
 HEAD = b"".join(listpack.encode_entries([MANY, 0, 1, b"f", 0]))

@@ -1,7 +1,6 @@
 """Glob patterns, compared with a recursive reference implementation and with redis-server."""
 
 import random
-import time
 import tracemalloc
 
 import pytest
@@ -10,6 +9,7 @@ from hypothesis import strategies as st
 
 from pyredis.protocol.glob import compile_glob, compile_search, compile_union
 from tests.support import RealRedis
+from tests.support.steps import at_most_lines
 
 
 def lower(byte: int, nocase: bool) -> int:
@@ -135,17 +135,14 @@ def test_many_stars_do_not_cause_exponential_time(texts: int) -> None:
     ],
 )
 def test_long_patterns_do_not_take_quadratic_time(pattern: bytes) -> None:
-    started_s = time.process_time()
-    assert not compile_glob(pattern)(b"a" * 50_000)
-    # Naive matching would take hundreds of millions of steps.
-    assert time.process_time() - started_s < 5
+    with at_most_lines(2_000_000):  # naive matching would take hundreds of millions
+        assert not compile_glob(pattern)(b"a" * 50_000)
 
 
 def test_pattern_is_compiled_only_as_far_as_the_text_requires() -> None:
     matches = compile_glob(b"[ab]" * 20_000_000)
-    started_s = time.process_time()
-    assert not any(matches(b"a" * length) for length in range(100))
-    assert time.process_time() - started_s < 1
+    with at_most_lines(20_000):  # the pattern has 20 million elements
+        assert not any(matches(b"a" * length) for length in range(100))
 
 
 def test_pattern_cache_is_bounded() -> None:
@@ -217,8 +214,7 @@ def test_union_includes_patterns_beyond_the_limits_of_its_expression() -> None:
     [b"a*" * 49 + b"b", b"*" + b"?" * 98 + b"b", b"*[ab]" * 19 + b"*c", b"a*" * 2000 + b"b"],
 )
 def test_union_does_not_backtrack_on_pathological_patterns(pattern: bytes) -> None:
-    matches, text = compile_union([pattern, b"other*"]), b"a" * 20_000
-    start_s = time.process_time()
+    # On a text of this length, even quadratic backtracking would exceed the timeout.
+    matches, text = compile_union([pattern, b"other*"]), b"a" * 1_000_000
     assert not matches(text)
-    assert time.process_time() - start_s < 0.5
     assert bool(matches(text + pattern[-1:])) == compile_glob(pattern)(text + pattern[-1:])

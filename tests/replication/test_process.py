@@ -10,7 +10,6 @@ import random
 import re
 import socket
 import subprocess
-import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -181,11 +180,10 @@ def test_wait_returns_as_soon_as_the_replica_acknowledges(
     primary, replica = pair
     replica.follow(primary)
     shared.wait_in_sync(primary, replica)
-    began = time.monotonic()
-    for number in range(5):
+    # If each WAIT took until the acknowledgement that comes once a second, the test would time out.
+    for number in range(300):
         primary("SET", "a", number)
         assert primary("WAIT", 1, 5000) == 1
-    assert time.monotonic() - began < 1, "WAIT did not wait for the periodic acknowledgement"
     with replica.paused():
         primary("SET", "a", 1)
         assert primary("WAIT", 1, 100) == 0

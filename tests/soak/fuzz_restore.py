@@ -10,11 +10,8 @@ from __future__ import annotations
 
 import argparse
 import random
-import sys
 import time
 import tracemalloc
-from collections.abc import Callable
-from types import FrameType
 from typing import Any, Final
 
 from pyredis.config.config import Config
@@ -30,6 +27,7 @@ from tests.support.payloads import (
     seal,
     string,
 )
+from tests.support.steps import lines_of
 
 LINES_PER_BYTE: Final = 64
 LINES_FREE: Final = 30_000
@@ -90,24 +88,6 @@ def read(payload: bytes) -> Any:
         return restore(payload, _LIMITS, strict=len(payload) % 2 == 0)
     except RdbError:
         return None
-
-
-def lines_of(call: Callable[[], object]) -> int:
-    """Return the number of Python lines that a call executes."""
-    lines = 0
-
-    def trace(frame: FrameType, event: str, arg: object) -> Any:
-        nonlocal lines
-        lines += event == "line"
-        return trace
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        call()
-    finally:
-        sys.settrace(before)
-    return lines
 
 
 def costs_too_much(payload: bytes) -> str:

@@ -29,7 +29,8 @@ def test_a_new_group_is_complete_and_has_the_default_timeouts(group: SentinelGro
     assert group.replica_client().get("key") == b"value"
     with redis.from_url(group.url) as client:
         assert client.get("key") == b"value"
-    assert abs(group.time.now().timestamp() - time.time()) < 1
+    before_s = time.time()
+    assert before_s - 1 < group.time.now().timestamp() < time.time() + 1
 
 
 def test_a_failover_happens_after_the_timeout_and_not_before(group: SentinelGroup) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import time
 
 import pytest
 from hypothesis import given, settings
@@ -18,6 +17,7 @@ from pyredis.engine.acl.user import UnmatchedParenthesis, User, merge_selectors
 from pyredis.engine.acl.users import DEFAULT, Acl, AclError, check_config_user
 from pyredis.protocol.quoting import split_args
 from tests.support import EngineClient
+from tests.support.steps import at_most_lines
 
 TABLE = command_table()
 WORDS = Vocabulary.of(TABLE)
@@ -449,11 +449,10 @@ def test_identical_denials_share_a_log_entry() -> None:
 
 
 def test_time_per_rule_does_not_grow_with_the_number_of_rules(client: EngineClient) -> None:
-    started_s = time.process_time()
-    rules = [f"+select|{number}" for number in range(20_000)]
-    assert client("ACL", "SETUSER", "joe", *rules, *["+get", "-get"] * 10_000) == b"OK"
-    assert client("ACL", "SETUSER", "ann", *["(+get ~a)", "+get"] * 10_000) == b"OK"
-    assert time.process_time() - started_s < 5  # a quadratic algorithm would take minutes
+    with at_most_lines(10_000_000):  # a quadratic algorithm would take hundreds of millions
+        rules = [f"+select|{number}" for number in range(20_000)]
+        assert client("ACL", "SETUSER", "joe", *rules, *["+get", "-get"] * 10_000) == b"OK"
+        assert client("ACL", "SETUSER", "ann", *["(+get ~a)", "+get"] * 10_000) == b"OK"
     assert client("ACL", "LIST")[2].endswith(b" +select|19999 -get")
     assert client("ACL", "SETUSER", "joe", "-select") == b"OK"
     assert client("ACL", "LIST")[2].endswith(b" -@all -get -select")

@@ -6,7 +6,6 @@ each.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -19,6 +18,7 @@ from redis.cache import CacheConfig
 from pyredis.engine.sessions.tracking import EFFORT_KEYS
 from pyredis.protocol.client.info import parse_info
 from tests.support import EngineClient, Node, Push, RealRedis, WireClient, new_client
+from tests.support.steps import at_most_lines
 
 NewPeer = Callable[..., "Peer"]
 
@@ -474,14 +474,17 @@ def test_many_prefixes_are_checked_quickly(client: EngineClient) -> None:
     """CLIENT TRACKING checks many prefixes for overlaps without comparing every pair."""
     names = [b"%05d" % number for number in range(20_000)]
     words = [word for name in names for word in (b"PREFIX", name)]
-    started_s = time.process_time()
-    overlap = client("CLIENT", "TRACKING", "ON", "BCAST", *words, "PREFIX", "00000x", "PREFIX", "0")
-    assert overlap.startswith(b"ERR Prefix '00000' overlaps with another provided prefix '00000x'.")
-    assert client("CLIENT", "TRACKING", "ON", "BCAST", *words) == b"OK"
-    assert client("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "1999").startswith(
-        b"ERR Prefix '1999' overlaps with an existing prefix '19990'."
-    )
-    assert time.process_time() - started_s < 5  # pairwise comparison would take a minute
+    with at_most_lines(100_000_000):  # there are 200 million pairs
+        overlap = client(
+            "CLIENT", "TRACKING", "ON", "BCAST", *words, "PREFIX", "00000x", "PREFIX", "0"
+        )
+        assert overlap.startswith(
+            b"ERR Prefix '00000' overlaps with another provided prefix '00000x'."
+        )
+        assert client("CLIENT", "TRACKING", "ON", "BCAST", *words) == b"OK"
+        assert client("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "1999").startswith(
+            b"ERR Prefix '1999' overlaps with an existing prefix '19990'."
+        )
 
 
 def test_prefixes_of_many_lengths_are_matched_quickly(client: EngineClient) -> None:
