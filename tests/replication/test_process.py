@@ -20,8 +20,8 @@ import trustme
 from pyredis.base.interfaces.machine import Address
 from pyredis.server.net.connection import Connection
 from pyredis.server.net.server import enable_nagle
+from tests.replication.servers import HOST, Load, Server, Servers, wait_until
 from tests.support import free_port, new_node
-from tests.support.world import HOST, Load, Server, World, wait_until
 
 pytestmark = pytest.mark.needs("redis-server")
 
@@ -30,25 +30,25 @@ PAIRS = pytest.mark.parametrize("kinds", DIRECTIONS, ids=lambda kinds: " from ".
 
 
 @pytest.fixture(scope="module")
-def shared() -> Iterator[World]:
+def shared() -> Iterator[Servers]:
     """One server of each kind, shared by the tests that leave them usable."""
-    world = World()
-    world.start("ours")
-    world.start("real")
-    yield world
-    world.close()
+    servers = Servers()
+    servers.start("ours")
+    servers.start("real")
+    yield servers
+    servers.close()
 
 
 @pytest.fixture
-def world() -> Iterator[World]:
+def servers() -> Iterator[Servers]:
     """Servers that a test may kill or reconfigure."""
-    world = World()
-    yield world
-    world.close()
+    servers = Servers()
+    yield servers
+    servers.close()
 
 
 @pytest.fixture
-def pair(shared: World, kinds: tuple[str, str]) -> tuple[Server, Server]:
+def pair(shared: Servers, kinds: tuple[str, str]) -> tuple[Server, Server]:
     """A redis-server and a pyredis, empty and not replicating; the first is to be the primary."""
     by_kind = {each.kind: each for each in shared.servers}
     for each in shared.servers:
@@ -74,7 +74,7 @@ def full_and_partial(*servers: Server) -> tuple[int, int]:
 @pytest.mark.parametrize("send", ["yes", "no"])
 @pytest.mark.parametrize("load", ["disabled", "swapdb"])
 def test_full_sync_transfers_all_data(
-    pair: tuple[Server, Server], shared: World, send: str, load: str
+    pair: tuple[Server, Server], shared: Servers, send: str, load: str
 ) -> None:
     primary, replica = pair
     primary("CONFIG", "SET", "repl-diskless-sync", send)
@@ -88,7 +88,7 @@ def test_full_sync_transfers_all_data(
 
 @PAIRS
 def test_replica_converges_after_link_losses_under_load(
-    pair: tuple[Server, Server], shared: World
+    pair: tuple[Server, Server], shared: Servers
 ) -> None:
     primary, replica = pair
     replica.follow(primary)
@@ -109,18 +109,16 @@ def test_replica_converges_after_link_losses_under_load(
 
 @PAIRS
 def test_replica_survives_transfers_interrupted_at_random_points(
-    pair: tuple[Server, Server], shared: World
+    pair: tuple[Server, Server], shared: Servers
 ) -> None:
     primary, replica = pair
     for number in range(30):
         primary("SET", f"big{number}", random.Random(number).randbytes(30_000))
     replica("SET", "old", "1")
     old = replica.digest()
-    proxy = shared.proxy(primary)
-    rng = random.Random(5)
-    proxy.cut_after = rng.randrange(200, 900_000)
+    proxy = shared.proxy(primary, cut_after=random.Random(5).randrange(200, 900_000))
     replica.follow(proxy)
-    wait_until(lambda: proxy.cut_after is None)
+    wait_until(lambda: proxy.has_cut)
     if replica.kind == "ours":
         wait_until(lambda: "LOADING" not in str(replica("GET", "old")))
         assert replica.digest() == old or replica.link_up, (
@@ -132,7 +130,7 @@ def test_replica_survives_transfers_interrupted_at_random_points(
 
 @PAIRS
 def test_promotion_and_failback_use_partial_resyncs(
-    pair: tuple[Server, Server], shared: World
+    pair: tuple[Server, Server], shared: Servers
 ) -> None:
     primary, replica = pair
     # A PING or an expiry that the promoted replica misses would make the two histories diverge.
@@ -155,7 +153,7 @@ def test_promotion_and_failback_use_partial_resyncs(
 
 
 @PAIRS
-def test_failover_swaps_the_roles(pair: tuple[Server, Server], shared: World) -> None:
+def test_failover_swaps_the_roles(pair: tuple[Server, Server], shared: Servers) -> None:
     primary, replica = pair
     replica.follow(primary)
     Load(primary).some(100)
@@ -175,7 +173,7 @@ def test_failover_swaps_the_roles(pair: tuple[Server, Server], shared: World) ->
 
 @PAIRS
 def test_wait_returns_as_soon_as_the_replica_acknowledges(
-    pair: tuple[Server, Server], shared: World
+    pair: tuple[Server, Server], shared: Servers
 ) -> None:
     primary, replica = pair
     replica.follow(primary)
@@ -190,7 +188,7 @@ def test_wait_returns_as_soon_as_the_replica_acknowledges(
 
 
 @PAIRS
-def test_only_the_primary_expires_keys(pair: tuple[Server, Server], shared: World) -> None:
+def test_only_the_primary_expires_keys(pair: tuple[Server, Server], shared: Servers) -> None:
     primary, replica = pair
     replica.follow(primary)
     shared.wait_in_sync(primary, replica)
@@ -206,7 +204,7 @@ def test_only_the_primary_expires_keys(pair: tuple[Server, Server], shared: Worl
 
 @PAIRS
 def test_primary_can_be_changed_during_a_full_sync(
-    pair: tuple[Server, Server], shared: World
+    pair: tuple[Server, Server], shared: Servers
 ) -> None:
     primary, replica = pair
     Load(primary).some(200)
@@ -244,7 +242,7 @@ def comparable(server: Server) -> dict[str, str]:
     }
 
 
-def test_info_replication_matches_redis_field_by_field(shared: World) -> None:
+def test_info_replication_matches_redis_field_by_field(shared: Servers) -> None:
     """Compare the two servers in the same role, with each as the replica of the other."""
     seen: dict[tuple[str, str], dict[str, str]] = {}
     ours, real = shared.servers
@@ -268,7 +266,7 @@ def test_info_replication_matches_redis_field_by_field(shared: World) -> None:
 
 
 @PAIRS
-def test_client_list_and_role_match_redis(pair: tuple[Server, Server], shared: World) -> None:
+def test_client_list_and_role_match_redis(pair: tuple[Server, Server], shared: Servers) -> None:
     primary, replica = pair
     replica.follow(primary)
     shared.wait_in_sync(primary, replica)
@@ -295,8 +293,8 @@ def cli(server: Server, *words: str) -> subprocess.CompletedProcess[bytes]:
     )
 
 
-def test_redis_cli_takes_a_snapshot(world: World, tmp_path: Path) -> None:
-    ours = world.start("ours")
+def test_redis_cli_takes_a_snapshot(servers: Servers, tmp_path: Path) -> None:
+    ours = servers.start("ours")
     Load(ours).some(200)
     code = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
     ours("FUNCTION", "LOAD", "REPLACE", code)
@@ -306,7 +304,7 @@ def test_redis_cli_takes_a_snapshot(world: World, tmp_path: Path) -> None:
         folder.mkdir()
         assert cli(ours, "--rdb", str(folder / "dump.rdb")).returncode == 0
         reader = Server("real", folder=folder)
-        world.servers.append(reader)
+        servers.servers.append(reader)
         assert reader("FUNCTION", "LIST") == ours("FUNCTION", "LIST")
         # Keys of the workload that have a TTL expire within half a second.
         wait_until(partial(same_data, ours, reader))
@@ -316,8 +314,8 @@ def test_redis_cli_takes_a_snapshot(world: World, tmp_path: Path) -> None:
         assert len(file) < 1000
 
 
-def test_redis_cli_receives_the_replication_stream(world: World) -> None:
-    ours = world.start("ours")
+def test_redis_cli_receives_the_replication_stream(servers: Servers) -> None:
+    ours = servers.start("ours")
     ours("SET", "before", "1")
     process = subprocess.Popen(
         ["redis-cli", "-p", str(ours.port), "--replica"],
@@ -340,58 +338,58 @@ def test_redis_cli_receives_the_replication_stream(world: World) -> None:
 
 @PAIRS
 def test_replication_recovers_from_sigkill_and_sigstop(
-    world: World, kinds: tuple[str, str]
+    servers: Servers, kinds: tuple[str, str]
 ) -> None:
     # A PING or an expiry between SAVE and the kill would put the replica ahead of the file.
     settings = "--save", "3600 1", "--repl-ping-replica-period", "3600"
-    primary, replica = (world.start(kind, *settings) for kind in kinds)
+    primary, replica = (servers.start(kind, *settings) for kind in kinds)
     replica.follow(primary)
     load = Load(primary, expires=False)
     load.some(200)
-    world.wait_in_sync(primary, replica)
+    servers.wait_in_sync(primary, replica)
     with replica.paused():
         load.some(200)
     replica.kill()
     load.some(100)
     replica.start("--replicaof", f"{HOST} {primary.port}")
-    world.wait_in_sync(primary, replica)
+    servers.wait_in_sync(primary, replica)
     primary("SAVE")
     primary.kill()
     primary.start()
     load.some(100)
-    world.wait_in_sync(primary, replica)
+    servers.wait_in_sync(primary, replica)
     assert full_and_partial(primary) == (0, 1), "the RDB file holds the replication ID and offset"
 
 
-def test_chain_of_pyredis_and_redis_nodes_converges(world: World) -> None:
-    nodes = [world.start(kind) for kind in ("ours", "real", "ours", "real")]
+def test_chain_of_pyredis_and_redis_nodes_converges(servers: Servers) -> None:
+    nodes = [servers.start(kind) for kind in ("ours", "real", "ours", "real")]
     for above, below in itertools.pairwise(nodes):
         below.follow(above)
-        world.wait_links(below)
+        servers.wait_links(below)
     load = Load(nodes[0])
     load.some(300)
     nodes[0]("CLIENT", "KILL", "TYPE", "replica")
     load.some(100)
-    world.wait_in_sync(nodes[0], *nodes[1:])
+    servers.wait_in_sync(nodes[0], *nodes[1:])
     assert full_and_partial(*nodes) == (3, 1)
     nodes[0].kill()
     nodes[1]("REPLICAOF", "NO", "ONE")
     Load(nodes[1], 2).some(100)
-    world.wait_in_sync(nodes[1], *nodes[2:])
+    servers.wait_in_sync(nodes[1], *nodes[2:])
     assert full_and_partial(*nodes[1:])[0] == 2
 
 
 @PAIRS
 def test_stream_is_buffered_on_the_primary_while_a_snapshot_loads(
-    world: World, kinds: tuple[str, str]
+    servers: Servers, kinds: tuple[str, str]
 ) -> None:
-    primary = world.start(kinds[0], "--client-output-buffer-limit", "replica 0 0 0")
-    replica = world.start("ours", "--loading-process-events-interval-bytes", "4096")
+    primary = servers.start(kinds[0], "--client-output-buffer-limit", "replica 0 0 0")
+    replica = servers.start("ours", "--loading-process-events-interval-bytes", "4096")
     primary("CONFIG", "SET", "repl-diskless-sync", "no")
     Load(primary, expires=False).some(2000)
     replica("CONFIG", "SET", "key-load-delay", "5000")
     replica.follow(primary)
-    wait_until(lambda: replica.info("persistence")["loading"] == "1", 10, world.describe_logs)
+    wait_until(lambda: replica.info("persistence")["loading"] == "1", 10, servers.describe_logs)
     for _ in range(60):
         primary("SET", "big", b"x" * 500_000)
     waiting = re.search(rb" omem=(\d+)", primary("CLIENT", "LIST", "TYPE", "replica"))
@@ -401,13 +399,13 @@ def test_stream_is_buffered_on_the_primary_while_a_snapshot_loads(
     )
     assert replica.info("persistence")["loading"] == "1"
     replica("CONFIG", "SET", "key-load-delay", "0")
-    world.wait_in_sync(primary, replica)
+    servers.wait_in_sync(primary, replica)
     assert full_and_partial(primary) == (1, 0)
 
 
 @PAIRS
-def test_replication_works_with_passwords(world: World, kinds: tuple[str, str]) -> None:
-    primary, replica = (world.start(kind) for kind in kinds)
+def test_replication_works_with_passwords(servers: Servers, kinds: tuple[str, str]) -> None:
+    primary, replica = (servers.start(kind) for kind in kinds)
     primary("ACL", "SETUSER", "follower", "on", ">secret", "+psync", "+replconf", "+ping")
     primary("ACL", "SETUSER", "default", "off")
     replica.follow(primary)
@@ -417,11 +415,13 @@ def test_replication_works_with_passwords(world: World, kinds: tuple[str, str]) 
     wait_until(lambda: "Unable to AUTH to MASTER" in replica.read_log())
     assert not replica.link_up
     replica("CONFIG", "SET", "masterauth", "secret")
-    world.wait_links(replica)
+    servers.wait_links(replica)
 
 
 @PAIRS
-def test_replication_works_over_tls(world: World, kinds: tuple[str, str], tmp_path: Path) -> None:
+def test_replication_works_over_tls(
+    servers: Servers, kinds: tuple[str, str], tmp_path: Path
+) -> None:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     certificate = authority.issue_cert("node.example", HOST)
@@ -433,14 +433,14 @@ def test_replication_works_over_tls(world: World, kinds: tuple[str, str], tmp_pa
     )
     ports = [free_port(), free_port()]
     primary, replica = (
-        world.start(kind, *options, "--tls-port", str(port))
+        servers.start(kind, *options, "--tls-port", str(port))
         for kind, port in zip(kinds, ports, strict=True)
     )
     Load(primary).some(100)
     replica("REPLICAOF", HOST, ports[0])
-    world.wait_links(replica)
+    servers.wait_links(replica)
     Load(primary).some(100)
-    world.wait_in_sync(primary, replica)
+    servers.wait_in_sync(primary, replica)
     assert f"port={ports[1]}" in primary.info()["slave0"]
 
 

@@ -1,6 +1,6 @@
 """Real Sentinel and server processes for tests, each running either pyredis or Redis.
 
-with Group([OURS, REDIS, OURS], sentinels=[OURS, OURS, REDIS]) as group:
+with MixedGroup([OURS, REDIS, OURS], sentinels=[OURS, OURS, REDIS]) as group:
     old = group.primary()
     old.kill()
     assert group.wait_for_failover(old)("SET", "a", 1) == b"OK"
@@ -86,7 +86,7 @@ def redis_sentinel(path: Path, port: int, server: str = "") -> Iterator[WireClie
         yield client
 
 
-class Group(local.RealSentinelGroup):
+class MixedGroup(local.RealSentinelGroup):
     """A Sentinel group whose servers accept DEBUG."""
 
     member_type = Process

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from pyredis.local import free_port
-from tests.sentinel.groups import NAME, OURS, REDIS, Group, Process, until
+from tests.sentinel.groups import NAME, OURS, REDIS, MixedGroup, Process, until
 
 pytestmark = pytest.mark.needs("redis-sentinel")
 NODES = (REDIS, REDIS, REDIS)
@@ -24,7 +24,7 @@ def write(primary: Process, value: str, replicas: int) -> None:
 
 
 def test_a_rejected_switch_does_not_delay_a_failover_with_redis_voters() -> None:
-    with Group(NODES, (OURS, REDIS, REDIS), failover_timeout_ms=DEFAULT_TIMEOUT_MS) as group:
+    with MixedGroup(NODES, (OURS, REDIS, REDIS), failover_timeout_ms=DEFAULT_TIMEOUT_MS) as group:
         old, ours = group.primary(), group.sentinels[0]
         old("ACL", "SETUSER", "default", "-failover")
         assert ours("SENTINEL", "FAILOVER", NAME, "COORDINATED") == b"OK"
@@ -35,7 +35,7 @@ def test_a_rejected_switch_does_not_delay_a_failover_with_redis_voters() -> None
 
 
 def test_a_redis_candidate_that_does_not_lead_is_not_waited_for() -> None:
-    with Group(NODES[:2], (OURS, REDIS), failover_timeout_ms=DEFAULT_TIMEOUT_MS) as group:
+    with MixedGroup(NODES[:2], (OURS, REDIS), failover_timeout_ms=DEFAULT_TIMEOUT_MS) as group:
         old, (ours, theirs) = group.primary(), group.sentinels
         request = ("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", *old.address, 1)
         ours(*request, theirs("SENTINEL", "MYID"))
@@ -46,7 +46,9 @@ def test_a_redis_candidate_that_does_not_lead_is_not_waited_for() -> None:
 
 @pytest.mark.parametrize("kind", ["empty", "foreign"])
 def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
-    with Group((*NODES, REDIS), (OURS,), quorum=2) as group:  # no failover until the quorum is 1
+    with MixedGroup(
+        (*NODES, REDIS), (OURS,), quorum=2
+    ) as group:  # no failover until the quorum is 1
         (old, good, bad, external), (sentinel,) = group.servers, group.sentinels
         external.kill()
         external.change(lambda lines: [line for line in lines if "replicaof" not in line])
@@ -71,7 +73,7 @@ def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
 
 
 def test_a_redis_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
-    with Group(NODES, (OURS,), quorum=1) as group:
+    with MixedGroup(NODES, (OURS,), quorum=1) as group:
         old, frozen, other = group.servers
         group.sentinels[0](
             "SENTINEL", "DEBUG", "PUBLISH-PERIOD", 200, "MIN-LINK-RECONNECT-PERIOD", 1500
@@ -84,7 +86,7 @@ def test_a_redis_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
 
 
 def test_a_redis_primary_whose_successor_died_is_promoted_again() -> None:
-    with Group(NODES[:2], (OURS,), quorum=1) as group:
+    with MixedGroup(NODES[:2], (OURS,), quorum=1) as group:
         (old, successor), (sentinel,) = group.servers, group.sentinels
         write(old, "v", 1)
         sentinel.pause()

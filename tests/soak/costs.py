@@ -33,9 +33,9 @@ from typing import Final, NamedTuple
 from bench.servers import cpu_time_s
 from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.registry import Entry
+from tests.replication.servers import Server, wait_until
 from tests.support import WireClient
 from tests.support.hostile import Input, case, day_of_samples, populate, targets
-from tests.support.world import Server, wait_until
 
 _TIMEOUT_S: Final = 15.0  # a server that is blocked for longer is killed
 _WATCH_S: Final = 2.0  # a pipeline that leaves other clients their turns is not awaited for longer

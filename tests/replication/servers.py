@@ -1,9 +1,9 @@
 """Processes of pyredis and of redis-server for replication tests, and a mixed write load.
 
-    world = World()
-    primary, replica = world.start("ours"), world.start("real")
+    servers = Servers()
+    primary, replica = servers.start("ours"), servers.start("real")
     replica("REPLICAOF", "127.0.0.1", primary.port)
-    world.wait_in_sync(primary, replica)
+    servers.wait_in_sync(primary, replica)
 
 ``Load`` writes values of all types, so that errors in replication show in the digests. ``CutProxy``
 is a proxy between two servers that cuts the connection after a number of bytes.
@@ -85,7 +85,7 @@ class Server(local.RealServer):
         return int(info.get("slave_repl_offset", info["master_repl_offset"]))
 
 
-class World:
+class Servers:
     """All servers of a test."""
 
     def __init__(self) -> None:
@@ -97,8 +97,8 @@ class World:
         self.servers.append(server)
         return server
 
-    def proxy(self, server: Server) -> CutProxy:
-        proxy = CutProxy(server.port)
+    def proxy(self, server: Server, cut_after: int) -> CutProxy:
+        proxy = CutProxy(server.port, cut_after)
         self.proxies.append(proxy)
         return proxy
 
@@ -129,15 +129,6 @@ class World:
             self.describe_logs,
         )
 
-    def refusals(self) -> str:
-        """Return the logged reasons for full syncs."""
-        return "\n".join(
-            line
-            for each in self.servers
-            for line in each.read_log().splitlines()
-            if any(word in line for word in ("not accepted", "Unable to partial", "Full resync"))
-        )
-
     def describe_logs(self) -> str:
         return "\n".join(
             f"== {each.kind} {each.port}\n" + "\n".join(each.read_log().splitlines()[-25:])
@@ -156,85 +147,54 @@ def wait_until(
 
 
 class CutProxy:
-    """A TCP proxy that cuts a connection after ``cut_after`` bytes from the server."""
+    """A TCP proxy that cuts one connection, after ``cut_after`` bytes from the server.
 
-    def __init__(self, target: int) -> None:
-        self.target = target
-        self.cut_after: int | None = None
-        self.passed = 0  # bytes from the server on the latest connection
-        self.refuses = False
+    The lab's proxy cannot do that: its faults happen at a time, not at a byte.
+    """
+
+    def __init__(self, target_port: int, cut_after: int) -> None:
+        self.has_cut = False
+        self._target_port, self._cut_after = target_port, cut_after
         self._listener = socket.create_server((HOST, 0))
         self.port: int = self._listener.getsockname()[1]
-        self._closed = False
-        self._pairs: list[tuple[socket.socket, socket.socket]] = []
-        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._is_closed = False
+        self._thread = threading.Thread(target=self._serve, daemon=True)
         self._thread.start()
 
-    def cut(self) -> None:
-        """Close all connections."""
-        for pair in list(self._pairs):
-            self._end(pair)
-
     def close(self) -> None:
-        self._closed = True
+        self._is_closed = True
         self._thread.join(5)
         self._listener.close()
-        self.cut()
 
-    def _end(self, pair: tuple[socket.socket, socket.socket]) -> None:
-        for side in pair:
-            with contextlib.suppress(OSError):
-                side.shutdown(socket.SHUT_RDWR)
-            side.close()
-        with contextlib.suppress(ValueError):
-            self._pairs.remove(pair)
+    def _serve(self) -> None:
+        """Serve one connection at a time, which is all that a replica needs."""
+        while self._wait_for_input(self._listener):
+            with (
+                contextlib.suppress(OSError),
+                self._listener.accept()[0] as client,
+                socket.create_connection((HOST, self._target_port)) as server,
+            ):
+                self._forward(client, server)
 
-    def _run(self) -> None:
-        while not self._closed:
-            sides = {side: pair for pair in list(self._pairs) for side in pair}
-            watched = [side for side in (self._listener, *sides) if side.fileno() >= 0]
-            try:
-                ready, _, _ = select.select(watched, [], [], 0.05)
-            except (OSError, ValueError):
-                continue
-            for side in ready:
-                if side is self._listener:
-                    self._accept()
-                elif side in sides and side.fileno() >= 0:
-                    self._pass(side, sides[side])
-
-    def _accept(self) -> None:
-        client, _ = self._listener.accept()
-        if self.refuses:
-            client.close()
-            return
-        try:
-            server = socket.create_connection((HOST, self.target))
-        except OSError:
-            client.close()
-            return
-        self.passed = 0
-        self._pairs.append((client, server))
-
-    def _pass(self, side: socket.socket, pair: tuple[socket.socket, socket.socket]) -> None:
-        client, server = pair
-        try:
-            data = side.recv(1 << 16)
-            if side is server:
-                if self.cut_after is not None and self.passed + len(data) >= self.cut_after:
-                    data = data[: self.cut_after - self.passed]
-                    client.sendall(data)
-                    self.passed += len(data)
-                    self.cut_after = None
-                    data = b""
-                else:
-                    self.passed += len(data)
-            if data:
-                (client if side is server else server).sendall(data)
+    def _forward(self, client: socket.socket, server: socket.socket) -> None:
+        bytes_left = self._cut_after
+        while (source := self._wait_for_input(client, server)) and (data := source.recv(1 << 16)):
+            if source is client:
+                server.sendall(data)
+            elif self.has_cut or len(data) < bytes_left:
+                client.sendall(data)
+                bytes_left -= len(data)
+            else:
+                client.sendall(data[:bytes_left])
+                self.has_cut = True
                 return
-        except OSError:
-            pass
-        self._end(pair)
+
+    def _wait_for_input(self, *sockets: socket.socket) -> socket.socket | None:
+        """Return one of the sockets once it is readable, or None once the proxy is closed."""
+        while not self._is_closed:
+            if readable := select.select(sockets, [], [], 0.05)[0]:
+                return readable[0]
+        return None
 
 
 class Load:
