@@ -34,6 +34,7 @@ command = CommandGroup("sentinel")
 
 _Handler = TypeVar("_Handler", bound=Callable[..., Any])
 _LOOKUP_POLL_MS: Final = 10
+_LOOKUP_WAIT_MS: Final = 250  # for a Sentinel's request, behind which its PINGs wait, too
 _ABOUT_DATA: Final = ("CLIENT NO-TOUCH", "CLIENT CAPA", "CLIENT IMPORT-SOURCE")
 _SHARED: Final = frozenset(
     "ACL AUTH CLIENT COMMAND HELLO INFO PING PSUBSCRIBE PUNSUBSCRIBE SHUTDOWN SUBSCRIBE "
@@ -233,13 +234,19 @@ def why(ctx: SentinelContext, name: bytes) -> Reply:
 @subcommand("IS-MASTER-DOWN-BY-ADDR", 6, "2.8.4", "ip port current-epoch runid")
 def is_master_down_by_addr(
     ctx: SentinelContext, host: bytes, port: bytes, epoch: bytes, run_id: bytes
-) -> Reply:
+) -> Reply | Block:
     """Returns whether this Sentinel sees a primary as down, and its vote if one is requested."""
     service, machine, now_ms = _unpack(ctx)
     number, asked_epoch = integer(port), integer(epoch)
     candidate = decode(run_id)
     # Only the ID needs this check. The empty words give it its index in the error message.
     admin.reject_control_characters("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
+    if machine.settings.resolve_hostnames and not machine.shared.names.request(
+        now_ms, decode(host)
+    ):
+        # A name that is new to us may be our primary's. The command runs again after the lookup.
+        no_vote = [0, encode(NO_CANDIDATE), 0]
+        return Block((), now_ms + _LOOKUP_WAIT_MS, no_vote, retry_ms=now_ms + _LOOKUP_POLL_MS)
     is_down, leader, leader_epoch = machine.is_master_down(
         now_ms, decode(host), number, asked_epoch, candidate
     )

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyredis.local import free_port
+from pyredis.sentinel.model.actions import Resolved
 from tests.sentinel.groups import redis_sentinel
 from tests.support import EngineClient, NullArray, Twin
 from tests.support.sentinel_node import ID, NAME, new_sentinel
@@ -253,3 +254,25 @@ def test_help_has_all_subcommands(client: EngineClient) -> None:
     lines = client("SENTINEL", "HELP")
     assert b"FAILOVER <master-name> [COORDINATED]" in lines
     assert lines[-2] == b"HELP"
+
+
+def test_a_vote_request_waits_for_the_lookup_of_a_new_name(both: Twin) -> None:
+    both("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
+    request = "SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "LocalHost", 1, 3, "a" * 40
+    ours = both.ours
+    ours.send(*request)
+    assert ours.replies() == []
+    assert ours.another()("PING") == b"PONG"
+    ours.engine.ctx.node.service.deliver(Resolved("localhost", ("127.0.0.1",)))
+    ours.tick(10)
+    assert ours.replies() == [both.real(*request)] == [[0, b"a" * 40, 3]]
+
+
+def test_a_slow_lookup_does_not_hold_up_another_sentinel(client: EngineClient) -> None:
+    client("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
+    client.send("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "slow", 1, 3, "a" * 40)
+    client.send("PING")
+    for _ in range(25):
+        assert client.replies() == []
+        client.tick(10)
+    assert client.replies() == [[0, b"*", 0], b"PONG"]
