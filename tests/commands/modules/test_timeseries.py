@@ -317,3 +317,16 @@ def test_labels_cannot_escape_the_memory_limit(client: EngineClient) -> None:
     run(client, "CONFIG SET maxmemory 1gb; SET s text; MSET d text")
     index: Any = client.engine.ks.dbs[0].value_index
     assert index.search(parse_filter([b"room=a"])) == []
+
+
+@pytest.mark.parametrize("text", ["21001.0000002", "-123456.123456789", "100000000", "1.5", "0"])
+def test_a_sample_is_printed_without_an_exponent(client: EngineClient, text: str) -> None:
+    assert run(client, f"TS.ADD x 1 {text}; TS.GET x") == [1, text.encode()]
+
+
+@pytest.mark.parametrize(
+    "script", ["RENAME d x", "TS.CREATERULE s x AGGREGATION min 5; RENAME d x"]
+)
+def test_renaming_a_destination_keeps_the_order_of_rules(client: EngineClient, script: str) -> None:
+    run(client, f"TS.CREATE e; TS.CREATE x; TS.CREATERULE s e AGGREGATION max 7; {script}")
+    assert [rule[:2] for rule in info(client, "s")[b"rules"]] == [[b"x", 10], [b"e", 7]]

@@ -114,7 +114,7 @@ def json_get(ctx: Context, key: bytes, *words: bytes) -> Reply:
             return None
         return b"[%b]" % serialize(document.root) if b"$" in words else serialize(document.root)
     options: dict[str, bytes] = {}
-    paths: dict[bytes, Path] = {}
+    paths: list[tuple[bytes, Path]] = []
     left = iter(words)
     for word in left:
         if word.upper() in (b"INDENT", b"NEWLINE", b"SPACE", b"FORMAT"):
@@ -122,25 +122,23 @@ def json_get(ctx: Context, key: bytes, *words: bytes) -> Reply:
                 raise arity_error("JSON.GET")
             options[word.decode().lower()] = value
         elif word.upper() != b"NOESCAPE":  # obsolete: text is never escaped
-            paths[word] = parse_path(word)
+            paths.append((word, parse_path(word)))
     convert = reply_format(ctx, options.pop("format"), b"STRING") if "format" in options else None
     document = ctx.db.read_as(key, Document)
     if document is None:
         return None
     budget = Budget()
-    paths = paths or {_ROOT: parse_path(_ROOT)}
+    paths = paths or [(_ROOT, parse_path(_ROOT))]
     if convert is not None:  # a list of matches for each path, also for a legacy path
-        matches = (_values(path.select(document, budget), budget, False) for path in paths.values())
+        matches = (_values(path.select(document, budget), budget, False) for _, path in paths)
         return [list(map(convert, values)) for values in matches]
-    is_legacy = all(path.is_legacy for path in paths.values())
-    found = {
-        word.decode(): _selected(document, path, budget, is_legacy) for word, path in paths.items()
-    }
+    is_legacy = all(path.is_legacy for _, path in paths)
+    found = {word.decode(): _selected(document, path, budget, is_legacy) for word, path in paths}
     if any(options.values()):
         values = {word: _values(nodes, budget, is_legacy) for word, nodes in found.items()}
-        whole = values if len(values) > 1 else values.popitem()[1]
+        whole = values if len(paths) > 1 else values.popitem()[1]
         return _laid_out(whole, Layout(**options), budget)
-    if len(found) == 1:
+    if len(paths) == 1:
         return _text(found.popitem()[1], budget, is_legacy)
     members = (serialize(word) + b":" + _text(found[word], budget, is_legacy) for word in found)
     return b"{%b}" % b",".join(members)

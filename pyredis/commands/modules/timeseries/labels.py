@@ -41,6 +41,8 @@ def parse_filter(expressions: Sequence[bytes]) -> list[Matcher]:
         left, equals, right = expression.partition(b"=")
         name, is_list = left.removesuffix(b"!"), right.startswith(b"(")
         values = right[1:-1].split(b",") if is_list else [right]
+        if right == b"()":
+            values = []
         if not (name and equals) or (is_list and not (right.endswith(b")") and all(values))):
             raise tsdb_error("failed parsing labels")
         matchers.append(Matcher(name, frozenset(values), name != left))

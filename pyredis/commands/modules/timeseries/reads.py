@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from math import isnan
 from typing import Final
 
@@ -19,7 +19,6 @@ from pyredis.commands.modules.timeseries.series import LABELS_MAX, Series, tsdb_
 from pyredis.commands.modules.timeseries.writes import existing
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
-from pyredis.protocol.doubles import format_double
 from pyredis.protocol.resp import Error, Reply, SetReply, Simple
 
 command = FamilyCommands("timeseries", since="1.0.0")
@@ -54,15 +53,17 @@ _BY_SERIES: Final = "O(N) where N is the number of series that match the most se
 
 def _number(ctx: Context, value: float) -> Reply:
     """Return a value as Redis' module does: in RESP2 as a simple string."""
-    return value if ctx.resp3 else Simple(b"NaN" if isnan(value) else format_double(value))
+    if ctx.resp3:
+        return value
+    return Simple(b"NaN" if isnan(value) else repr(value).removesuffix(".0").encode())
 
 
 def _rows(ctx: Context, rows: Sequence[Row]) -> Reply:
     return [[time_ms, *[_number(ctx, value) for value in values]] for time_ms, values in rows]
 
 
-def _pairs(ctx: Context, labels: Mapping[bytes, bytes | None]) -> Reply:
-    return dict(labels) if ctx.resp3 else list(labels.items())
+def _pairs(ctx: Context, labels: Iterable[tuple[bytes, bytes | None]]) -> Reply:
+    return dict(labels) if ctx.resp3 else list(labels)
 
 
 def _by_name(ctx: Context, entries: Mapping[bytes, list[Reply]]) -> Reply:
@@ -139,7 +140,7 @@ def ts_info(ctx: Context, key: bytes, *words: bytes) -> Reply:
         b"chunkSize": samples.chunk_size,
         b"chunkType": Simple(b"compressed" if samples.is_compressed else b"uncompressed"),
         b"duplicatePolicy": Simple(series.policy),
-        b"labels": _pairs(ctx, series.labels),
+        b"labels": _pairs(ctx, series.labels.items()),
         b"sourceKey": series.source if series.active_source(key, ctx.db.peek) else None,
         b"rules": _by_name(ctx, rules),
         b"ignoreMaxTimeDiff": series.ignore_ms,
@@ -180,8 +181,8 @@ def _select(ctx: NodeContext, options: Options) -> dict[bytes, Series]:
 
 def _labels(ctx: Context, labels: Mapping[bytes, bytes], options: Options) -> Reply:
     if b"WITHLABELS" in options:
-        return _pairs(ctx, labels)
-    return _pairs(ctx, {name: labels.get(name) for name in options.get(b"SELECTED_LABELS", ())})
+        return _pairs(ctx, labels.items())
+    return _pairs(ctx, [(name, labels.get(name)) for name in options.get(b"SELECTED_LABELS", ())])
 
 
 @command.read("TS.QUERYINDEX", -2, "filter [filter ...]", _BY_SERIES, keys=())

@@ -223,7 +223,8 @@ class SeriesType(OpaqueType[Series]):
         source = value.active_source(old, lookup)
         if source is None or value.source is None:
             return list(destinations)
-        source.rules[new] = source.rules.pop(old)
+        source.rules.pop(new, None)  # a rule whose destination is gone
+        source.rules = {new if name == old else name: rule for name, rule in source.rules.items()}
         return [*destinations, value.source]
 
     def arrived(self, value: Series, key: bytes, lookup: Lookup) -> list[bytes]:
