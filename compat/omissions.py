@@ -71,6 +71,12 @@ MISSING_FIELDS: Final = frozenset(
 )
 """The fields of INFO that describe jemalloc's arena for Lua, and the I/O thread of a replica."""
 
+MISSING_VALKEY_SECTIONS: Final = ("TLS", "Cluster Info", "Scripting Engines")
+"""Sections of Valkey's INFO: its certificates, a copy of CLUSTER INFO, and Lua as a module."""
+
+MISSING_VALKEY_FIELDS: Final = frozenset(("expired_keys_with_volatile_items_stale_perc",))
+"""An estimate by Valkey's own algorithm for the expiry of hash fields."""
+
 MISSING_DEBUG: Final = {
     "They concern jemalloc or a data structure of the C implementation.": (
         "LEAK MALLCTL MALLCTL-STR SDSLEN QUICKLIST CLIENT-EVICTION REPLY-COPY-AVOIDANCE"

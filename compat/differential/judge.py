@@ -41,6 +41,7 @@ from pyredis.protocol.resp import encode_command
 RESET: Final = [b"RESET"]
 _END: Final = [b"PUBLISH", END_CHANNEL, b""]
 _SLEEP: Final = [b"DEBUG", b"SLEEP"]
+_DIGESTED_POSITIONS_MAX: Final = 10_000
 _SCRIPT_AT: Final = re.compile(rb" script: [^ ,]+, on @user_\w+:\d+\.$")
 _CONTENT: Final[dict[bytes, Argv]] = {
     b"string": [b"GET"],
@@ -436,6 +437,9 @@ class Judge:
                     [b"PEXPIRETIME", key],
                     [content[0], key, *content[1:]],
                 ]
+                # Redis visits every position of a sparse array, and would not finish.
+                if kind != b"array" or db.data[key].length <= _DIGESTED_POSITIONS_MAX:
+                    commands.append([b"DEBUG", b"DIGEST-VALUE", key])
         commands.append([b"SELECT", b"0"])
         return commands
 

@@ -124,8 +124,6 @@ def _outcome(each: Propagated) -> Propagated:
     Redis propagates the conditions and the client's order of options; pyredis sends the outcome.
     """
     word, argv = each.argv[0].upper(), each.argv
-    if argv[0] == b"UNLINK":  # Redis has DEL for some values that are freed lazily
-        return Propagated(each.db, [b"DEL", *argv[1:]])
     if word == b"DELEX":
         return Propagated(each.db, [b"DEL", argv[1]])
     if word not in _FIRST_OPTION:

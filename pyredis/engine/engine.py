@@ -16,7 +16,8 @@ itself through the hooks in ``hooks.py``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.defects import Defects
@@ -414,6 +415,20 @@ class Engine(Hooks):
         """Add or remove a check that every command must pass; ``order`` is its place among them."""
         if self.gates.set(order, gate, wanted):
             self.refresh_all()
+
+    @contextmanager
+    def replacing_data(self) -> Iterator[None]:
+        """Tell clients of a load that replaces keys without reporting each change.
+
+        A transaction fails if it watches a key that exists before or after the load. Clients with
+        tracking drop their whole cache.
+        """
+        for db in self.ks.dbs:
+            self.watches.touch_all(db)
+        self.tracking.flush()
+        yield
+        for db in self.ks.dbs:
+            self.watches.touch_all(db)
 
     def data_replaced(self) -> None:
         """Tell the components that the dataset has been replaced with the primary's."""

@@ -11,6 +11,7 @@ from pyredis.persistence.loading import LoadError, Loading
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk
     from pyredis.node.node import DataNode
 
 _NO_DISK: Final = "ERR this server has no disk"
@@ -51,12 +52,25 @@ def reload_aof(node: DataNode) -> None:
 
     On failure, restores the previous dataset and raises Error.
     """
-    engine, saver, aof, dbs = node.engine, node.saver, node.aof, node.engine.ks.dbs
+    engine, saver, aof = node.engine, node.saver, node.aof
     folder = aof.files.folder
     if folder is None:
         raise Error(_NO_DISK)
     if engine.ks.unit.depth:
         raise Error("ERR DEBUG LOADAOF cannot be part of a transaction")
+    with engine.replacing_data():
+        _replay_aof(node, folder)
+    if not aof.on:
+        node.replication.break_history(
+            "DEBUG LOADAOF loaded an AOF that may differ from the dataset"
+        )
+        engine.data_replaced()
+    saver.reset_changes()
+    engine.log("warning", "Append Only File loaded by DEBUG LOADAOF")
+
+
+def _replay_aof(node: DataNode, folder: Disk) -> None:
+    engine, saver, aof, dbs = node.engine, node.saver, node.aof, node.engine.ks.dbs
     restore_functions = saver.functions.undo()
     engine.own_writes.begin_stream()  # replaying the AOF is not a local write
     contents = [db.clear() for db in dbs]
@@ -81,10 +95,3 @@ def reload_aof(node: DataNode) -> None:
     finally:
         engine.own_writes.end_stream()
         saver.set_loading(None)
-    if not aof.on:
-        node.replication.break_history(
-            "DEBUG LOADAOF loaded an AOF that may differ from the dataset"
-        )
-        engine.data_replaced()
-    saver.reset_changes()
-    engine.log("warning", "Append Only File loaded by DEBUG LOADAOF")

@@ -546,12 +546,13 @@ class Saver:
         except BaseException:
             restore_functions()
             raise
-        if flush:
-            for data in dataset.install(self.engine.ks):
-                if lazily:
-                    self.engine.lazyfree.add_database(data)
-        else:
-            dataset.merge(self.engine.ks)
+        with self.engine.replacing_data():
+            if flush:
+                for data in dataset.install(self.engine.ks):
+                    if lazily:
+                        self.engine.lazyfree.add_database(data)
+            else:
+                dataset.merge(self.engine.ks)
         self.keys_loaded = dataset.keys
         self.keys_expired = dataset.expired
         log_summary(self.engine, dataset)

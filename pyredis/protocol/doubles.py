@@ -27,8 +27,9 @@ import contextlib
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 from functools import cache
-from math import copysign, floor, inf
+from math import copysign, floor, frexp, inf, isfinite, ldexp, log2, log10, nextafter, ulp
 from typing import Final
 
 _INTEGER_MAX: Final = float(2**62)  # integers up to here are printed as such
@@ -82,6 +83,44 @@ def format_scan_score(x: float) -> bytes:
     ZSCAN of a small (listpack) set replies the stored text, which is `format_double`.
     """
     return b"%.17g" % x
+
+
+def format_grisu(x: float) -> bytes:
+    """Return a double with exactly the digits that Redis prints, for DEBUG DIGEST.
+
+    Grisu2 (Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with Integers", 2010)
+    scales the interval of numbers that round to ``x`` by a power of ten, in 64-bit arithmetic. It
+    then picks the decimal in that interval that has the fewest digits.
+    """
+    if x == 0.0 or not isfinite(x):
+        return format_double(x)
+    magnitude = abs(x)
+    exponent = frexp(magnitude)[1] - 64  # that of a mantissa with 64 bits
+    mantissa = int(ldexp(magnitude, -exponent))
+    below = mantissa - int(ldexp(magnitude - nextafter(magnitude, 0), -exponent)) // 2
+    above = mantissa + int(ldexp(ulp(magnitude), -exponent)) // 2
+    power, factor, fraction_bits = _grisu_power(exponent)
+    low, middle, high = ((each * factor + 2**63) // 2**64 for each in (below, mantissa, above))
+    low, high = low + 1, high - 1  # each product may be wrong by one
+    place, unit = 9, 10**9 * 2**fraction_bits  # the last digit counts units of 10**place
+    while (digits := high // unit) * unit < low:
+        place, low, middle, high = place - 1, 10 * low, 10 * middle, 10 * high
+    while (digits - 1) * unit >= low and 2 * (digits * unit - middle) > unit:
+        digits -= 1  # the next lower decimal is closer to x
+    return _lay_out(f"{'-' if x < 0 else ''}{digits}e{place - power}").encode()
+
+
+@cache
+def _grisu_power(exponent: int) -> tuple[int, int, int]:
+    """Return Grisu's power of ten for a binary exponent, from the table of every eighth power.
+
+    Also return the power's 64-bit mantissa, and how many bits of a product follow the point.
+    """
+    power = (int(-(exponent + 87) * log10(2)) + 4) // 8 * 8 - 4
+    while (fraction_bits := -exponent - floor(power * log2(10)) - 1) > 60:
+        power += 8
+    factor = Fraction(10) ** power * Fraction(2) ** (exponent + fraction_bits + 64)
+    return power, round(factor), fraction_bits
 
 
 def _lay_out(text: str) -> str:

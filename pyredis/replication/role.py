@@ -474,7 +474,6 @@ class Replication(StateMachineComponent):
     def _load_snapshot(self) -> None:
         assert self._snapshot is not None
         engine = self.engine
-        watched = [db for db in engine.ks.dbs if db.watched]
         try:
             dataset = self._snapshot.step()
         except IncomingSnapshotError as error:
@@ -482,9 +481,6 @@ class Replication(StateMachineComponent):
             return
         if dataset is None:
             return
-        for db in watched:
-            engine.watches.touch_all(db)
-        engine.tracking.flush()
         self._install_history(dataset)
         self._close_snapshot()
         self.perform(self.replica.loaded(engine.monotonic_ms, True))

@@ -170,7 +170,7 @@ def test_digest_matches_redis(twin: Twin) -> None:
     twin("SADD", "ints", 3, 1, 2)
     twin("SADD", "words", "x", "y", "1")
     twin("HSET", "h", "f", "v", "g", "w")
-    twin("ZADD", "z", "1.5", "a", "inf", "b", "-3", "c", "0.25", "d")  # see docs/features.md
+    twin("ZADD", "z", "1.5", "a", "inf", "b", "-3", "c", "0.1", "d", "1e8", "e")
     keys = ["s", "n", "l", "ints", "words", "h", "z"]
     twin("DEBUG", "DIGEST-VALUE", *keys, "missing")
     twin("DEBUG", "DIGEST")

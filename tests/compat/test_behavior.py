@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
+from itertools import product
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -132,6 +133,63 @@ def test_reports_have_the_fields_of_redis(stack: ExitStack, reference_server: st
     theirs, ours = (introspect(stack, each) for each in ((reference_server,), local.PYREDIS))
     for name in theirs:
         assert ours[name] == theirs[name], name
+
+
+def valkey_info(stack: ExitStack, program: local.Program, *options: str) -> set[str]:
+    """Return INFO of a paused primary and of its replica, without the values that vary."""
+    options = "--repl-diskless-sync-delay", "0", "--appendonly", "yes", *options
+    primary, replica = connect(stack, program, *options), connect(stack, program, *options)
+    replica("REPLICAOF", *primary.socket.getpeername())
+    primary("CONFIG", "SET", "slowlog-log-slower-than", 0)
+    primary("HSETEX", "h", "EX", 999, "FIELDS", 1, "a", 1)
+    assert primary("WAIT", 1, 30_000) == 1
+    local.wait_until(lambda: b"master_link_status:up" in replica("INFO"))
+    primary("CLIENT", "PAUSE", 99_000, "WRITE")
+    found = set()
+    for role, client in (("primary", primary), ("replica", replica)):
+        for section in client("INFO", "everything", "debug").decode().split("\r\n\r\n"):
+            title, *lines = section.splitlines()
+            if title[2:] in omissions.MISSING_VALKEY_SECTIONS:
+                continue
+            found.add(title)
+            for name, _, value in (line.partition(":") for line in lines):
+                if name in OWN_FIELDS | omissions.MISSING_VALKEY_FIELDS | {"module"}:
+                    continue
+                if name in ("paused_reason", "paused_actions", "server_mode", "db0"):
+                    found.add(f"{role} {title} {name}:{value}")
+                elif not name.startswith(("cmdstat_", "latency_")) or name == "cmdstat_wait":
+                    found.add(f"{role} {title} {name}:{re.findall(r'[a-z_]+=', value)}")
+    return found
+
+
+def test_info_has_the_fields_of_valkey(stack: ExitStack) -> None:
+    theirs = valkey_info(stack, (omissions.references()[1],))
+    assert valkey_info(stack, local.PYREDIS, "--announced-version", "valkey-9.1") == theirs
+
+
+@pytest.mark.parametrize("release", ["8.8", "7.0", "valkey-9.1"])
+def test_digest_and_keyspace_follow_the_release(stack: ExitStack, release: str) -> None:
+    programs = dict(zip(("8.8", "valkey-9.1"), omissions.references(), strict=True))
+    theirs = connect(stack, (programs.get(release, "redis-server"),))
+    if release == "7.0" and b"redis_version:7.0." not in theirs("INFO"):
+        pytest.skip("the system's Redis is not 7.0")
+    ours = new_client(announced_version=release)
+    ours.engine.config.enable_debug_command = "yes"
+    twin, rng = Twin(theirs, ours), Random(1)
+    scores = [rng.random() * 10.0 ** rng.randint(-300, 300) for _ in range(5000)]
+    scores += [sign * 2.0**bits for bits in range(-1074, 1024) for sign in (1, -1)]
+    scores += [0.1, 1e8, 1e23, 0, float("inf")]
+    twin("ZADD", "z", *[word for at, score in enumerate(scores) for word in (repr(score), at)])
+    twin("HSET", "h", "a", 1, "b", 2)
+    if release != "7.0":
+        twin("HEXPIRE", "h", 999, "FIELDS", 1, "a")
+    twin("INFO", "keyspace")
+    twin("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    twin("SET", "expired", 1, "PX", 1)
+    theirs("DEBUG", "SLEEP", 0.002)
+    ours.tick(2)
+    twin("DEBUG", "DIGEST-VALUE", "z", "h", "expired")
+    twin("DEBUG", "DIGEST")
 
 
 def test_the_counters_of_a_client_match(stack: ExitStack, reference_server: str) -> None:
@@ -280,6 +338,49 @@ def test_users_are_described_as_in_valkey(stack: ExitStack) -> None:
 # DEBUG and options
 
 
+@pytest.mark.parametrize(
+    "way",
+    [
+        "DEBUG RELOAD",
+        "DEBUG RELOAD NOSAVE",
+        "DEBUG LOADAOF",
+        "DEBUG POPULATE 3",
+        "FLUSHALL",
+        "SWAPDB 0 1",
+        "full sync disabled",
+        "full sync swapdb",
+    ],
+)
+def test_clients_learn_that_the_data_was_replaced(
+    stack: ExitStack, reference_server: str, way: str
+) -> None:
+    """``key:0`` exists before and after a load of other data, and ``key:1`` only before it."""
+    keys, found = ["key:0", "key:1", "key:2"], []
+    for program in ((reference_server,), local.PYREDIS):
+        server = start(stack, program, "--appendonly", "yes")
+        admin, *clients = (stack.enter_context(closing(server.client())) for _ in range(8))
+        for request in ("SET key:0 a", "SAVE", "MSET key:0 b key:1 b", "BGREWRITEAOF"):
+            admin(*request.split())
+        local.wait_until(lambda c=admin: b"aof_rewrite_in_progress:0" in c("INFO"))
+        for client, mode in zip(clients[:4], ("", "BCAST", "OPTIN", "OPTOUT"), strict=True):
+            client("HELLO", 3)
+            client("CLIENT", "TRACKING", "ON", *mode.split())
+            client("MGET", *keys)
+        for client, key in zip(clients[4:], keys, strict=True):
+            client("WATCH", key)
+        if way.startswith("full sync"):
+            primary = connect(stack, program, "--repl-diskless-sync-delay", "0")
+            primary("SET", "key:0", "c")
+            admin("CONFIG", "SET", "repl-diskless-load", way.split()[-1])
+            admin("REPLICAOF", *primary.socket.getpeername())
+            local.wait_until(lambda c=admin: b"master_link_status:up" in c("INFO"))
+        else:
+            assert admin(*way.split()) == b"OK"
+        messages = [client("PING") for client in clients[:4]]
+        found.append([*messages, *[(each("MULTI"), each("EXEC")) for each in clients[4:]]])
+    assert found[1] == found[0]
+
+
 def test_missing_debug_subcommands_are_listed(twin: Twin) -> None:
     twin.ours.engine.config.enable_debug_command = "yes"
     theirs, ours = (
@@ -318,6 +419,23 @@ def with_options(template: Template, rng: Random) -> Iterator[Argv]:
                 yield [*argv[:at], word.encode(), *argv[at:]]
 
 
+def with_foreign_options(template: Template, rng: Random) -> Iterator[Argv]:
+    """Yield requests with each option of a related command, alone and with a number."""
+    scans = template.name.endswith("SCAN")
+    tokens: set[str] = set()
+    for entry in command_table().all(with_families=True):
+        if entry.spec.group == template.group or (scans and entry.spec.name.endswith("SCAN")):
+            tokens.update(own_tokens(arguments(entry.spec)))
+    argv = min((template.draw(rng) for _ in range(3)), key=len)
+    own = command_table().find(template.words)
+    assert own is not None
+    if own.spec.arity < 0 and not template.has_random_writes:
+        places = {len(template.words), len(argv)}
+        for word in sorted(tokens - {"", "*", *own_tokens(arguments(own.spec))}):
+            for at, values in product(sorted(places), ([], [b"1"])):
+                yield [*argv[:at], word.encode(), *values, *argv[at:]]
+
+
 def with_limits(template: Template, rng: Random) -> Iterator[Argv]:
     """Yield requests in which an integer is at a limit of 32 or 64 bits."""
     if re.search("RAND|SETBIT|BITFIELD", template.name):  # the result would be huge
@@ -328,7 +446,7 @@ def with_limits(template: Template, rng: Random) -> Iterator[Argv]:
                 yield from ([*argv[:at], limit, *argv[at + 1 :]] for limit in LIMITS)
 
 
-@pytest.mark.parametrize("vary", [with_options, with_limits])
+@pytest.mark.parametrize("vary", [with_options, with_foreign_options, with_limits])
 def test_misplaced_options_and_extreme_numbers(
     stack: ExitStack, vary: Callable[[Template, Random], Iterator[Argv]]
 ) -> None:

@@ -13,6 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from compat.wire import WireClient
 from pyredis.config.config import Config
 from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.encoding import Encoder, Source, Truncated, encode_length
@@ -35,6 +36,8 @@ from pyredis.persistence.rdb.format import (
 )
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.persistence.rdb.writer import AccessData, Options, write
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.specs.releases import Release
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, RealRedis, new_client
 from tests.support.payloads import ziplist
@@ -93,6 +96,11 @@ def real(real_redis: RealRedis) -> Iterator[Any]:
     connection.close()
 
 
+def release_of(real: WireClient) -> Release:
+    """Return the release of a real server, on which its digest of scores depends."""
+    return Release("redis", parse_info(real("INFO", "server"))["redis_version"])
+
+
 def test_we_load_the_file_of_a_real_server(real: Any, real_redis: RealRedis) -> None:
     fill(real)
     real("FUNCTION", "LOAD", LIBRARY)
@@ -105,7 +113,8 @@ def test_we_load_the_file_of_a_real_server(real: Any, real_redis: RealRedis) -> 
     assert dataset.keys == len(VALUES)
     dataset.install(client.engine.ks)
     client.engine.ks._check()
-    assert data_digest(client.engine.ks.dbs).hex().encode() == real("DEBUG", "DIGEST")
+    digest = data_digest(client.engine.ks.dbs, release_of(real))
+    assert digest.hex().encode() == real("DEBUG", "DIGEST")
     assert client.engine.ks.dbs[0].expires
     for key in client("KEYS", "*"):
         assert client("PEXPIRETIME", key) == real("PEXPIRETIME", key)
@@ -134,7 +143,8 @@ def test_a_real_server_loads_our_file(
     )
     (Path(real_redis.folder) / "dump.rdb").write_bytes(data)
     assert real("DEBUG", "RELOAD", "NOSAVE") == b"OK"
-    assert data_digest(client.engine.ks.dbs).hex().encode() == real("DEBUG", "DIGEST")
+    digest = data_digest(client.engine.ks.dbs, release_of(real))
+    assert digest.hex().encode() == real("DEBUG", "DIGEST")
     assert version < 10 or real("FUNCTION", "LIST")[0][1] == b"lib"
     for key in client("KEYS", "*"):
         assert real("PEXPIRETIME", key) == client("PEXPIRETIME", key)

@@ -640,3 +640,16 @@ def test_rdb_file_of_redis_is_loaded(real_redis: RealRedis) -> None:
     assert server("DEBUG", "RELOAD", "NOSAVE") == OK
     assert server("DEBUG", "DIGEST") == real("DEBUG", "DIGEST")
     real.close()
+
+
+@pytest.mark.parametrize("options", ["NOSAVE", "NOSAVE NOFLUSH MERGE"])
+def test_clients_notice_a_key_that_a_reload_brings_back(server: Server, options: str) -> None:
+    server.engine.config.enable_debug_command = "yes"
+    for request in ("SET k 1", "SAVE", "DEL k"):
+        server(*request.split())
+    client = EngineClient(server.engine.ctx.node, server.engine.clock)
+    for request in ("HELLO 3", "CLIENT TRACKING ON", "GET k", "WATCH k", "MULTI"):
+        client(*request.split())
+    assert server("DEBUG", "RELOAD", *options.split()) == OK
+    assert client.replies() == [[b"invalidate", None]]
+    assert client("EXEC") is None

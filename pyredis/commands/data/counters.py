@@ -312,7 +312,7 @@ def _store_number(
     """Store the result of INCREX, with the expiry time ``when_ms`` unless that is 0."""
     db = ctx.db
     if when_ms and is_past(ctx, when_ms):
-        delete_instead(ctx, key)
+        delete_instead(ctx, key, ctx.config.lazyfree_lazy_expire)
         return
     if options.is_float:
         db.put(key, text if canonical_integer(text) is None else RawInteger(text))

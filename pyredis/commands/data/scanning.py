@@ -65,6 +65,8 @@ def parse_scan(
         if word == no_values:
             values = False
             continue
+        if word == b"NOVALUES":
+            raise Error("ERR NOVALUES option can only be used in HSCAN")
         value = next(rest, None)
         if value is None:
             syntax_error()

@@ -106,7 +106,7 @@ def _parse(args: Sequence[bytes]) -> tuple[bytes, Sequence[bytes]]:
         left = len(args) - at - 1
         if word in REFERENCE_POLICIES and not policy:
             policy = word
-        elif word == b"IDS" and left and not ids:
+        elif word == b"IDS" and left:  # if it is repeated, the last list counts
             error = "ERR Number of IDs must be a positive integer"
             count = integer_in(args[at + 1], 1, INT64_MAX, error)
             if count > left - 1:

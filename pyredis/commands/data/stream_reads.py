@@ -310,7 +310,8 @@ class _Request:
                 self.group, self.consumer = args[at + 1 : at + 3]
                 grouped = True
                 at += 2
-            elif word == b"CLAIM" and more and self.name == b"XREADGROUP":
+            elif word == b"CLAIM" and more:
+                self._only_for_groups(b"CLAIM")
                 at += 1
                 self.min_idle_ms = integer(
                     args[at], "ERR min-idle-time is not an integer or out of range"

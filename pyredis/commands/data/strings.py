@@ -228,7 +228,7 @@ def _set_with_options(ctx: Context, key: bytes, value: bytes, words: tuple[bytes
         ctx.db.write(key)  # the attempt counts as an access, as storing the value would
         return reply if options.get_old else None
     if when_ms and is_past(ctx, when_ms):
-        delete_instead(ctx, key)
+        delete_instead(ctx, key, ctx.config.lazyfree_lazy_server_del)
         return reply
     _store(ctx.db, key, value, when_ms, keeps_ttl=options.lifetime == b"KEEPTTL")
     if ctx.ks.has_feeds:
@@ -282,13 +282,18 @@ def is_past(ctx: Context, when_ms: int) -> bool:
     return when_ms <= ks.now_ms and ks.may_expire and not ks.ignore_expiry
 
 
-def delete_instead(ctx: Context, key: bytes) -> None:
-    """Delete the old value of a key whose new value would already have expired."""
+def delete_instead(ctx: Context, key: bytes, is_lazy: bool) -> None:
+    """Delete the old value of a key whose new value would already have expired.
+
+    ``is_lazy`` is the lazyfree directive that Redis applies to the calling command.
+    """
     db = ctx.db
     if db.write(key) is not None:
-        db.remove(key)
+        value = db.remove(key)
+        if is_lazy:
+            ctx.ks.free(value)
         db.changed(key, "del")
-        ctx.propagate(*ctx.ks.expire_argv(key))
+        ctx.propagate(b"UNLINK" if is_lazy else b"DEL", key)
     ctx.ks.expired += 1
 
 

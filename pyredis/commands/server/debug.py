@@ -354,8 +354,7 @@ def _populate(
             continue
         value = b"value:%d" % number
         db.put(key, value[:size_bytes].ljust(size_bytes, b"\0") if size_bytes else value)
-        for session in db.watched.get(key, ()):
-            session.dirty_exec = session.dirty_exec or "cas"
+        db.changed(key, "populate", 0)
     return OK
 
 
@@ -400,7 +399,7 @@ def _digest(ctx: Context) -> Reply:
     """Return a digest of the whole dataset. Equal datasets have equal digests."""
     from pyredis.data.keyspace.digest import data_digest
 
-    return Simple(data_digest(ctx.ks.dbs).hex().encode())
+    return Simple(data_digest(ctx.ks.dbs, ctx.engine.release).hex().encode())
 
 
 @_sub("DIGEST-VALUE", 0, 1 << 40, usage="<key> [<key> ...]")
@@ -410,11 +409,12 @@ def _digest_value(ctx: Context, *keys: bytes) -> Reply:
     from pyredis.data.keyspace.digest import value_digest
 
     digests: list[Reply] = []
-    with ctx.ks.untracked_access():
-        for key in keys:
-            value = ctx.db.peek(key)
-            digest = ZERO if value is None else value_digest(ZERO, ctx.db, key, value)
-            digests.append(Simple(digest.hex().encode()))
+    for key in keys:
+        value = ctx.db.data.get(key)  # as in Redis, an expired key counts until it is deleted
+        digest = (
+            ZERO if value is None else value_digest(ZERO, ctx.db, key, value, ctx.engine.release)
+        )
+        digests.append(Simple(digest.hex().encode()))
     return digests
 
 

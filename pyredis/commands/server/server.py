@@ -7,6 +7,7 @@ from typing import Final
 from pyredis.commands.args import integer, integer_in, syntax_error
 from pyredis.engine.context import Context
 from pyredis.engine.sessions.session import Block
+from pyredis.node.announced_info import as_announced
 from pyredis.node.context import NodeContext
 from pyredis.node.info import info
 from pyredis.node.shutdown import ShutdownOptions
@@ -59,7 +60,8 @@ def time(ctx: Context) -> Reply:
 def info_(ctx: NodeContext, *sections: bytes) -> Reply:
     """Returns information and statistics about the server, in sections of field:value lines."""
     names = [section.decode("latin-1") for section in sections]
-    return Verbatim(info(ctx.node, names).encode("utf-8", "surrogateescape"))
+    text = as_announced(info(ctx.node, names), ctx.engine)
+    return Verbatim(text.encode("utf-8", "surrogateescape"))
 
 
 @command(

@@ -8,17 +8,20 @@ from __future__ import annotations
 from hashlib import sha1
 from typing import Final
 
+from pyredis.protocol.specs.releases import NEWEST, Release
+
 _SIZE: Final = 20
 ZERO: Final = bytes(_SIZE)
 
 
 class Digest:
-    """A 20-byte digest, built with SHA1. ``value`` is the result so far."""
+    """A 20-byte digest, built with SHA1, as ``release`` does. ``value`` is the result so far."""
 
-    __slots__ = ("value",)
+    __slots__ = ("release", "value")
 
-    def __init__(self, value: bytes = ZERO) -> None:
+    def __init__(self, value: bytes = ZERO, release: Release = NEWEST) -> None:
         self.value = value
+        self.release = release
 
     def xor(self, data: bytes) -> None:
         """Add ``data`` so that the order of the calls does not matter."""

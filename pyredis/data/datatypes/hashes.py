@@ -101,7 +101,7 @@ class HashType(CollectionType[Hash]):
     }
 
     def digest(self, value: Hash, digest: Digest) -> None:
-        deadlines = _deadlines(value)
+        deadlines = () if digest.release.product == "valkey" else _deadlines(value)
         for field, content in value.fields.items():
             digest.xor_pair(field, content, _TTL_MARKER if field in deadlines else b"")
 

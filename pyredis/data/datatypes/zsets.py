@@ -19,7 +19,7 @@ from pyredis.data.datatypes.base import (
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
 from pyredis.data.structures.zset import ZSet
-from pyredis.protocol.doubles import format_double, parse_double, parse_doubles
+from pyredis.protocol.doubles import format_double, format_grisu, parse_double, parse_doubles
 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest
@@ -142,8 +142,9 @@ class ZSetType(CollectionType[ZSet]):
     }
 
     def digest(self, value: ZSet, digest: Digest) -> None:
+        is_short = digest.release.has("7.2")
         for member, score in value.scores.items():
-            digest.xor_pair(member, b"%.17g" % score)
+            digest.xor_pair(member, format_grisu(score) if is_short else b"%.17g" % score)
 
     def frame_bytes(self, value: ZSet) -> int:
         entry_bytes = _LISTED_ENTRY_BYTES if isinstance(value.order, list) else _BLOCK_ENTRY_BYTES

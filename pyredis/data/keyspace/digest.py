@@ -1,9 +1,9 @@
 """The dataset digest of DEBUG DIGEST, which does not depend on the internal order of the data.
 
 Two servers with the same data have the same digest on any platform; replication and persistence
-tests compare them. For the core types, the result is bit for bit that of Redis 7.0. Later versions
-hash the shortest text of a score instead of 17 digits, so their digest of a sorted set differs from
-that of 7.0, and from ours, if it has a score such as 0.1 or 100000000.
+tests compare them. For the core types, the result is bit for bit that of the given release.
+Releases differ in two ways: Redis before 7.2 hashes a score with 17 digits, and Valkey ignores
+whether a hash field has a TTL.
 
 For a key, the name and the type are mixed in, the value's record adds the content, and a marker is
 added if the key has a TTL (the expiry time itself is ignored). For a database, its number is mixed
@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.data.datatypes.digest import Digest
 from pyredis.data.datatypes.registry import type_of
+from pyredis.protocol.specs.releases import NEWEST, Release
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database, Value
@@ -26,9 +27,11 @@ if TYPE_CHECKING:
 _TTL_MARKER: Final = b"!!expire!!"
 
 
-def value_digest(start: bytes, db: Database, key: bytes, value: Value) -> bytes:
+def value_digest(
+    start: bytes, db: Database, key: bytes, value: Value, release: Release = NEWEST
+) -> bytes:
     """Return the digest ``start`` combined with a value, its type and whether its key has a TTL."""
-    digest, record = Digest(start), type_of(value)
+    digest, record = Digest(start, release), type_of(value)
     digest.mix(record.object_type.to_bytes(4, "big"))
     record.digest(value, digest)
     if key in db.expires:
@@ -36,7 +39,7 @@ def value_digest(start: bytes, db: Database, key: bytes, value: Value) -> bytes:
     return digest.value
 
 
-def data_digest(dbs: Iterable[Database]) -> bytes:
+def data_digest(dbs: Iterable[Database], release: Release = NEWEST) -> bytes:
     """Return the digest of all databases; all zeros if they are empty."""
     digest = Digest()
     for db in dbs:
@@ -46,5 +49,5 @@ def data_digest(dbs: Iterable[Database]) -> bytes:
         for key, value in db.data.items():
             name = Digest()
             name.mix(key)
-            digest.xor(value_digest(name.value, db, key, value))
+            digest.xor(value_digest(name.value, db, key, value, release))
     return digest.value

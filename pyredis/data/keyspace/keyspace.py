@@ -6,7 +6,6 @@ fields directly, so setting one affects all of them.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, Final
 
@@ -176,16 +175,6 @@ class Keyspace:
     def expire_argv(self, key: bytes) -> Argv:
         """Return the DEL or UNLINK command that propagates the expiry of a key."""
         return (b"UNLINK" if self.lazy_expire_unlink else b"DEL", key)
-
-    @contextlib.contextmanager
-    def untracked_access(self) -> Any:
-        """Suspend LRU/LFU updates and hit/miss counting in the block, for debugging commands."""
-        saved = self.no_touch, self.hits, self.misses
-        self.no_touch = True
-        try:
-            yield
-        finally:
-            self.no_touch, self.hits, self.misses = saved
 
     def _check(self) -> None:
         for db in self.dbs:

@@ -70,7 +70,7 @@ _CLASSES: Final = {
     "n": "new",
     "o": "overwritten",
     "c": "type_changed",
-    "-": "pfcount mkstream trimslot preview relink",  # of no class: they only touch watched keys
+    "-": "pfcount mkstream trimslot preview relink populate",  # only for WATCH and tracking
 }
 EVENT_CLASS: Final = {event: kind for kind, events in _CLASSES.items() for event in events.split()}
 MODULE_CLASS: Final = "d"

@@ -272,7 +272,7 @@ class Tracking:
                 self._send_invalidation(session, tracker, [key], wires)
 
     def flush(self) -> None:
-        """Tell every tracking client to drop its whole cache, after FLUSHDB or FLUSHALL."""
+        """Tell every tracking client to drop its whole cache, after a flush or a load."""
         self._forget_all()
         wires: dict[bool, bytes] = {}
         for session in list(self.clients):

@@ -226,15 +226,6 @@ def test_lookup_can_leave_access_data_unchanged(db: Database) -> None:
     assert db.access.idle_seconds(b"b") == 0  # a new key starts with no idle time
 
 
-def test_silent_lookups_update_no_statistics(db: Database) -> None:
-    db.put(b"a", b"")
-    _pass(db, 10_000)
-    with db.ks.untracked_access():
-        db.read(b"a")
-        db.read(b"x")
-    assert (db.ks.hits, db.ks.misses, db.access.idle_seconds(b"a")) == (0, 0, 10)
-
-
 def test_changes_are_recorded_only_for_observers(db: Database) -> None:
     ks = db.ks
     db.put(b"a", b"")
