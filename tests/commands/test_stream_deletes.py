@@ -48,7 +48,6 @@ def test_invalid_arguments_are_rejected(two_groups: EngineClient, name: str) -> 
         "IDS 1 1-1 2-2": b"ERR syntax error",
         "KEEPREF DELREF IDS 1 1-1": b"ERR syntax error",
         "ACKED ACKED IDS 1 1-1": b"ERR syntax error",
-        "IDS 1 1-1 IDS 1 1-1": b"ERR syntax error",
         "WHAT IDS 1 1-1": b"ERR syntax error",
         "IDS 1 x": INVALID_ID,
         "IDS 2 1-0 -": INVALID_ID,

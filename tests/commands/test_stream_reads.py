@@ -397,7 +397,9 @@ def test_claim_rejects_invalid_idle_times(pending: EngineClient) -> None:
             claiming(pending, "two", text) == b"ERR min-idle-time is not an integer or out of range"
         )
     assert claiming(pending, "two", -10) == b"ERR min-idle-time must be a positive integer"
-    assert pending("XREAD", "CLAIM", 1, "STREAMS", "s", 0) == b"ERR syntax error"
+    assert pending("XREAD", "CLAIM", 1, "STREAMS", "s", 0) == (
+        b"ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead."
+    )
     assert len(claiming(pending, "two", 2**63 - 1)) == 1
 
 

@@ -25,7 +25,7 @@ from tests.sentinel.groups import (
     REDIS,
     REDIS_SENTINEL,
     SENTINELS,
-    Group,
+    MixedGroup,
     Process,
     new_process,
     until,
@@ -263,7 +263,9 @@ def test_tls_on_all_links(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_a_primary_that_is_known_by_name_is_replaced() -> None:
     options = ("resolve-hostnames yes",)
-    with Group((OURS, OURS), (OURS,), quorum=1, options=options, hostname="localhost") as group:
+    with MixedGroup(
+        (OURS, OURS), (OURS,), quorum=1, options=options, hostname="localhost"
+    ) as group:
         (sentinel,) = group.sentinels
         for is_announced, host in (("yes", "localhost"), ("no", HOST)):
             sentinel("SENTINEL", "CONFIG", "SET", "announce-hostnames", is_announced)
