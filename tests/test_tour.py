@@ -107,3 +107,12 @@ def test_an_ordinary_request_takes_the_shortcut(client: EngineClient) -> None:
     with calls.tracing([shortcut, *tour], called.append):
         client("SET", "greeting", "hello")
     assert called == [shortcut, *tour[5:8]]
+
+
+def test_the_readme_gives_the_size_of_the_reading_path() -> None:
+    readme = (ROOT / "README.md").read_text("utf-8")
+    [(size, table)] = re.findall(r"(?s)\*reading path\* of about ([\d,]+) .*?\n\n(.*?)\n\n", readme)
+    paths = [ROOT / link for link in re.findall(r"\]\((.*?)\)", table)]
+    files = [file for path in paths for file in (path.glob("*.py") if path.is_dir() else [path])]
+    lines = sum(len(file.read_text("utf-8").splitlines()) for file in files)
+    assert f"{round(lines, -3):,}" == size

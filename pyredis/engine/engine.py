@@ -342,7 +342,8 @@ class Engine(Hooks):
             ledger = ks.unmeasured.pop()
             ledger.measure_changed()
         if ks.headroom_bytes < 0:
-            # The evictor computes the real headroom. Without maxmemory, there is no limit.
+            # Negative headroom is only a request for this check, so clear it. If maxmemory is set,
+            # the evictor then stores the real headroom.
             ks.headroom_bytes = NO_LIMIT
             self.client_memory.enforce()  # maxmemory-clients
             self.on_memory_limit()  # maxmemory: this is ``Evictor.evict_to_fit``
@@ -354,13 +355,13 @@ class Engine(Hooks):
         call it after each key.
         """
         ks = self.ks
-        while ks.work_pending:  # the commands of the served clients can cause more work
+        while ks.work_pending:  # the command of an unblocked client can cause more work
             ks.work_pending = False
             if ks.unit.changes:
                 self.notify_changes()
             if ks.unit.commands:
                 ks.unit.propagate_to(self.feeds)
-            if ks.ready and not self.unblocker.busy:
+            if ks.ready and not self.unblocker.busy:  # a client waits for a key that now has data
                 self.unblocker.serve_ready()
 
     def propagate_raw(self, db_index: int, wire: bytes) -> None:

@@ -80,8 +80,8 @@ def admit(engine: Engine, session: Session, argv: list[bytes]) -> tuple[Entry | 
     ``refusal`` is None if the command may run now. Otherwise it is the reply to send instead: an
     error, QUEUED inside MULTI, or a ``Block`` that postpones the request.
     """
-    # A trusted session is the primary, or the AOF that is being loaded. Its writes are found even
-    # if this server has renamed or disabled their commands.
+    # A trusted session is the primary, or the AOF that is being loaded. Its commands are looked up
+    # by their original names, even if this server has renamed or disabled them.
     table = engine.table
     entry = table.find_propagated(argv) if session.trusted else table.find_shown(argv)
     if entry is None and argv[0].lower() in HTTP_COMMANDS:
@@ -191,9 +191,10 @@ def record_effects(engine: Engine, db_index: int, entry: Entry, argv: list[bytes
         ks.unit.end_command(ks.dirty, db_index, argv)
         if ks.unit.commands:
             ks.work_pending = True
-    if ks.unit.changes and ks.unit.depth > 0:
-        # Inside EXEC or a script, deliver the events now. They then stay in order with the messages
-        # of a later PUBLISH.
+    has_events = bool(ks.unit.changes)
+    if has_events and ks.unit.depth > 0:
+        # Inside EXEC or a script, deliver the keyspace events now. They then stay in order with the
+        # messages of a later PUBLISH.
         engine.notify_changes()
     if engine.tracking.clients and entry.reads_keys:
         engine.track_read_keys(entry, argv)
@@ -281,7 +282,8 @@ def feed(engine: Engine, session: Session, data: bytes) -> None:
     """Add bytes to a session's input, run the complete requests in it, and queue the output."""
     if data:
         session.reader.receive(data)
-        if session.held and session.reader.held_bytes > engine.config.client_query_buffer_limit:
+        limit_bytes = engine.config.client_query_buffer_limit
+        if session.has_input and session.reader.held_bytes > limit_bytes:
             check_input(engine, session)  # closes a client that has too much unprocessed input
         drain(engine, session)
     engine.queue_output(session)
@@ -315,13 +317,12 @@ def drain(engine: Engine, session: Session) -> None:
         if engine.client_memory.limit_bytes and not engine.client_memory.may_run(session, argv):
             return  # the client was disconnected, to enforce maxmemory-clients
         execute(engine, session, argv)
-        has_more_input = reader.busy
-        if engine.clock_ns() > slice_end_ns and has_more_input and not session.trusted:
+        if engine.clock_ns() > slice_end_ns and reader.has_input and not session.trusted:
             engine.unblocker.end_time_slice(session)
     if session.multi:
         engine.client_memory.update(session)  # the commands queued for EXEC use memory
-    session.held = reader.busy  # whether unprocessed input remains
-    if session.held:
+    session.has_input = reader.has_input
+    if session.has_input:
         session.wanted_bytes = reader.wanted_bytes
         check_input(engine, session)
 

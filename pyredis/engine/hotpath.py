@@ -70,13 +70,13 @@ def serve(
             served += 1
             is_pipeline = is_metered = False
             if (
-                session.held
+                session.has_input
                 or session.blocked is not None
                 or session.closing
                 or len(data) >= LONG_BYTES
             ):
                 if engine.client_memory.limit_bytes:  # large requests count toward that limit
-                    is_metered = session.held or len(data) >= LARGE_REQUEST_BYTES
+                    is_metered = session.has_input or len(data) >= LARGE_REQUEST_BYTES
                 data = _prepare(engine, session, data)
                 if not data:
                     continue
@@ -253,11 +253,11 @@ def _prepare(engine: Engine, session: Session, data: bytes) -> bytes:
     if session.closing:
         return b""  # a closing client runs no more commands
     if session.blocked is None and not session.is_preempted and len(data) <= INPUT_MAX_BYTES:
-        if not session.held:
+        if not session.has_input:
             return data
         held = session.reader.take_unparsed(_RETRY_BYTES + len(data))
         if held is not None:
-            session.held = False
+            session.has_input = False
             return held + data
     general.feed(engine, session, data)
     return b""

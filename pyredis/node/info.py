@@ -137,7 +137,7 @@ def _clients(node: Node) -> Text:
             active += 1
         if each.names_bytes or each.replica is not None:
             kinds.append(each.kind)
-        if each.held or each is running:
+        if each.has_input or each is running:
             input_max = max(input_max, each.reader.held_bytes)
         if each.out or each.unsent_bytes:
             output = each.output_bytes() + each.unsent_bytes

@@ -84,7 +84,7 @@ class RequestReader:
         self._argv_bytes = 0
 
     @property
-    def busy(self) -> bool:
+    def has_input(self) -> bool:
         """Whether there is buffered input that has not been returned as a request yet."""
         return self._pos < len(self._buffer) or self._left > 0
 

@@ -65,7 +65,7 @@ class ServerHandshakeContext:
         ("?", -1) requests a full synchronization.
         """
         node, history = self._node, self._node.history
-        if node.own_writes.check() and self._config.replica_read_only:
+        if node.own_writes.exist() and self._config.replica_read_only:
             return "?", NO_OFFSET  # a full sync discards the local writes
         if node.divergence.is_detected and node.has_history:
             # No backlog holds byte 0. Unlike "?", the ID tells the primary's startup guard

@@ -69,9 +69,10 @@ class IncomingStream:
         self.unapplied_bytes = 0
 
     def apply(self, data: bytes) -> bytes:
-        """Execute the next bytes of the stream, and return the units that they complete.
+        """Execute the next bytes of the stream, and return the bytes that are now fully applied.
 
-        The caller advances the offset by the length of the result. Raises BrokenStreamError.
+        These end with a complete *unit*: a command, or a whole transaction. The caller advances the
+        offset by their length. Raises BrokenStreamError.
         """
         session = self.session
         assert session is not None
@@ -83,6 +84,7 @@ class IncomingStream:
         if session.closing:
             raise BrokenStreamError
         if self._has_no_complete_unit(session):
+            # A large unit arrives in many pieces. Joining them each time would take quadratic time.
             return b""
         received = b"".join(self._incomplete)
         end = _end_of_complete_units(received, session)
@@ -111,6 +113,7 @@ class IncomingStream:
     def _has_no_complete_unit(self, session: Session) -> bool:
         """Return whether all unapplied bytes belong to one unfinished command or transaction."""
         is_one_command = session.reader.unfinished_bytes == self.unapplied_bytes
+        # Each MULTI creates a new list of commands, so the same list means the same transaction.
         is_one_transaction = session.multi is not None and session.multi is self._open_multi
         return is_one_command or is_one_transaction
 

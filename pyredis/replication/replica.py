@@ -320,6 +320,7 @@ class Replica:
         elif isinstance(event, Connected) and event.link == self._link:
             self.last_io_ms = now_ms
             self.address = event.address
+            # These are the words with which Redis logs that the connection is established.
             self._log("notice", "Non blocking connect for SYNC fired the event.")
             self._send(b"PING")
             self._set_state(State.RECEIVE_PING_REPLY)

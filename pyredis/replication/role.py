@@ -205,9 +205,9 @@ class Replication(StateMachineComponent):
         self.perform(self.replica.unfollow())  # closes the link to the old primary
         self.stream.close()
         self.address = None
-        # The old primary's other replicas can continue from our offset only if our data is exactly
-        # what its stream has produced.
-        if self.own_writes.check():
+        # If our data is not exactly what the old primary's stream has produced, its other replicas
+        # must not continue from our offset.
+        if self.own_writes.exist():
             self.break_history("This replica has local writes that are not from its primary")
         elif self.divergence.is_detected:
             self.break_history("A command of its primary has failed on this replica")
@@ -218,10 +218,10 @@ class Replication(StateMachineComponent):
                 f"Setting secondary replication ID to {self.history.replid2}, valid up to offset: "
                 f"{self.history.second_offset}. New replication ID is {self.history.replid}",
             )
-        self.has_history = False
+        self.has_history = False  # This flag is about resuming a link to a primary; we have none.
         self.divergence.clear()
         self.primary.disconnect_all()  # Our own replicas reconnect, and so learn the new ID.
-        self.primary.force_select()
+        self.primary.force_select()  # Our stream must begin by naming its database.
         self._set_role("master")
         self.apply_gates()  # Writes are no longer refused with READONLY.
 
@@ -612,7 +612,7 @@ class Replication(StateMachineComponent):
         command or transaction that is not yet propagated.
         """
         if self.address is not None:
-            return self.own_writes.check() or self.divergence.is_detected
+            return self.own_writes.exist() or self.divergence.is_detected
         ks, unit = self.engine.ks, self.engine.ks.unit
         running = self.engine.running is not None
         return running and bool(unit.depth or unit.commands or ks.dirty != unit.mark)

@@ -62,7 +62,7 @@ def _kill_script_if_busy(node: Node) -> None:
 
 
 def confirms_sdown(group: Group, now_ms: int, peer: Peer) -> bool:
-    """Return whether a peer has replied in the last five seconds that the primary is SDOWN."""
+    """Return whether a peer has reported SDOWN within the last five ask periods (5 s)."""
     return peer.reports_sdown and now_ms - peer.answered_ms < 5 * group.shared.periods.ask_ms
 
 

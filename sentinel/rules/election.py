@@ -34,6 +34,7 @@ def next_attempt_ms(group: Group) -> int:
 
 
 def _postpone_next_attempt(group: Group, now_ms: int) -> None:
+    # The attempt is dated a random time later, so that the retries of two Sentinels do not collide.
     group.last_attempt_ms = now_ms + group.shared.rng.randrange(DESYNC_MS)
 
 
@@ -176,9 +177,12 @@ def tally(group: Group) -> Tally:
 def cast_own_vote(group: Group, now_ms: int) -> None:
     """Vote for the candidate that is ahead, or else for ourselves. Redis: ``sentinelGetLeader``."""
     # Another election may have advanced the current epoch since our attempt began. A vote in an
-    # older epoch would be refused, so our attempt moves to the current epoch.
-    epoch = group.failover.epoch = group.shared.current_epoch
+    # older epoch would be refused, so our attempt moves to the current epoch. Votes from the older
+    # epoch no longer count then.
+    epoch = group.shared.current_epoch
+    group.failover.epoch = epoch
     if group.vote.epoch < epoch:  # We have not voted in this epoch yet.
+        # If a rival already has votes, a vote for ourselves could leave nobody with a majority.
         votes = tally(group).votes
-        candidate = max(votes, key=votes.count, default=group.my_id)
-        vote(group, now_ms, epoch, candidate)
+        most_voted = max(votes, key=votes.count) if votes else group.my_id
+        vote(group, now_ms, epoch, most_voted)

@@ -26,14 +26,15 @@ def step(group: Group, now_ms: int) -> None:
 
 
 def wait_start(group: Group, now_ms: int) -> None:
-    """Count the votes, until we win or ten seconds pass. Redis: ``sentinelFailoverWaitStart``."""
+    """Count the votes, until we win or time is up. Redis: ``sentinelFailoverWaitStart``."""
     attempt = group.failover
     election.cast_own_vote(group, now_ms)
     tally = election.tally(group)
     # An operator's SENTINEL FAILOVER needs no votes.
     if tally.winner == group.my_id or attempt.mode is Mode.FORCED:
         group.emit(events.Elected(group.name, attempt.epoch, tally))
-        group.shared.crash_if(group.shared.crash_after_election)  # SENTINEL SIMULATE-FAILURE
+        # For tests, the command SENTINEL SIMULATE-FAILURE can ask the process to exit here.
+        group.shared.crash_if(group.shared.crash_after_election)
         group.change_state(now_ms, Transition.ELECTED)
     elif _has_election_timed_out(group, now_ms):
         group.emit(events.ElectionLost(group.name, attempt.epoch, tally))
@@ -76,14 +77,17 @@ def wait_promotion(group: Group, now_ms: int) -> None:
 
 
 def commit(group: Group, now_ms: int) -> None:
-    """Save the target as the primary of our epoch, and announce it to clients and peers."""
+    """Save the target as the primary of our epoch, and announce it to clients and peers.
+
+    ``save`` and ``send_hello_now`` only schedule their work. When that runs, the last line has
+    changed the state, and in the new state ``group.announced_primary`` is the target.
+    """
     epochs.set_config_epoch(group, group.failover.epoch)
     group.shared.save()
     group.report_promotion(now_ms)
-    group.shared.crash_if(group.shared.crash_after_promotion)  # SENTINEL SIMULATE-FAILURE
+    group.shared.crash_if(group.shared.crash_after_promotion)  # for tests, as in ``wait_start``
     group.run_reconfig_script("leader", group.primary, group.target)
     group.send_hello_now()
-    # In the next state, ``group.announced_primary`` is the target.
     group.change_state(now_ms, Transition.PROMOTED)
 
 

@@ -48,7 +48,8 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     # A newer configuration is adopted without a vote: the election in its epoch has decided.
     if not is_newer(group, hello):
         return
-    if group.failover.epoch <= hello.config_epoch:  # An attempt of ours could not override it.
+    if group.failover.epoch <= hello.config_epoch:
+        # Our own attempt is no newer than this configuration, so its result would be ignored.
         group.abandon(now_ms)
     if group.primary.is_at(hello.primary_host, hello.primary_port):  # Only the epoch is new.
         epochs.set_config_epoch(group, hello.config_epoch)

@@ -23,6 +23,7 @@ def fix_server(group: Group, now_ms: int, node: Node) -> None:
         since_ms, wait_ms = node.follows_since_ms, group.settings.failover_timeout_ms
     else:
         return
+    # The wait begins again when the server is marked as down: it may have been promoted meanwhile.
     has_lasted = now_ms - max(since_ms, node.last_down_ms) > wait_ms
     if has_lasted and not group.failover.is_active and primary_looks_sane(group, now_ms):
         node_commands.point_at(group, now_ms, node, group.primary, reason)

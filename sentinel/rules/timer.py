@@ -27,7 +27,8 @@ def next_period_ms(rng: Rng) -> int:
 
 def tick(group: Group, now_ms: int) -> None:
     """Run the rules once. Redis: ``sentinelHandleRedisInstance``."""
-    if not group.shared.in_tilt:  # After a stall, a Sentinel only monitors (tilt.py).
+    # TILT means that this process was paused, so its timers cannot be trusted (tilt.py).
+    if not group.shared.in_tilt:
         detection.check_sdown(group, now_ms)
         detection.check_odown(group, now_ms)
         group.extensions.act(now_ms)

@@ -125,7 +125,7 @@ def test_corrupt_byte_has_the_same_effect_on_all_paths(request_text: str, count:
         one.tick()
         general.feed(other.engine, other.session, data)
         assert one.raw(data) == other.take()
-        assert one.session.held == other.session.held
+        assert one.session.has_input == other.session.has_input
 
 
 def test_client_is_read_only_after_the_previous_one_is_served(client: EngineClient) -> None:

@@ -40,7 +40,7 @@ def test_requests_do_not_depend_on_fragmentation(
             while (argv := reader.next()) is not None:
                 found.append(argv)
         assert found == argvs
-        assert not reader.busy
+        assert not reader.has_input
         assert reader.held_bytes == 0
 
 
@@ -58,7 +58,7 @@ def test_reader_parses_many_arguments_with_any_content(
         while (request := reader.next()) is not None:
             found.append(request)
     assert found == [argv, [b"PING"]]
-    assert not reader.busy
+    assert not reader.has_input
     assert reader.held_bytes == 0
 
 

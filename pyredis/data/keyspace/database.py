@@ -187,7 +187,7 @@ class Database:
     def replace(self, key: bytes, value: Value, keeps_ttl: bool = False) -> None:
         """Set a key whatever it holds, as SET does. Its TTL is removed unless ``keeps_ttl``.
 
-        This method includes the lookup, so it counts as an access.
+        Unlike ``put``, this needs no earlier lookup, and updates the key's access record itself.
         """
         old = self.peek(key)
         if old is not None:
@@ -199,13 +199,15 @@ class Database:
         self.put(key, value)
 
     def put(self, key: bytes, value: Value) -> None:
-        """Create a key, or give it a new value of the same type, after a lookup with ``write``.
+        """Store a value. An existing key keeps its TTL.
 
-        An existing key keeps its TTL.
+        The caller has fetched any old value with the method ``write``, and stores one of the same
+        type. Or it has cleaned up after the old value, as ``replace`` does.
         """
-        if key in self.expires and self._expire_if_needed(key) and key in self.data:
-            # The key has expired but still exists, because a replica only hides such a key.
-            # Delete it, or the new value would inherit its TTL.
+        has_expired = key in self.expires and self._expire_if_needed(key)
+        if has_expired and key in self.data:
+            # A primary has just deleted the key, but a replica only hides an expired key. Delete
+            # it here, or the new value would inherit its TTL.
             self.delete_expired(key)
         old = self.data.get(key)
         if self.ledger is not None:
@@ -219,8 +221,8 @@ class Database:
             self.access.records[key] = self.access.new_record()
             if self.key_index is not None:
                 self.key_index.add(key)
-            self.signal(key)
-            self.notify(key, "new")
+            self.signal(key)  # wakes the clients that are blocked on this key
+            self.notify(key, "new")  # a keyspace event, for subscribers
 
     def remove(self, key: bytes) -> Value | None:
         """Delete a key with its TTL, and return its value, or None if it was missing.

@@ -129,9 +129,9 @@ class Keyspace:
     def propagate(self, db_index: int, argv: Argv, implied: bool = False, only: str = "") -> None:
         """Record a command for the feeds (the AOF and the replicas), if there are any.
 
-        The command is propagated instead of the running request. An ``implied`` command, such as
-        the DEL of an expired or evicted key, is propagated in addition to that request. ``only``
-        ("aof" or "replicas") restricts the command to one kind of feed.
+        By default it takes the place of the running request: EXPIRE becomes PEXPIREAT, for example.
+        With ``implied``, the feeds get both this command and the request, as for the DEL of an
+        expired or evicted key. ``only`` ("aof" or "replicas") restricts it to one kind of feed.
         """
         if self.has_feeds:
             position = len(self.unit.commands)

@@ -44,7 +44,7 @@ class OwnWrites:
         self.found = False
         self._known = self._ks.dirty
 
-    def check(self) -> bool:
+    def exist(self) -> bool:
         """Return whether there has been a local write since the last ``reset``."""
         if self._ks.dirty != self._known and not self._streams:
             self._known = self._ks.dirty
@@ -53,7 +53,7 @@ class OwnWrites:
 
     def begin_stream(self) -> None:
         """Attribute changes to the primary's replication stream, until ``end_stream``."""
-        self.check()
+        self.exist()  # counts the changes so far as local writes
         self._streams = True
 
     def end_stream(self) -> None:

@@ -178,7 +178,8 @@ class Evictor:
         engine = self._engine
         if engine.ks.unit.depth > 0:
             return  # a transaction or script is running, and its keys must not vanish midway
-        # An eviction can wake a blocked client. That client's command must not start another cycle.
+        # An eviction can wake a blocked client, whose command must not start a second cycle inside
+        # this one. Unlimited headroom prevents that, until ``_record`` stores the real value.
         engine.ks.headroom_bytes = NO_LIMIT
         if not self._is_allowed():
             self._tolerated_bytes = NO_LIMIT
@@ -191,8 +192,10 @@ class Evictor:
             return
         excess = self._excess_bytes()
         if excess <= 0:
-            self._end_cycle(excess)
+            self._record_excess(excess)
             return
+        # The first excess after a new limit was not caused by writers, so all of it is tolerated.
+        # From then on, the tolerated amount only shrinks.
         self._tolerated_bytes = min(self._tolerated_bytes, excess)
         self._run_cycle(excess)
 
@@ -215,7 +218,7 @@ class Evictor:
         while self._free_without_loss():
             excess = self._excess_bytes()
             if excess <= 0 or engine.clock_ns() > end_ns:
-                self._end_cycle(excess)
+                self._record_excess(excess)
                 return
         if engine.config.maxmemory_policy == "noeviction" or engine.config.import_mode:
             self._record(Outcome.FULL)
@@ -232,8 +235,9 @@ class Evictor:
         """Do one slice of the work that frees memory but loses no data; False if none is left."""
         engine = self._engine
         if engine.lazyfree.pending:
-            # Deleted values no longer count toward the limit, but must not pile up in the process.
-            engine.lazyfree.run(budget_ns=0)
+            # This does not lower the excess, since deleted values are no longer counted. But they
+            # still occupy the memory of the process.
+            engine.lazyfree.run(budget_ns=0)  # frees one chunk
             return True
         return any(db.packer.pack_some(db) for db in engine.ks.dbs if db.data)
 
@@ -256,7 +260,7 @@ class Evictor:
                     self._evict_key(db, key)
             excess = self._excess_bytes()
             if excess <= 0 or engine.clock_ns() > end_ns:
-                self._end_cycle(excess)
+                self._record_excess(excess)
                 return
 
     def _evict_key(self, db: Database, key: bytes) -> None:
@@ -275,7 +279,7 @@ class Evictor:
         engine.ks.propagate(db.index, (b"UNLINK" if is_lazy else b"DEL", key), implied=True)
         engine.close_unit()
 
-    def _end_cycle(self, excess: int) -> None:
+    def _record_excess(self, excess: int) -> None:
         """Record that the data fits, or else that time ran out with ``excess`` bytes to go."""
         if excess <= 0:
             self._tolerated_bytes = 0

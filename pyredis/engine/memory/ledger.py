@@ -29,7 +29,7 @@ When accounting begins, the database may already have a million keys, which cann
 once. The *initial scan* therefore walks a list of these keys in time slices, while commands run.
 Those commands add only differences to the total, so the scan must add the size that each value had
 at the beginning. The first change to a key saves that size in ``initial_sizes``. For a mutable
-value it saves 0, because ``measure_changed`` adds the whole size of a value that it sees first.
+value it saves 0, because ``measure_changed`` adds the whole size when it first measures a value.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class Ledger:
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         """Record that ``key`` was set to ``new``. ``old`` is its previous value, or None."""
         if old is None:
-            self._save_initial_size(key, 0)
+            self._save_initial_size(key, 0)  # this matters only during the initial scan
             growth = weight(key) + KEY_BYTES
         else:
             growth = -self._release(key, old)

@@ -118,7 +118,7 @@ class Session:
         "follows_redirects",
         "from_primary",
         "gates",
-        "held",
+        "has_input",
         "id",
         "inputs",
         "is_import_source",
@@ -185,7 +185,7 @@ class Session:
         self.resp3 = False
         self.db = db
         self.reader = RequestReader()
-        self.held = False  # the reader holds bytes of an unfinished request
+        self.has_input = False  # the reader holds bytes of an unfinished request
         self.is_preempted = (
             False  # time slice used up: the rest of its input runs in the next batch
         )

@@ -165,7 +165,7 @@ def _wire(data: bytes) -> str:
         return _short(data)
     if not commands:
         return _short(data)
-    return " | ".join(commands) + (" ..." if reader.busy else "")
+    return " | ".join(commands) + (" ..." if reader.has_input else "")
 
 
 def _needs_quotes(arg: bytes) -> bool:

@@ -61,7 +61,7 @@ class Connection:
         Reading at most ``READ_BYTES`` of short requests at a time keeps other clients' latency low.
         A long value takes no longer to run than a short one, and is cheaper to parse in one piece.
         """
-        wanted = self.session.wanted_bytes if self.session.held else 0
+        wanted = self.session.wanted_bytes if self.session.has_input else 0
         if wanted < SMALL and not has_long_value(data):
             return data
         try:

@@ -425,7 +425,7 @@ class Server:
         self._drop(connection)
 
     def _finish(self, writable: Iterable[Connection] = ()) -> None:
-        """End a batch: run the end-of-batch work, send output, perform link actions, set the timer.
+        """End a batch: write the AOF, send output, serve the links to other nodes, set the timer.
 
         No reply is sent earlier, because the writes that the replies confirm reach the AOF only
         now. ``writable`` holds the connections that have become writable again.
@@ -434,7 +434,7 @@ class Server:
         engine.end_batch()
         self._send_all(writable)
         if engine.with_output and not self._batch_scheduled:
-            # A file is being sent: continue after other clients have run.
+            # Output is left only while a snapshot goes to a replica, one piece in each batch.
             self._batch_scheduled = True
             self.loop.call_soon(self._continue_batch)
         for user, driver in self._drivers:

@@ -63,5 +63,5 @@ def _batches(source: BinaryIO) -> Iterator[list[list[bytes]]]:
         number += len(commands)
         if problem:
             raise ToolError(f"Stopped before command {number}: {problem}")
-    if reader.busy:
+    if reader.has_input:
         raise ToolError(f"Stopped before command {number}: the input ends in the middle of it")
