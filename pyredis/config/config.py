@@ -154,6 +154,11 @@ class Config(Settings):
         value = row.kind.load(words, getattr(self, row.attribute), first)
         self.__dict__[row.attribute] = self._settled(row, value)
 
+    def check_mode(self) -> None:
+        """Raise ConfigError if a setting would have no effect, because it needs cluster mode."""
+        if self.auto_failover_on_shutdown and not self.cluster_enabled:
+            raise ConfigError("auto-failover-on-shutdown is only supported in cluster mode")
+
     def _settled(self, row: Directive, value: Any) -> Any:
         return self.resolve_dir(self.dir, value) if row.name == "dir" else value
 
@@ -175,13 +180,13 @@ class Config(Settings):
             words = [text] if not row.kind.several_words else text.split(" ") if text else []
             try:
                 value = row.kind.parse(words, self.__dict__[row.attribute])
-                value = self._settled(row, value)
+                self.__dict__[row.attribute] = value = self._settled(row, value)
+                self.check_mode()
             except ConfigError as error:
                 self.__dict__.update(old)
                 raise _failed(name, error) from error
             if value != before or row.always_applied:
                 touched[name] = row
-            self.__dict__[row.attribute] = value
         if touched:
             self._apply(touched, old)
 

@@ -322,6 +322,10 @@ class Loader:
                 raise self._fatal(f"Can't open the log file: {error.strerror}") from error
         if self.config.cluster_enabled and self.config.replicaof is not None:
             raise self._fatal("replicaof directive not allowed in cluster mode")
+        try:
+            self.config.check_mode()
+        except ConfigError as error:
+            raise self._fatal(str(error)) from error
 
 
 class _Rewriter:

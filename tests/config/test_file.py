@@ -115,6 +115,13 @@ def test_conflicting_settings_are_rejected() -> None:
     assert report(text) == f"{TITLE}replicaof directive not allowed in cluster mode"
 
 
+def test_failover_on_shutdown_is_refused_without_a_cluster() -> None:
+    reason = "auto-failover-on-shutdown is only supported in cluster mode"
+    assert report("auto-failover-on-shutdown yes") == TITLE + reason
+    with pytest.raises(ConfigError, match=reason):
+        Config().set([("auto-failover-on-shutdown", "yes")])
+
+
 def test_log_file_exists_from_the_start() -> None:
     disk = Disk()
     loaded("logfile a.log\ndir /var", disk=disk)
