@@ -47,6 +47,7 @@ from pyredis.base.interfaces.machine import (
     Send,
     Tick,
 )
+from pyredis.base.version import VALKEY_REPLICA_VERSION
 from pyredis.config.config import encode
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.history import NO_OFFSET
@@ -72,7 +73,6 @@ _FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,18})\Z"
 _CONTINUE: Final = re.compile(rb"\+CONTINUE ([0-9A-Za-z]{40})\Z")
 _CONNECTING: Final = "Connecting to MASTER {}:{}"
 _RECONNECTING: Final = "Reconnecting to MASTER {}:{}"
-_VALKEY_VERSION: Final = b"10.0.0"  # Valkey selects the RDB format by the replica's version
 _TRANSIENT_ERRORS: Final = (b"-NOMASTERLINK", b"-LOADING")
 _VALID_PING_REPLIES: Final = (b"+", b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
 
@@ -536,7 +536,7 @@ class Replica:
             self._send(b"REPLCONF", b"ip-address", self._announced_ip)
         # Our capabilities: we accept a diskless snapshot (eof) and a new replication ID (psync2).
         self._send(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")
-        self._send(b"REPLCONF", b"version", _VALKEY_VERSION)
+        self._send(b"REPLCONF", b"version", VALKEY_REPLICA_VERSION.encode())
         self._set_state(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)
 
     def _log_replconf_error(self, line: bytes, option: str) -> None:

@@ -46,7 +46,7 @@ class Source(NamedTuple):
     name: str
     target: Target
     slots: int = 0  # in a cluster: the bitmap of its slots
-    changes: object = None  # in a cluster: a value that changes if slots or keys move to it
+    changes: object = None  # in a cluster: changes if it restarts, or if slots or keys move to it
 
 
 def _at(login: Target, host: str, port: int | str) -> Target:
@@ -130,8 +130,8 @@ def _shards(entry: Target) -> list[Source]:
             is_entry = node is inspector.views[0].myself  # it may be reached by a Unix socket
             target = entry if is_entry else _at(entry, node.host, node.port)
             # A slot that is imported raises the epoch. Each key arrives with RESTORE-ASKING.
-            calls = parse_info(inspector.call(node, "INFO", "commandstats"))
-            changes = node.id, node.config_epoch, calls.get("cmdstat_restore-asking")
+            info = parse_info(inspector.call(node, "INFO", "all"))
+            changes = info.get("run_id"), node.config_epoch, info.get("cmdstat_restore-asking")
             sources.append(Source(f"shard-{number}", target, node.slots, changes))
         return sources
 
@@ -203,14 +203,15 @@ def main(arguments: list[str], program: str = "pyredis backup") -> int:
     folder = options.folder
     if not options.server and SERVER.fullmatch(folder):
         parser.error("the folder is missing; begin it with ./ if it looks like a server's name")
-    if os.path.lexists(os.path.abspath(folder)):
+    path = os.path.realpath(folder)
+    if os.path.lexists(folder) or os.path.lexists(path):
         raise ToolError(f"{folder} exists. Each backup needs a new folder.")
     entry, group = locate(options, options.server)
     if group and not entry.password:  # its Sentinels may need none, although its servers do
         entry = entry._replace(password=Target(*group["targets"][group["primary"]]).password)
     exit_on_signals()  # so that the temporary folder is removed
     try:
-        back_up(entry, options.sentinel_pass, os.path.abspath(folder))
+        back_up(entry, options.sentinel_pass, path)
     except OSError as error:
         raise ToolError(f"Cannot write {folder}: {reason(error)}") from error
     echo(f"The backup is in {folder}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from compat import omissions
 from compat.wire import WireClient
 from pyredis import local
+from pyredis.tools import backup
 from tests.support import ServerProcess, new_client
 
 pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
@@ -101,3 +103,12 @@ def test_polygons_contain_what_they_do_in_valkey(servers: dict[str, WireClient])
         found.append([sorted(client(*request.split(), "WITHDIST")) for request in requests])
     assert found[0] == found[1]
     assert all(found[0])
+
+
+def test_a_backup_of_valkey_has_the_ttls_of_fields(tmp_path: Path) -> None:
+    valkey = omissions.references()[1]
+    with local.RealServer("--repl-diskless-sync-delay", "0", program=(valkey,)) as server:
+        server.call("HSETEX", "h", "EXAT", 4_000_000_000, "FIELDS", 1, "a", 1)
+        backup.back_up(server.target, "", str(tmp_path / "backup"))
+    with local.RealServer(program=(valkey,), folder=tmp_path / "backup") as restored:
+        assert restored.call("HEXPIRETIME", "h", "FIELDS", 1, "a") == [4_000_000_000]

@@ -62,6 +62,17 @@ def test_a_restricted_user_gets_all_data_of_a_node(
 
 
 @pytest.mark.slow
+@pytest.mark.unix("needs symbolic links")
+def test_the_backup_is_where_a_path_through_a_link_leads(tmp_path: Path) -> None:
+    (tmp_path / "disk/latest").mkdir(parents=True)
+    (tmp_path / "link").symlink_to("disk/latest")
+    folder = tmp_path / "link/../backup"
+    with local.RealServer("--repl-diskless-sync-delay", "0") as server:
+        assert run(server.target.name, folder) == 0
+    assert keys_in(folder) == {"dump.rdb": []}
+
+
+@pytest.mark.slow
 def test_each_member_of_a_group_leads_to_its_primary(
     program: local.Program, tmp_path: Path, capsys: Capture
 ) -> None:

@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple, Self
 
 from pyredis.base.system.sockets import unix_socket
+from pyredis.base.version import VALKEY_REPLICA_VERSION
 from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.client.replies import Failure, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
@@ -238,8 +239,9 @@ class Client:
 
         Afterwards the connection can only be closed.
         """
-        # Older servers reject these options, and send the snapshot all the same.
-        self.pipeline([("REPLCONF", "capa", "eof"), ("REPLCONF", "rdb-only", "1")])
+        # A server that does not know an option rejects it, and sends the snapshot all the same.
+        options = {"capa": "eof", "rdb-only": "1", "version": VALKEY_REPLICA_VERSION}
+        self.pipeline([("REPLCONF", name, value) for name, value in options.items()])
         try:
             self._connection.send("SYNC")
             yield from self._connection.read_snapshot()
