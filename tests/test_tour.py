@@ -113,6 +113,7 @@ def test_the_readme_gives_the_size_of_the_reading_path() -> None:
     readme = (ROOT / "README.md").read_text("utf-8")
     [(size, table)] = re.findall(r"(?s)\*reading path\* of about ([\d,]+) .*?\n\n(.*?)\n\n", readme)
     paths = [ROOT / link for link in re.findall(r"\]\((.*?)\)", table)]
-    files = [file for path in paths for file in (path.glob("*.py") if path.is_dir() else [path])]
+    packages = [path.parent for path in paths if path.name == "__init__.py"]
+    files = {*paths, *(file for package in packages for file in package.glob("*.py"))}
     lines = sum(len(file.read_text("utf-8").splitlines()) for file in files)
     assert f"{round(lines, -3):,}" == size
