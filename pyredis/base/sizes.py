@@ -2,7 +2,8 @@
 
 Real sizes depend on the Python version and the word size. They appear in INFO and in RDB files and
 decide about evictions, so a simulation with real sizes would differ between machines. The simulator
-therefore runs in a ``portable_sizes`` block, in which sizes are estimated.
+therefore runs in a ``portable_sizes`` block, in which sizes are estimated. For the same reason, the
+optional compression library is not used in such a block (``data/codec/lzf.py``).
 """
 
 from __future__ import annotations

@@ -348,7 +348,9 @@ class Settings:
         SavePoints(), (SavePoint(3600, 1), SavePoint(300, 100), SavePoint(60, 10000))
     )
     dbfilename: str = special(Text(check=check.dbfilename), "dump.rdb", change=PROTECTED)
-    rdbcompression: bool = yes_no(True)
+    rdbcompression: bool = yes_no(
+        True, note="Needs the extra `lzf`. Without it, strings are written uncompressed."
+    )
     rdbchecksum: bool = yes_no(True, change=AT_START)
     rdb_version: int = number(10, 9, 12, note="The format version in which snapshots are written.")
     rdb_save_incremental_fsync: bool = yes_no(True)

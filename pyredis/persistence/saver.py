@@ -340,9 +340,9 @@ class Saver:
         done = 0
         fresh = 0
 
-        def on_keys(count: int) -> None:
+        def on_key() -> None:
             nonlocal fresh
-            fresh += count
+            fresh += 1
 
         def on_newer(what: str) -> None:
             engine.log(
@@ -367,7 +367,7 @@ class Saver:
         dbs = snapshot.keyspace.dbs if "data" in parts else []
         fields = snapshot.aux | {"aof-base": int(aof_base)}
         aux = [(name.encode(), str(value).encode()) for name, value in fields.items()]
-        for chunk in write(dbs, aux, functions, options, on_keys, on_newer):
+        for chunk in write(dbs, aux, functions, options, on_key, on_newer):
             yield chunk
             if delay_us and fresh:
                 pauses = max(1, round(fresh * delay_us / 1e6 / _PAUSE_S))

@@ -10,7 +10,10 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from pyredis.base.sizes import portable_sizes
-from pyredis.data.codec.lzf import compress, decompress, python_compress, python_decompress
+from pyredis.data.codec import lzf
+from pyredis.data.codec.lzf import compress, decompress, python_decompress
+from tests.support import EngineClient
+from tests.support.payloads import needs_liblzf
 
 texts = st.one_of(
     st.binary(max_size=300),
@@ -18,6 +21,7 @@ texts = st.one_of(
 )
 
 
+@needs_liblzf
 @given(texts)
 @example(b"")
 @example(b"aaa")
@@ -25,46 +29,52 @@ texts = st.one_of(
 @example(bytes(range(256)) * 40)
 @example(b"x" * 263 + b"y" + b"x" * 265)
 def test_compressed_data_round_trip(text: bytes) -> None:
-    packed = python_compress(text, 2 * len(text) + 2)
-    assert packed is not None
-    for each in (packed, compress(text, len(text) - 1) or packed):
-        assert decompress(each, len(text)) == python_decompress(each, len(text)) == text
+    packed = compress(text, len(text) - 1)
+    if packed is not None:
+        assert decompress(packed, len(text)) == python_decompress(packed, len(text)) == text
 
 
+@needs_liblzf
 def test_the_simulator_does_not_depend_on_the_library() -> None:
-    pytest.importorskip("lzf")
-    rng = random.Random(1)
-    text = b" ".join(b"word%d" % rng.randrange(50) for _ in range(500))
-    own = python_compress(text, len(text) - 4)
-    assert compress(text, len(text) - 4) != own
+    assert compress(bytes(100), 96) is not None
     with portable_sizes():
-        assert compress(text, len(text) - 4) == own
+        assert compress(bytes(100), 96) is None
 
 
+def test_without_the_library_strings_are_written_uncompressed(
+    client: EngineClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lzf, "_library", None)
+    client.engine.config.enable_debug_command = "yes"
+    text = b"a" * 100
+    client("SET", "string", text)
+    client("RPUSH", "list", text)
+    assert b" serializedlength:102 " in client("DEBUG", "OBJECT", "string")
+    for key in ("string", "list"):
+        payload = client("DUMP", key)
+        assert text in payload
+        assert client("RESTORE", key, 0, payload, "REPLACE") == b"OK"
+    assert (client("GET", "string"), client("LPOP", "list")) == (text, text)
+
+
+@needs_liblzf
 def test_repetitive_data_compress_well() -> None:
-    assert len(compress(bytes(100_000), 100_000) or b"") < 1200
+    assert 0 < len(compress(bytes(100_000), 99_996) or b"") < 1200
     page = b'{"id": 17, "name": "Ada", "tags": ["a", "b"]}\n' * 50
-    assert len(compress(page, len(page)) or b"") < len(page) // 10
+    assert 0 < len(compress(page, len(page) - 4) or b"") < len(page) // 10
 
 
 def test_compression_gives_up_beyond_the_size_limit() -> None:
     noise = random.Random(1).randbytes(5000)
     assert compress(noise, len(noise) - 4) is None
-    packed = python_compress(b"abcabcabcabc", 100)
-    assert packed is not None
-    assert python_compress(b"abcabcabcabc", len(packed)) == packed
     for size_max in range(12):
         assert len(compress(b"abcabcabcabc", size_max) or b"") <= size_max
 
 
-def test_matches_reach_back_8192_bytes() -> None:
-    rng = random.Random(2)
-    start = rng.randbytes(200)
-    for gap, matches in ((7992, True), (7993, False)):
-        text = start + bytes(gap) + start
-        packed = python_compress(text, len(text)) or b""
-        assert (len(packed) < 400) == matches
-        assert decompress(packed, len(text)) == text
+def test_back_references_reach_8192_bytes() -> None:
+    text = random.Random(2).randbytes(8192)
+    literals = b"".join(b"\x1f" + text[at : at + 32] for at in range(0, len(text), 32))
+    assert python_decompress(literals + b"\x3f\xff", len(text) + 3) == text + text[:3]
 
 
 @pytest.mark.parametrize(
@@ -78,7 +88,7 @@ def test_matches_reach_back_8192_bytes() -> None:
     ],
 )
 def test_literal_runs_and_back_references_are_decoded(packed: bytes, text: bytes) -> None:
-    assert decompress(packed, len(text)) == text
+    assert decompress(packed, len(text)) == python_decompress(packed, len(text)) == text
 
 
 @pytest.mark.parametrize(
@@ -109,6 +119,7 @@ def outcome(function: Callable[[bytes, int], bytes], packed: bytes, size: int) -
         return str(error)
 
 
+@needs_liblzf
 def test_both_decompressors_agree_on_damaged_data() -> None:
     rng = random.Random(1)
     text = b" ".join(b"word%d" % rng.randrange(9) for _ in range(30))

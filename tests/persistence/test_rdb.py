@@ -610,12 +610,3 @@ def test_many_strings_are_decoded_at_once(strings: list[bytes]) -> None:
     if data:
         with pytest.raises(Truncated):
             Source(data[:-1]).strings(len(strings))
-
-
-def test_compression_backs_off_on_incompressible_data() -> None:
-    rng = random.Random(4)
-    encoder = Encoder(compresses=True)
-    for _ in range(100):
-        encoder.string(rng.randbytes(50))
-    skipped = sum(encoder.string(b"a" * 50)[0] != 0xC3 for _ in range(200))
-    assert 0 < skipped <= 64

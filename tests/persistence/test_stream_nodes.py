@@ -41,19 +41,9 @@ def test_a_node_is_restored_exactly(entries: list[str], monkeypatch: pytest.Monk
     stream = client.engine.ks.dbs[0].data[b"k"]
     dumped = payload.dump(stream)
     assert nodes(payload.restore(dumped, Config())) == nodes(stream)
-    monkeypatch.setattr(streams_rdb, "_value_columns", lambda node: [])
     monkeypatch.setattr(streams_rdb, "_fill_by_columns", lambda node, entries: False)
     monkeypatch.setattr(streams_rdb, "_packed_node", lambda first_id, data: None)
-    assert payload.dump(stream) == dumped
     assert nodes(payload.restore(dumped, Config())) == nodes(stream)
-
-
-@pytest.mark.parametrize("limit", [1, 1 << 7, 1 << 12, 1 << 15, 1 << 23, 1 << 31, 10**18, 1 << 63])
-def test_a_column_is_encoded_like_its_entries(limit: int) -> None:
-    for numbers in ([limit, limit + 1], [limit - 1, limit], [limit, limit - 1], [limit, -limit]):
-        values = [b"%d" % number for number in numbers]
-        for column in (values, [*values, b"1x"], [*values, b"07"], [*values, b""]):
-            assert listpack.encode_column(column) == list(map(listpack.encode_entry, column))
 
 
 @pytest.mark.parametrize(

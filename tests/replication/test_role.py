@@ -27,7 +27,7 @@ def test_unsupported_snapshot_is_requested_only_once(
     primary, replica = group.add("primary"), group.add("replica", repl_diskless_load=directly)
     primary("RPUSH", "l", "1")
     with monkeypatch.context() as patch:
-        patch.setattr(ListType, "inline_type", lambda self, value, version: 30)
+        patch.setattr(ListType, "rdb_type", lambda self, value, version: 30)
         replica.follow(primary)
         group.wait(60_000)
     assert syncs(primary) == (1, 0)

@@ -51,7 +51,7 @@ def test_full_sync_succeeds_in_every_load_mode(load: str, send: str, empty: bool
 @pytest.mark.sample(10)
 @pytest.mark.parametrize("load", LOADS)
 @pytest.mark.parametrize("send", SENDS)
-@pytest.mark.parametrize("at", [0, 1, 50, 200, 700, 1500, 2500, 3300])
+@pytest.mark.parametrize("at", [0, 1, 50, 200, 700, 1500, 2500, 3100])
 def test_interrupted_transfer_keeps_the_old_data(load: str, send: str, at: int) -> None:
     group = Group()
     primary, replica = before_full_sync(group, load, send)
@@ -178,7 +178,7 @@ def test_damaged_snapshot_is_rejected_and_the_sync_is_retried(load: str) -> None
 
     def corrupted(*args: object, **options: object) -> object:
         data = b"".join(chunks(*args, **options))  # type: ignore[arg-type]
-        return iter([data[:500] + b"\xff" + data[501:]])
+        return iter([data[:-1] + bytes([data[-1] ^ 1])])  # a wrong checksum
 
     primary.node.saver.chunks = corrupted  # type: ignore[assignment, method-assign]
     replica.follow(primary)
@@ -199,7 +199,7 @@ def test_damaged_snapshot_file_is_deleted() -> None:
 
     def corrupted(*args: object, **options: object) -> object:
         data = b"".join(chunks(*args, **options))  # type: ignore[arg-type]
-        return iter([data[:500] + b"\xff" + data[501:]])
+        return iter([data[:-1] + bytes([data[-1] ^ 1])])  # a wrong checksum
 
     primary.node.saver.chunks = corrupted  # type: ignore[assignment, method-assign]
     replica.follow(primary)

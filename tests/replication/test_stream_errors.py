@@ -261,7 +261,7 @@ def test_a_replica_stays_disconnected_if_the_full_sync_cannot_be_loaded(
     group = Group()
     primary, replica = group.pair()
     primary("RPUSH", "list", 1)
-    monkeypatch.setattr(ListType, "inline_type", lambda self, value, version: 30)
+    monkeypatch.setattr(ListType, "rdb_type", lambda self, value, version: 30)
     inject(primary, "NEWCOMMAND")
     primary("SET", "a", 1)
     group.wait(20_000)

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from importlib.util import find_spec
+
+import pytest
 
 from pyredis.data.codec import listpack
 from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.encoding import encode_length
+
+needs_liblzf = pytest.mark.skipif(not find_spec("lzf"), reason="needs the extra lzf")
 
 TIME_MS = 1_700_000_000_000
 _TIME = TIME_MS.to_bytes(8, "little")

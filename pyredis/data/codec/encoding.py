@@ -17,15 +17,12 @@ reader to retry with more input, and ``ValueError`` if the data is invalid. An *
 data that is inconsistent but unambiguous, such as a wrong count; ``Source.report_inconsistency``
 decides whether to accept it.
 
-``Encoder`` encodes. Like Redis, it tries to compress strings longer than 20 bytes. In Python an
-attempt costs about as much as all other work for a string, so the encoder backs off exponentially:
-after consecutive failures it skips 1, 2, 4, ... up to 64 strings, and a success resets the backoff.
-Incompressible data therefore costs almost nothing extra.
+``Encoder`` encodes. Like Redis, it tries to compress strings longer than 20 bytes (``lzf.py``).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice, repeat
 from struct import Struct
 from struct import error as StructError
@@ -33,14 +30,11 @@ from typing import Final
 
 from pyredis.data.codec.lzf import compress, decompress
 
-HEADS: Final = tuple(bytes((size,)) for size in range(64))
-"""The encoded forms of the one-byte lengths, 0 to 63."""
-COMPRESSIBLE_BYTES: Final = 21
-"""Shorter strings are not compressed."""
-
+_ONE_BYTE_LENGTHS: Final = tuple(bytes((size,)) for size in range(64))
+_COMPRESSIBLE_BYTES: Final = 21  # shorter strings are not compressed
+_SAVING_MIN_BYTES: Final = 4  # less would not pay for the longer header of a compressed string
 _INTEGER_DIGITS_MAX: Final = 11
 _LZF: Final = 0xC3
-_PAUSE_MAX: Final = 64
 _REPEATS_FACTOR: Final = 8
 _TEXTS: Final = tuple(b"%d" % number for number in range(-128, 128))
 _BATCH: Final = 1024
@@ -79,7 +73,7 @@ def unknown(kind: str, number: int, names: Mapping[int, str]) -> Unsupported:
 def encode_length(length: int) -> bytes:
     """Encode a length in the fewest bytes."""
     if length < 64:
-        return HEADS[length]
+        return _ONE_BYTE_LENGTHS[length]
     if length < 1 << 14:
         return (0x4000 | length).to_bytes(2, "big")
     if length < _LENGTH_MAX:
@@ -96,88 +90,40 @@ def encode_integer(number: int) -> bytes:
     if -(1 << 31) <= number < 1 << 31:
         return b"\xc2" + _INT32.pack(number)
     text = b"%d" % number
-    return HEADS[len(text)] + text
+    return encode_length(len(text)) + text
 
 
 encode_double: Final[Callable[[float], bytes]] = _DOUBLE.pack
 """Encode a double as eight little-endian bytes."""
 
 
-class _Heads(dict[int, bytes]):
-    """A mapping from lengths to their encodings. Only those of short strings are precomputed."""
-
-    def __missing__(self, length: int) -> bytes:
-        return encode_length(length)
-
-
-_HEAD_OF: Final = _Heads((length, encode_length(length)) for length in range(1024))
-
-
 class Encoder:
-    """An RDB string encoder. Use one per file: it tracks whether compression is effective."""
+    """An RDB string encoder. With ``compresses``, it compresses the strings that it can."""
 
-    __slots__ = ("_compresses", "_pause", "_skip", "key")
+    __slots__ = ("_compresses", "key")
 
     def __init__(self, compresses: bool, key: bytes = b"") -> None:
         self.key = key  # of the value that is being encoded; Redis saves a time series with it
         self._compresses = compresses
-        self._pause = 0  # current backoff: strings to skip after a failed compression
-        self._skip = 0  # strings still to be skipped
 
     def string(self, text: bytes) -> bytes:
         """Encode one string, as an integer or compressed where possible."""
         size = len(text)
-        if size < COMPRESSIBLE_BYTES:
-            if size <= _INTEGER_DIGITS_MAX and (text.isdigit() or text[:1] == b"-"):
-                number = _integer(text)
-                if number is not None:
-                    return encode_integer(number)
-            return HEADS[size] + text
-        if self._compresses:
-            packed = self._compressed(text)
+        if size <= _INTEGER_DIGITS_MAX and (text.isdigit() or text[:1] == b"-"):
+            number = _integer(text)
+            if number is not None:
+                return encode_integer(number)
+        if size >= _COMPRESSIBLE_BYTES and self._compresses:
+            packed = compress(text, size - _SAVING_MIN_BYTES)
             if packed is not None:
-                return packed
+                return b"%c%b%b%b" % (_LZF, encode_length(len(packed)), encode_length(size), packed)
         return encode_length(size) + text
 
     def strings(self, texts: Iterable[bytes]) -> Iterator[bytes]:
         """Encode a sequence of strings, yielding the output in chunks."""
         source = iter(texts)
-        string = self.string
         while batch := list(islice(source, _BATCH)):
-            # Numbers in binary form save a little space, but take five times as long.
-            if len(batch) < _BATCH and any(map(bytes.isdigit, batch)):
-                yield b"".join(map(string, batch))
-            else:
-                yield self.interleaved([b""] * len(batch), batch)
-
-    def interleaved(self, leads: Sequence[bytes], texts: Sequence[bytes]) -> bytes:
-        """Encode ``texts`` into one chunk, with the raw bytes ``leads[i]`` before ``texts[i]``.
-
-        Numeric strings are written as text, which every reader accepts. For speed, no Python code
-        runs per string unless it is long enough to be compressed.
-        """
-        sizes = list(map(len, texts))
-        parts: list[bytes] = [b""] * (3 * len(sizes))
-        parts[0::3] = leads
-        parts[1::3] = map(_HEAD_OF.__getitem__, sizes)
-        parts[2::3] = texts
-        if self._compresses and max(sizes, default=0) >= COMPRESSIBLE_BYTES:
-            for at, size in enumerate(sizes):
-                if size >= COMPRESSIBLE_BYTES and (packed := self._compressed(texts[at])):
-                    parts[3 * at + 1], parts[3 * at + 2] = b"", packed
-        return b"".join(parts)
-
-    def _compressed(self, text: bytes) -> bytes | None:
-        if self._skip:
-            self._skip -= 1
-            return None
-        size = len(text)
-        packed = compress(text, size - 4)
-        if packed is None:
-            self._skip = self._pause = min(_PAUSE_MAX, self._pause * 2 or 1)
-            return None
-        self._pause = 0
-        return b"\xc3" + _HEAD_OF[len(packed)] + _HEAD_OF[size] + packed
+            yield b"".join(map(self.string, batch))
 
 
 def _integer(text: bytes) -> int | None:

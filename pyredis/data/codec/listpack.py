@@ -23,7 +23,6 @@ Encoding and decoding cost O(bytes), a fraction of a microsecond per entry. The 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from functools import cache
 from struct import Struct
 from struct import error as StructError
 from typing import Any, Final, cast
@@ -76,51 +75,8 @@ def pack(encoded: list[bytes]) -> bytes:
 
 
 def encode_entries(entries: Iterable[Entry]) -> list[bytes]:
-    """Encode each entry separately, like ``encode_entry`` but faster for the usual ones."""
-    encoded = []
-    for entry in entries:
-        if type(entry) is not bytes:
-            encoded.append(encode_entry(entry))
-        elif (size := len(entry)) < 64 and entry >= b":":  # ":" sorts after "-" and the digits
-            encoded.append(entry.join(_FRAMES[size]))
-        elif size < 19 and entry >= b"1" and entry.isdigit():
-            encoded.append(_encode_integer(int(entry)))
-        else:
-            encoded.append(encode_entry(entry))
-    return encoded
-
-
-def encode_column(values: Sequence[bytes]) -> list[bytes]:
-    """Like ``encode_entries``, but faster if the values are all short text or all integers."""
-    lowest = min(values)
-    if lowest >= b":":
-        try:
-            return [value.join(_FRAMES[len(value)]) for value in values]
-        except IndexError:
-            pass  # a long one
-    elif lowest >= b"1" and max(map(len, values)) < 19 and b"".join(values).isdigit():
-        return encode_integers(list(map(int, values)))
-    return encode_entries(values)
-
-
-def encode_integers(numbers: Sequence[int]) -> list[bytes]:
-    """Encode each 64-bit integer as an entry. This is fastest if all have the same width."""
-    if numbers[0] >= 1 << 15:
-        low, high = min(numbers), max(numbers)
-        if low >= 1 << 31:
-            return [_ENTRY_64.pack(0xF4, number, 9) for number in numbers]
-        if low >= 1 << 23 and high < 1 << 31:
-            return [_ENTRY_32.pack(0xF3, number, 5) for number in numbers]
-        if low >= 1 << 15 and high < 1 << 23:
-            return [_ENTRY_24.pack(number << 8 | 0xF2, 4) for number in numbers]
-    narrow = _narrow_integers()
-    return [narrow[n] if -4096 <= n < 4096 else _encode_integer(n) for n in numbers]
-
-
-@cache
-def _narrow_integers() -> list[bytes]:
-    """Return the entries for the integers of 13 bits; a negative one is indexed from the end."""
-    return [_encode_integer(number) for number in (*range(4096), *range(-4096, 0))]
+    """Encode each entry separately."""
+    return list(map(encode_entry, entries))
 
 
 def encode_entry(entry: Entry) -> bytes:

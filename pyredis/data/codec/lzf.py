@@ -9,16 +9,10 @@ Compressed data is a sequence of literal runs and back references:
 A back reference reaches up to 8192 bytes back. It may overlap its own output: distance 1 with
 length 264 repeats one byte 264 times.
 
-``compress`` and ``decompress`` use liblzf, as Redis does, if the optional package python-neo-lzf is
-installed. The rest of this module does the same in Python, 20 to 100 times slower. The two
-compressors find different matches, so the simulator always uses the one here.
-
-Compression is greedy. A dict records where each three-byte sequence was last seen; if the next
-three bytes are in it, the match is extended as far as possible. Advancing byte by byte is slow in
-Python, so, as in LZ4, the step grows while nothing matches. To measure a match, both byte ranges
-are converted to integers and XORed: the highest set bit marks the first difference.
-
-Cost: decompression O(instructions + output); compression O(input).
+Compression needs liblzf, the library that Redis uses, from the optional package python-neo-lzf.
+Without it, strings are written uncompressed, which every reader accepts: a compressor in Python
+would make saving 20 times slower. Files from other servers must be readable in any case, so this
+module has a decompressor of its own, which takes O(instructions + output).
 """
 
 from __future__ import annotations
@@ -28,7 +22,6 @@ from typing import Any, Final
 
 from pyredis.base.sizes import is_portable
 
-_REACH: Final = 8192
 _MATCH_MAX: Final = 264
 _LITERALS_MAX: Final = 32
 _LONG: Final = 0xE0
@@ -37,10 +30,7 @@ _REACHES: Final = tuple(((control & 31) << 8) + 1 for control in range(256))
 _SMALL_BYTES: Final = 2048
 _WORST_FACTOR: Final = 2  # a single literal byte takes two bytes
 _BEST_FACTOR: Final = _MATCH_MAX // 3  # three bytes expand to at most 264
-_SKIP_SHIFT: Final = 4  # after 2**_PATIENCE misses in a row the steps grow by one
-_PROBE: Final = 64  # most matches are shorter
 _LIBRARY_BYTES_MAX: Final = 1 << 31  # liblzf counts in 32 bits
-_number: Final = int.from_bytes
 
 
 def _load_library() -> Any:
@@ -54,9 +44,13 @@ _library: Final = _load_library()
 
 
 def compress(data: bytes, size_max: int) -> bytes | None:
-    """Compress ``data``. Return None if the result would be about ``size_max`` bytes or larger."""
+    """Compress ``data``. Return None if the result would be about ``size_max`` bytes or larger.
+
+    The result is always None without liblzf, and in the simulator, whose runs must not depend on
+    what is installed.
+    """
     if _library is None or is_portable() or not 1 < size_max < len(data) < _LIBRARY_BYTES_MAX:
-        return python_compress(data, size_max)
+        return None
     packed: bytes | None = _library.compress(data, size_max - 1)  # it may exceed the limit by one
     return packed
 
@@ -123,65 +117,3 @@ def python_decompress(data: bytes, size: int) -> bytes:
     if at != end or len(out) != size:
         raise ValueError("compressed string does not have its declared size")
     return bytes(out)
-
-
-def python_compress(data: bytes, size_max: int) -> bytes | None:
-    """Compress ``data``. Return None if the result would be larger than ``size_max`` bytes."""
-    out = bytearray()
-    seen: dict[bytes, int] = {}
-    at = plain = 0  # data[plain:at] is the pending literal run
-    misses = 0
-    last = len(data) - 3
-    while at <= last:
-        group = data[at : at + 3]
-        if group not in seen or at - (found := seen[group]) > _REACH:
-            seen[group] = at
-            at += 1 + (misses >> _SKIP_SHIFT)
-            misses += 1
-            continue
-        if len(out) > size_max:
-            return None
-        seen[group] = at
-        misses = 0
-        length = 3 if at == last or data[at + 3] != data[found + 3] else _match(data, found, at)
-        count = at - plain
-        if 0 < count <= _LITERALS_MAX:
-            out.append(count - 1)
-            out += data[plain:at]
-        elif count:
-            _copy(out, data, plain, at)
-        back = at - found - 1
-        if length < 9:
-            out.append(length - 2 << 5 | back >> 8)
-        else:
-            out.append(0xE0 | back >> 8)
-            out.append(length - 9)
-        out.append(back & 0xFF)
-        # Also index the match's second byte and a position near its end: they often recur.
-        seen[data[at + 1 : at + 4]] = at + 1
-        at += length
-        seen[data[at - 2 : at + 1]] = at - 2
-        plain = at
-    if len(out) + len(data) - plain > size_max:
-        return None
-    _copy(out, data, plain, len(data))
-    return bytes(out) if len(out) <= size_max else None
-
-
-def _match(data: bytes, early: int, late: int) -> int:
-    """Return the length of the match between offsets ``early`` and ``late``, at most 264."""
-    there = data[late : late + _PROBE]
-    here = data[early : early + len(there)]
-    if here == there:
-        there = data[late : late + _MATCH_MAX]
-        here = data[early : early + len(there)]
-        if here == there:
-            return len(there)
-    return len(there) - ((_number(here) ^ _number(there)).bit_length() + 7 >> 3)
-
-
-def _copy(out: bytearray, data: bytes, start: int, stop: int) -> None:
-    for at in range(start, stop, _LITERALS_MAX):
-        run = data[at : min(stop, at + _LITERALS_MAX)]
-        out.append(len(run) - 1)
-        out += run

@@ -32,9 +32,6 @@ intact but cannot be represented. The data may come from any client (RESTORE).
 Text = Callable[[bytes], str]
 """Converts a byte string for JSON output."""
 
-INLINE_MAX: Final = 512
-"""The largest collection that the RDB writer encodes together with other keys."""
-
 ITEMS_MAX: Final = 64
 """The most elements in one command of a rewritten AOF."""
 
@@ -130,21 +127,6 @@ class DataType(ABC, Generic[V]):
     @abstractmethod
     def encode(self, value: V, kind: int, encoder: Encoder) -> Iterable[bytes]:
         """Return the body of the value as RDB type ``kind``, in one or more chunks."""
-
-    def inline_type(self, value: V, version: int) -> int:
-        """Return the RDB type number under which ``inline`` can write the value, or 0 if none.
-
-        This is the RDB writer's fast path for small collections. It applies only if loading the
-        elements one by one restores the value's encoding.
-        """
-        return 0
-
-    def inline(self, value: V, texts: list[bytes], leads: list[bytes]) -> bytes:
-        """Append the value's strings to ``texts``, and the raw bytes between them to ``leads``.
-
-        Return the raw bytes after the last string. The caller has written the element count.
-        """
-        raise NotImplementedError
 
     @abstractmethod
     def commands(self, key: bytes, value: V) -> Iterable[bytes]:

@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import chain, repeat
+from itertools import chain
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.codec.legacy import decode_zipmap
 from pyredis.data.datatypes import field_ttls
-from pyredis.data.datatypes.base import (
-    INLINE_MAX,
-    CollectionType,
-    Decoder,
-    Text,
-    batched_commands,
-)
+from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
@@ -143,14 +137,6 @@ class HashType(CollectionType[Hash]):
         else:
             yield encode_length(len(value))
             yield from encoder.strings(_flat(value))
-
-    def inline_type(self, value: Hash, version: int) -> int:
-        return codes.HASH if len(value.fields) <= INLINE_MAX and value.deadlines is None else 0
-
-    def inline(self, value: Hash, texts: list[bytes], leads: list[bytes]) -> bytes:
-        texts += chain.from_iterable(value.fields.items())
-        leads += repeat(b"", 2 * len(value) - 1)
-        return b""
 
     def commands(self, key: bytes, value: Hash) -> Iterator[bytes]:
         yield from batched_commands(b"HMSET", key, _flat(value), 2)

@@ -5,18 +5,12 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import accumulate, chain, islice, repeat
+from itertools import accumulate, chain, islice
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
-from pyredis.data.datatypes.base import (
-    INLINE_MAX,
-    CollectionType,
-    Decoder,
-    Text,
-    batched_commands,
-)
+from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.weight import instance_bytes, object_bytes
@@ -141,14 +135,6 @@ class ListType(CollectionType[List]):
 
     def encode(self, value: List, kind: int, encoder: Encoder) -> Iterable[bytes]:
         return (_encode_plain_list if kind == codes.LIST else _encode_list)(value, encoder)
-
-    def inline_type(self, value: List, version: int) -> int:
-        return codes.LIST if type(value.items) is list and len(value.items) <= INLINE_MAX else 0
-
-    def inline(self, value: List, texts: list[bytes], leads: list[bytes]) -> bytes:
-        texts += value.items
-        leads += repeat(b"", len(value) - 1)
-        return b""
 
     def commands(self, key: bytes, value: List) -> Iterable[bytes]:
         return batched_commands(b"RPUSH", key, value)

@@ -3,21 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import groupby, repeat
+from itertools import groupby
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.codec.legacy import decode_intset, encode_intset
-from pyredis.data.datatypes.base import (
-    INLINE_MAX,
-    CollectionType,
-    Decoder,
-    Text,
-    batched_commands,
-)
+from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.sets import HASHTABLE, INTSET, LISTPACK, Set, is_integer
+from pyredis.data.structures.sets import HASHTABLE, INTSET, LISTPACK, Set
 from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
 
 if TYPE_CHECKING:
@@ -102,18 +96,6 @@ class SetType(CollectionType[Set]):
         else:
             yield encode_length(len(value))
             yield from encoder.strings(value.members)
-
-    def inline_type(self, value: Set, version: int) -> int:
-        if value.form == INTSET or len(value.members) > INLINE_MAX:
-            return 0
-        # A listpack of integers loads as a listpack, but separate integers load as an intset.
-        is_listpack = value.form == LISTPACK and version >= codes.VERSION_SET_LISTPACK
-        return 0 if is_listpack and is_integer(next(iter(value.members))) else codes.SET
-
-    def inline(self, value: Set, texts: list[bytes], leads: list[bytes]) -> bytes:
-        texts += value.members
-        leads += repeat(b"", len(value) - 1)
-        return b""
 
     def commands(self, key: bytes, value: Set) -> Iterable[bytes]:
         return batched_commands(b"SADD", key, value.members)

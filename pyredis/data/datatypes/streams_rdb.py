@@ -25,7 +25,7 @@ Redis leaves a deleted entry in place and flags it. This server removes it, so n
 without deleted entries. In a loaded node, they still count toward the node's size limit.
 
 In a *regular* node, the usual kind, all entries have SAME_FIELDS and none is deleted. Such a node
-is converted column by column, which leaves most of the loops to C. If its strings are all short, a
+is decoded column by column, which leaves most of the loops to C. If its strings are all short, a
 regular expression validates it when it is loaded. Only the IDs are then decoded, and the node stays
 packed (see ``structures/streams.py``).
 """
@@ -120,35 +120,14 @@ def _time(time_ms: int) -> bytes:
 def _node(node: Node) -> bytes:
     """Encode the live entries of a stream node as a listpack."""
     names, count = node.fields, len(node.ids)
-    master = listpack.encode_entries((count, 0, len(names), *names, 0))
+    entries: list[listpack.Entry] = [count, 0, len(names), *names, 0]  # the master entry
     all_ms, all_seq = _differences(node)
-    if values := _value_columns(node):
-        step = len(names) + 4
-        flags, length = listpack.encode_entries((_SAME_FIELDS, step - 1))
-        table = [flags] * (count * step)
-        table[1::step] = listpack.encode_integers(all_ms)
-        table[2::step] = listpack.encode_integers(all_seq)
-        for at, column in enumerate(values, 3):
-            table[at::step] = listpack.encode_column(column)
-        table[step - 1 :: step] = [length] * count
-        return listpack.pack(master + table)
-    entries: list[listpack.Entry] = []
     for ms, seq, content in zip(all_ms, all_seq, node.entries, strict=True):
         if content[0::2] == names:
             entries += (_SAME_FIELDS, ms, seq, *content[1::2], len(names) + 3)
         else:
             entries += (0, ms, seq, len(content) // 2, *content, len(content) + 4)
-    return listpack.pack(master + listpack.encode_entries(entries))
-
-
-def _value_columns(node: Node) -> list[tuple[bytes, ...]]:
-    """Return the values of each field if the node is regular, and otherwise an empty list."""
-    count = len(node.entries)
-    if count < len(node.fields) or set(map(len, node.entries)) != {2 * len(node.fields)}:
-        return []  # with more columns than rows, rows are faster
-    columns = list(zip(*node.entries, strict=True))
-    is_regular = set(map(tuple.count, columns[0::2], node.fields)) == {count}
-    return columns[1::2] if is_regular else []
+    return listpack.encode(entries)
 
 
 def _differences(node: Node) -> tuple[list[int], list[int]]:

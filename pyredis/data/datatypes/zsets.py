@@ -9,13 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_double, encode_length
-from pyredis.data.datatypes.base import (
-    INLINE_MAX,
-    CollectionType,
-    Decoder,
-    Text,
-    batched_commands,
-)
+from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
 from pyredis.data.structures.zset import ZSet
@@ -37,9 +31,7 @@ def _encode_zset(value: ZSet, encoder: Encoder) -> Iterator[bytes]:
     yield encode_length(len(value))
     entries = iter(value)
     while batch := list(islice(entries, _BATCH)):
-        scores, members = zip(*batch, strict=True)
-        *leads, last = b"", *map(encode_double, scores)
-        yield encoder.interleaved(leads, members) + last
+        yield b"".join([encoder.string(member) + encode_double(score) for score, member in batch])
 
 
 def _encode_zset_listpack(value: ZSet, encoder: Encoder) -> Iterable[bytes]:
@@ -160,16 +152,6 @@ class ZSetType(CollectionType[ZSet]):
 
     def encode(self, value: ZSet, kind: int, encoder: Encoder) -> Iterable[bytes]:
         return (_encode_zset if kind == codes.ZSET else _encode_zset_listpack)(value, encoder)
-
-    def inline_type(self, value: ZSet, version: int) -> int:
-        return codes.ZSET if len(value.scores) <= INLINE_MAX else 0
-
-    def inline(self, value: ZSet, texts: list[bytes], leads: list[bytes]) -> bytes:
-        texts += value.scores
-        scores = list(map(encode_double, value.scores.values()))
-        last = scores.pop()
-        leads += scores
-        return last
 
     def commands(self, key: bytes, value: ZSet) -> Iterable[bytes]:
         pairs = ((format_double(score), member) for score, member in value)

@@ -1,24 +1,25 @@
 """The RDB file writer: an iterator of chunks, without I/O.
 
-Most keys are plain strings without a TTL, so keys are processed in batches of 1024. If a batch has
-only short strings of that kind, the record headers are looked up in tables with ``map``, and no
-Python code runs per key. Other keys cost about a microsecond each, plus a tenth of that per
-element, excluding compression. A packed collection is already in RDB form, and is copied. Large
-collections are written in several chunks.
+A file has these parts (``format.py`` describes each record):
 
-Differs from Redis: small collections are written element by element, not as listpacks. That takes a
-fraction of the time, and the loading server rebuilds the listpack. A listpack is still written
-where the value would otherwise change: for a small set of integers that is not an intset, and for a
-hash with field TTLs. One that was loaded and has not been used since is copied.
+    the signature and the version
+    auxiliary fields, such as the replication offset
+    function libraries
+    for each database: its number and sizes, then a record for each key
+    the end marker, and a checksum of everything before it
+
+This module writes what surrounds a value. The value itself is encoded by its ``DataType``.
+
+Differs from Redis: a packed collection (``data/datatypes/packed.py``) is written element by
+element, not as a listpack, because it is held in that form already. Redis loads both forms.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
-from itertools import islice
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.data.codec.codes import (
     NEWER_TYPES,
@@ -29,14 +30,8 @@ from pyredis.data.codec.codes import (
     version_of,
 )
 from pyredis.data.codec.crc import crc64
-from pyredis.data.codec.encoding import (
-    COMPRESSIBLE_BYTES,
-    HEADS,
-    Encoder,
-    encode_integer,
-    encode_length,
-)
-from pyredis.data.datatypes.packed import KINDS, Listpack, unpacked
+from pyredis.data.codec.encoding import Encoder, encode_length
+from pyredis.data.datatypes.packed import Listpack, Packed
 from pyredis.data.datatypes.registry import type_of
 from pyredis.persistence.rdb.format import (
     AUX,
@@ -52,16 +47,10 @@ from pyredis.persistence.rdb.format import (
 )
 
 if TYPE_CHECKING:
-    from pyredis.data.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database, Value
 
-_BATCH: Final = 1024
-_CHUNK_BYTES: Final = 1 << 16
-_STRING_HEADS: Final = tuple(b"\0" + head for head in HEADS)
-_SHORT_HEADS: Final = HEADS[:COMPRESSIBLE_BYTES]
-_PLAIN_TYPES: Final = {bytes}
-_NUMBER_BYTES: Final = 12  # longer strings are never integer-encoded
-_TEXTS_MAX: Final = 4096
-_encode_expiry: Final = Struct("<Bq").pack
+_CHUNK_BYTES: Final = 64 * 1024
+_MILLISECONDS: Final = Struct("<q")
 
 
 class AccessData(Enum):
@@ -84,190 +73,127 @@ class Options(NamedTuple):
 _DEFAULTS: Final = Options()
 
 
-class _Once:
-    """A callback wrapper that forwards only the first call."""
-
-    def __init__(self, report: Callable[[str], None]) -> None:
-        self._report = report
-
-    def __call__(self, what: str) -> None:
-        self._report(what)
-        self._report = lambda what: None
-
-
 def write(
     dbs: Iterable[Database],
     aux: Sequence[tuple[bytes, bytes]] = (),
     functions: Iterable[bytes] = (),
     options: Options = _DEFAULTS,
-    on_keys: Callable[[int], None] = lambda count: None,
+    on_key: Callable[[], None] = lambda: None,
     on_newer: Callable[[str], None] = lambda what: None,
 ) -> Iterator[bytes]:
     """Yield an RDB file in chunks. The data must not change until the iterator is exhausted.
 
-    ``on_keys`` receives the number of keys written since its last call. ``on_newer`` is called at
-    most once, with a description of content that the requested RDB version does not support. That
-    content is written anyway: a file that some servers refuse is better than one with missing data.
+    ``aux`` has the auxiliary fields as (name, value), and ``functions`` the code of each library.
+    ``on_key`` is called after each key. ``on_newer`` is called at most once, with a description of
+    content that the requested RDB version does not support. That content is written anyway: a file
+    that some servers refuse is better than one with missing data.
+
     Raises ValueError if the version cannot be written.
     """
     if not VERSION_MIN <= options.version <= VERSION_MAX:
         raise ValueError(f"cannot write RDB version {options.version}")
-    newer = _Once(on_newer)
-    if not options.checksum:
-        yield from _records(dbs, aux, functions, options, on_keys, newer)
-        yield bytes(CHECKSUM_BYTES)
-        return
-    crc = 0
-    for chunk in _records(dbs, aux, functions, options, on_keys, newer):
-        crc = crc64(chunk, crc)
+    writer = _Writer(options, on_key, on_newer)
+    checksum = 0  # tells a reader that the file has no checksum
+    for chunk in _in_chunks(writer.file(dbs, aux, functions)):
+        if options.checksum:
+            checksum = crc64(chunk, checksum)
         yield chunk
-    yield crc.to_bytes(CHECKSUM_BYTES, "little")
+    yield checksum.to_bytes(CHECKSUM_BYTES, "little")
 
 
-def _records(
-    dbs: Iterable[Database],
-    aux: Sequence[tuple[bytes, bytes]],
-    functions: Iterable[bytes],
-    options: Options,
-    on_keys: Callable[[int], None],
-    on_newer: Callable[[str], None],
-) -> Iterator[bytes]:
-    encoder = Encoder(options.compresses)
-    string = encoder.string
-    head = [MAGIC, b"%04d" % options.version]
-    for name, value in aux:
-        head += (bytes((AUX,)), string(name), string(value))
-    for code in functions:
-        if options.version < VERSION_LISTPACK:
-            on_newer("functions")
-        head += (bytes((FUNCTION,)), string(code))
-    yield b"".join(head)
-    for db in dbs:
-        if db.data:
-            sizes = encode_length(len(db.data)) + encode_length(len(db.expires))
-            yield b"%c%b%c%b" % (SELECT, encode_length(db.index), RESIZE, sizes)
-            yield from _keys(db, encoder, options, on_keys, on_newer)
-    yield bytes((END,))
+def _in_chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Join small pieces into chunks, so that the caller needs few system calls to write them."""
+    waiting: list[bytes] = []
+    waiting_bytes = 0
+    for piece in pieces:
+        waiting.append(piece)
+        waiting_bytes += len(piece)
+        if waiting_bytes >= _CHUNK_BYTES:
+            yield b"".join(waiting)
+            waiting, waiting_bytes = [], 0
+    if waiting:
+        yield b"".join(waiting)
 
 
-def _keys(
-    db: Database,
-    encoder: Encoder,
-    options: Options,
-    on_keys: Callable[[int], None],
-    on_newer: Callable[[str], None],
-) -> Iterator[bytes]:
-    """Yield the key records of one database, processing 1024 keys at a time."""
-    every_plain = options.access_data is AccessData.NONE
-    expires = db.expires.keys()
-    names, values = iter(db.data), iter(db.data.values())
-    while batch := list(islice(names, _BATCH)):
-        held = list(islice(values, _BATCH))
-        if every_plain and set(map(type, held)) == _PLAIN_TYPES and expires.isdisjoint(batch):
-            chunk = _plain_strings(batch, held)
-            if chunk is not None:
-                on_keys(len(batch))
-                yield chunk
-                continue
-        yield from _records_of(db, batch, held, encoder, options, on_newer)
-        on_keys(len(batch))
+class _Writer:
+    """Encodes the records of one file, in small pieces. ``write`` describes the arguments."""
 
+    def __init__(
+        self, options: Options, on_key: Callable[[], None], on_newer: Callable[[str], None]
+    ) -> None:
+        self._options = options
+        self._encoder = Encoder(options.compresses)
+        self._on_key = on_key
+        self._on_newer = on_newer
+        self._has_reported_newer = False
 
-def _plain_strings(names: list[bytes], values: list[bytes]) -> bytes | None:
-    """Encode a batch of short, non-numeric string keys. Return None if any does not qualify."""
-    if any(map(bytes.isdigit, values)) or any(map(bytes.isdigit, names)):
-        return None
-    parts: list[bytes] = [b""] * (4 * len(names))
-    try:
-        parts[0::4] = map(_STRING_HEADS.__getitem__, map(len, names))
-        parts[2::4] = map(_SHORT_HEADS.__getitem__, map(len, values))
-    except IndexError:
-        return None
-    parts[1::4] = names
-    parts[3::4] = values
-    return b"".join(parts)
+    def file(
+        self,
+        dbs: Iterable[Database],
+        aux: Sequence[tuple[bytes, bytes]],
+        functions: Iterable[bytes],
+    ) -> Iterator[bytes]:
+        """Yield the whole file except its checksum."""
+        encoder = self._encoder
+        yield MAGIC + b"%04d" % self._options.version
+        for name, value in aux:
+            yield bytes([AUX]) + encoder.string(name) + encoder.string(value)
+        for code in functions:
+            if self._options.version < VERSION_LISTPACK:  # the version that also added functions
+                self._report_newer("functions")
+            yield bytes([FUNCTION]) + encoder.string(code)
+        for db in dbs:
+            if db.data:
+                yield from self._database(db)
+        yield bytes([END])
 
+    def _database(self, db: Database) -> Iterator[bytes]:
+        """Yield the number of a database, its sizes, and the record of each key."""
+        yield bytes([SELECT]) + encode_length(db.index)
+        # The sizes let Redis allocate its hash tables once, before it reads the keys.
+        yield bytes([RESIZE]) + encode_length(len(db.data)) + encode_length(len(db.expires))
+        for key, value in db.data.items():
+            rdb_type, body = self._encode_value(key, value)
+            yield self._prefixes(db, key) + bytes([rdb_type]) + self._encoder.string(key)
+            yield from body
+            self._on_key()
 
-def _records_of(
-    db: Database,
-    names: list[bytes],
-    values: list[Any],
-    encoder: Encoder,
-    options: Options,
-    on_newer: Callable[[str], None],
-) -> Iterator[bytes]:
-    """Yield the records of a batch of keys of any type.
+    def _prefixes(self, db: Database, key: bytes) -> bytes:
+        """Encode what precedes a key: its expiration time, and its LRU or LFU data, if any."""
+        prefixes = b""
+        if key in db.expires:
+            prefixes += bytes([EXPIRY_MS]) + _MILLISECONDS.pack(db.expires[key])
+        access_data = self._options.access_data
+        if access_data is AccessData.IDLE:
+            prefixes += bytes([IDLE]) + encode_length(db.access.idle_seconds(key))
+        elif access_data is AccessData.FREQUENCY:
+            prefixes += bytes([FREQUENCY, db.access.frequency(key)])
+        return prefixes
 
-    The output is collected as strings (``texts``), each with a *lead*: the bytes between it and the
-    previous string, such as opcodes, types, counts and scores. This allows a thousand strings to be
-    encoded with a few calls.
-    """
-    expires, access_data, version = db.expires, options.access_data, options.version
-    texts: list[bytes] = []
-    leads: list[bytes] = []
-    lead, size = b"", 0
-    copied, has_access_data = _copied_kinds(options), access_data is not AccessData.NONE
-    for name, value in zip(names, values, strict=True):
-        if name in expires:
-            lead += _encode_expiry(EXPIRY_MS, expires[name])
-        if has_access_data:
-            lead += _encode_access_data(db, name, access_data)
-        texts.append(name)
-        kind = type(value)
-        if kind is bytes:
-            leads.append(lead + b"\0")
-            if len(value) < _NUMBER_BYTES and (value.isdigit() or value[:1] == b"-"):
-                lead = encoder.string(value)
-                continue
-            texts.append(value)
-            leads.append(b"")
-            lead = b""
-            size += len(value)
-        elif kind in copied:
-            leads.append(lead + copied[kind])
-            lead = value.rdb_body()
-            size += len(lead)
-        elif kind is int:
-            leads.append(lead + b"\0")
-            lead = encode_integer(value)
-        elif code := (record := type_of(value := unpacked(value))).inline_type(value, version):
-            leads += (lead + HEADS[code], encode_length(len(value)))
-            lead = record.inline(value, texts, leads)
-        else:
-            code = record.rdb_type(value, version)
-            if version_of(code) > version:
-                on_newer(f"{NEWER_TYPES[code][1]}, in key {repr(name)[1:]}")
-            leads.append(lead + HEADS[code])
-            encoder.key = name
-            pieces = iter(record.encode(value, code, encoder))
-            lead = next(pieces)
-            for piece in pieces:
-                if texts:
-                    yield encoder.interleaved(leads, texts)
-                    texts, leads = [], []
-                if len(lead) >= _CHUNK_BYTES:
-                    yield lead
-                    lead = b""
-                lead += piece
-            size += len(lead)
-        if size >= _CHUNK_BYTES or len(texts) >= _TEXTS_MAX:
-            yield encoder.interleaved(leads, texts)
-            texts, leads, size = [], [], 0
-    yield encoder.interleaved(leads, texts) + lead
+    def _encode_value(self, key: bytes, value: Value) -> tuple[int, Iterable[bytes]]:
+        """Return the RDB type number of a value, and its body in one or more pieces."""
+        if isinstance(value, Packed):
+            if self._can_copy(value):
+                return value.rdb_type, [value.rdb_body()]
+            value = value.unpack()
+        datatype = type_of(value)
+        rdb_type = datatype.rdb_type(value, self._options.version)
+        if version_of(rdb_type) > self._options.version:
+            _, description = NEWER_TYPES[rdb_type]
+            quoted_key = repr(key).removeprefix("b")
+            self._report_newer(f"{description}, in key {quoted_key}")
+        self._encoder.key = key
+        return rdb_type, datatype.encode(value, rdb_type, self._encoder)
 
+    def _can_copy(self, value: Packed) -> bool:
+        """Return whether the bytes of a packed value suit this file as they are."""
+        if value.rdb_version > self._options.version:
+            return False
+        # A listpack is held as it was loaded from a file, where it may have been compressed.
+        return self._options.compresses or not isinstance(value, Listpack)
 
-def _copied_kinds(options: Options) -> dict[type, bytes]:
-    """Return the classes of packed values that can be copied to a file, with their type bytes."""
-    return {
-        kind: HEADS[kind.rdb_type]
-        for kind in KINDS
-        if kind.rdb_version <= options.version
-        and (options.compresses or not issubclass(kind, Listpack))  # it may be compressed
-    }
-
-
-def _encode_access_data(db: Database, name: bytes, access_data: AccessData) -> bytes:
-    """Encode the LRU idle time or LFU counter that precedes a key."""
-    if access_data is AccessData.IDLE:
-        return bytes((IDLE,)) + encode_length(db.access.idle_seconds(name))
-    return bytes((FREQUENCY, db.access.frequency(name)))
+    def _report_newer(self, description: str) -> None:
+        """Report content that the file's version does not support, but only the first such."""
+        if not self._has_reported_newer:
+            self._has_reported_newer = True
+            self._on_newer(description)

@@ -19,6 +19,7 @@ from pyredis.persistence.rdb.dataset import load
 from pyredis.persistence.rdb.values import decode_value
 from pyredis.persistence.rdb.writer import Options, write
 from tests.support import new_client
+from tests.support.payloads import needs_liblzf
 
 
 def state(value: Any) -> Any:
@@ -153,6 +154,7 @@ def test_loading_accepts_only_what_the_decoder_loads_equally(kind: type[Packed])
     assert accepted > 20
 
 
+@needs_liblzf
 @pytest.mark.parametrize("compresses", [False, True])
 @pytest.mark.parametrize("version", [9, 10, 11])
 def test_listpacks_from_a_file_are_saved_as_the_settings_require(
