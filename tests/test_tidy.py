@@ -74,7 +74,6 @@ PLATFORM_NAMES = re.compile(
 PLATFORM_SPECIFIC = (
     "pyredis/base/system/",
     "pyredis/server/process/children.py",  # used only if ``system.CAN_FORK``
-    "pyredis/server/net/poller.py",  # has a portable poller beside the one for epoll
     "pyredis/lab/real/processes.py",  # used only if ``system.IS_LINUX``
 )
 

@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 import socket
 import ssl
-import sys
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -50,7 +49,6 @@ class Connection:
         self.session = session
         self.want_write = False  # the poller is watching for writability
         self.broken = False
-        self.full_bytes = READ_BYTES  # a shorter read has emptied the socket
         self.unsent: deque[bytes | memoryview] = deque()
         self._handle = io_handle(sock)
         self.read: Callable[[], bytes] = partial(receive, self._handle, READ_BYTES)
@@ -178,8 +176,6 @@ class TLSConnection(Connection):
             if has_given_up(self.sock):
                 self.error = "Error accepting a client connection: closed before the handshake"
                 return b""
-        # The decrypted size does not show whether the socket is empty.
-        self.full_bytes = 0 if len(data) == _TLS_READ_BYTES else sys.maxsize
         if data:
             self._incoming.write(data)
         else:

@@ -14,9 +14,6 @@ another server may have the address by then, and a replica would copy that serve
 Output that the kernel does not accept at once is buffered without limit. Links carry requests and
 acknowledgements, and each state machine is responsible for limiting what it sends.
 
-Links are watched with ``poller.py``, as clients are, because uvloop stops calling a reader if the
-peer resets the connection while unread data remains.
-
 With TLS, OpenSSL works on memory buffers between the socket and the state machine, and
 ``Connected`` is delivered after the handshake.
 
@@ -52,7 +49,7 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.system.sockets import error_text, keep_alive
 from pyredis.server.net.connection import close_notify, end_input, format_address, has_given_up
 from pyredis.server.net.listeners import Listener
-from pyredis.server.net.poller import SMALL_BATCH, WRITABLE, Ready, best_poller
+from pyredis.server.net.poller import WRITABLE, Poller, Ready
 from pyredis.server.net.resolver import Resolver
 from pyredis.server.net.tls import TLSError, client_context, server_context
 
@@ -60,6 +57,8 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.engine.engine import LogFn
 
+BATCH_MAX = 128
+"""The most links that are served at once, so that a burst of events cannot stall the timers."""
 READ_BYTES: Final = 28 << 10
 """The read size: together with a partial request from the last read, it fits the fast path."""
 
@@ -96,7 +95,7 @@ class Driver:
         self.resolver = Resolver(loop)
         self.late_answers: dict[str, tuple[str, ...]] = {}  # by name; see ``LATE_ANSWER_S``
         self._links: dict[int, Link] = {}
-        self._poller = best_poller(loop, self._on_ready)
+        self._poller = Poller(loop, self._on_ready, BATCH_MAX)
         self._watched: dict[int, Link] = {}  # by descriptor
         self._listeners: list[Listener] = []
         self._is_drained = True  # the last batch had room for all links that were ready
@@ -194,7 +193,6 @@ class Driver:
         self._listeners.clear()
         while self._links:
             self._links.popitem()[1].close()
-        self._poller.close()
 
     # Called by the links
 
@@ -213,9 +211,9 @@ class Driver:
             del self._watched[link.fd]
             self._poller.remove(link.fd)
 
-    def _on_ready(self, ready: Ready) -> bool:
-        """Serve the ready links. Return False, to ask the poller not to wait for larger batches."""
-        self._is_drained = len(ready) < SMALL_BATCH
+    def _on_ready(self, ready: Ready) -> None:
+        """Serve a batch of ready links."""
+        self._is_drained = len(ready) < BATCH_MAX
         self._unserved -= len(ready)
         for link, events in [(self._watched.get(fd), events) for fd, events in ready]:
             if link is not None and self._watched.get(link.fd) is link:
@@ -224,7 +222,6 @@ class Driver:
                     self._poller.rearm(link.fd)
                 except Exception as error:
                     self._failed(link.number, error)
-        return False
 
     def _failed(self, number: int, error: Exception) -> None:
         """Log an internal error, and report the link on which it occurred as ``Lost``."""

@@ -24,10 +24,10 @@ from pyredis.base.system.sockets import keep_alive
 from pyredis.engine.hotpath import serve
 from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
 from pyredis.engine.sessions.session import Session
-from pyredis.server.net.connection import Connection, TLSConnection, format_address
+from pyredis.server.net.connection import READ_BYTES, Connection, TLSConnection, format_address
 from pyredis.server.net.driver import LOG_AGAIN_S, Driver
 from pyredis.server.net.listeners import Listener, ListenError, listen_tcp, listen_unix
-from pyredis.server.net.poller import READABLE, WRITABLE, Ready, best_poller
+from pyredis.server.net.poller import READABLE, WRITABLE, Poller, Ready
 from pyredis.server.net.tls import TLSError, client_context, server_context, user_names
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ class Server:
         self.log = log
         self.on_exit = on_exit
         self.connections: dict[int, Connection] = {}
-        self._poller = best_poller(loop, self._on_ready)
+        self._poller = Poller(loop, self._on_ready)
         # Each component numbers its links independently, so each has its own driver.
         self._drivers = [
             (user, Driver(config, loop, partial(self._on_event, user), log))
@@ -119,7 +119,6 @@ class Server:
             if connection.session.closing != "now":
                 connection.flush(writable=True)
             self._drop(connection)
-        self._poller.close()
 
     def sockets(self) -> list[int]:
         """Return the descriptors of all sockets, for a forked child to close."""
@@ -314,15 +313,10 @@ class Server:
 
     # The batch
 
-    def _on_ready(self, ready: Ready) -> bool:
-        """Serve a batch of ready sockets. Return whether a larger batch would be cheaper.
-
-        That is so if the clients shared a per-batch cost: a write to the AOF, to replicas or to
-        other clients, or a slice of incremental work such as active expiration.
-        """
+    def _on_ready(self, ready: Ready) -> None:
+        """Serve a batch of ready sockets."""
         engine = self.engine
         stats = engine.stats
-        writes = stats.writes
         writable: list[Connection] = []
         clock_ns = engine.clock_ns
         start_ns = clock_ns()
@@ -334,9 +328,6 @@ class Server:
         stats.cycles_ns += spent_ns
         if spent_ns > stats.cycle_max_ns:
             stats.cycle_max_ns = spent_ns
-        is_due = self._timer_ms is not None and self._timer_ms <= engine.ks.monotonic_ms
-        has_slices = is_due or self._batch_scheduled or engine.expire.needs_fast_cycle
-        return has_slices or engine.ks.has_feeds or stats.writes - writes > len(ready)
 
     def _inputs(self, ready: Ready, writable: list[Connection]) -> Iterator[tuple[Session, bytes]]:
         """Read the ready clients lazily, and yield (session, data) for each.
@@ -355,30 +346,32 @@ class Server:
             # up, at the cost of keys, and its EOF would discard the requests before it.
             is_waiting = session.is_preempted or (session.postponed and not pause.reasons)
             try:
-                if events != READABLE or is_waiting:  # EOF may follow the input
+                if events & WRITABLE:
+                    writable.append(connection)
+                if not events & READABLE:
+                    continue
+                if is_waiting:
                     self._poller.rearm(fd)
-                    if events & WRITABLE:
-                        writable.append(connection)
-                    if events == WRITABLE or is_waiting:
-                        continue
-                read = connection.read  # CPython has no fast path for calling an attribute
+                    continue
                 try:
-                    data = read()
+                    data = connection.read()
                 except (BlockingIOError, InterruptedError):
                     self._poller.rearm(fd)  # TLS may have read a part of a record
                     continue
                 except OSError:
                     data = b""
-                if size := len(data):
-                    if size >= connection.full_bytes:
-                        data = connection.read_more(data)
-                        size = len(data)
-                        self._poller.rearm(fd)
-                    reads += 1
-                    received += size
-                    yield session, data
-                else:
+                if not data:
                     self._on_eof(connection)
+                    continue
+                if len(data) == READ_BYTES:
+                    data = connection.read_more(data)
+                reads += 1
+                received += len(data)
+                yield session, data
+                if not session.out:
+                    # Sending a reply would fail if the client has reset the connection. Without
+                    # a reply, only the poller can tell.
+                    self._poller.rearm(fd)
             except Exception:
                 self._failed(session)
         self.engine.stats.reads += reads

@@ -31,8 +31,8 @@ from pyredis.base.interfaces.machine import (
     Resume,
     Send,
 )
+from pyredis.server.net.driver import BATCH_MAX
 from pyredis.server.net.listeners import Listener
-from pyredis.server.net.poller import SMALL_BATCH
 from tests.server.net.helpers import Bench, local_host
 from tests.support import Node, RealRedis, WireClient, free_port
 
@@ -218,7 +218,7 @@ def resolver(
 
 def test_busy_driver_does_not_starve_links(bench: Bench) -> None:
     """Refused links that reconnect immediately fill every batch, but none of them waits long."""
-    driver, port, count = bench.driver, free_port(), 4 * SMALL_BATCH
+    driver, port, count = bench.driver, free_port(), 2 * BATCH_MAX
     numbers, answers = itertools.count(count), []
 
     def reconnect(event: Any) -> None:

@@ -19,7 +19,6 @@ from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.net import server as net
-from pyredis.server.net.poller import LoopPoller
 from pyredis.server.net.startup import load_data
 from pyredis.server.net.tls import TLSError, user_names
 from tests.support import Incomplete, free_port, new_node, parse_reply, to_argv
@@ -115,20 +114,12 @@ class Client:
         return [float(fields[name]) for name in names.split()]
 
 
-@pytest.fixture(params=["best poller"])
-def start(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
-    if request.param == "portable poller":
-        monkeypatch.setattr(net, "best_poller", LoopPoller)
+@pytest.fixture
+def start() -> Iterator[Any]:
     with contextlib.ExitStack() as stack:
         yield lambda **settings: Rig(stack, **settings)
 
 
-with_both_pollers = pytest.mark.parametrize(
-    "start", ["best poller", "portable poller"], indirect=True
-)
-
-
-@pytest.mark.linux("counts the cycles of the epoll poller")
 def test_traffic_and_time_are_counted(start: Callable[..., Rig]) -> None:
     rig = start(hz=4)
     client, stats = rig.connect(), rig.engine.stats
@@ -239,7 +230,6 @@ def test_shutdown_sends_earlier_replies_and_releases_everything(
     assert not [*rig.server.sockets(), *tmp_path.iterdir()]
 
 
-@with_both_pollers
 def test_output_for_a_slow_reader_is_accounted_until_it_is_sent(start: Callable[..., Rig]) -> None:
     rig = start()
     slow, other = rig.connect(), rig.connect()
@@ -262,7 +252,6 @@ def test_output_for_a_slow_reader_is_accounted_until_it_is_sent(start: Callable[
     assert list(rig.engine.sessions.values()) == [other.session]
 
 
-@with_both_pollers
 def test_other_clients_are_served_from_inside_a_long_command(start: Callable[..., Rig]) -> None:
     rig = start()
     busy, other = rig.connect(), rig.connect()

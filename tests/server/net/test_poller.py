@@ -1,24 +1,24 @@
-"""The poller is edge-triggered, so no input may be left unread."""
+"""The poller forms batches, and no input or reset goes unnoticed."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import select
 import signal
 import socket
+import struct
 from collections.abc import Iterator
-from unittest.mock import Mock
 
 import pytest
 
+from pyredis.local import wait_until
 from pyredis.protocol.resp import encode_command
 from pyredis.server.net.connection import READ_BYTES, Connection
-from pyredis.server.net.poller import SMALL_BATCH, EpollPoller, Ready
+from pyredis.server.net.poller import READABLE, Poller, Ready
 from tests.server.net.helpers import running, until_closed
 from tests.support import Node, new_client
 
-pytestmark = pytest.mark.skipif(not hasattr(select, "epoll"), reason="needs epoll")
+pytestmark = pytest.mark.linux("stops the server with a signal")
 
 
 @contextlib.contextmanager
@@ -47,53 +47,39 @@ def test_all_input_that_arrives_at_once_is_read(size: int) -> None:
 @pytest.fixture
 def sockets() -> Iterator[list[tuple[socket.socket, ...]]]:
     with contextlib.ExitStack() as stack:
-        yield [tuple(map(stack.enter_context, socket.socketpair())) for _ in range(3 * SMALL_BATCH)]
+        yield [tuple(map(stack.enter_context, socket.socketpair())) for _ in range(5)]
 
 
-@pytest.mark.parametrize(("is_shared", "sizes"), [(False, [1, 1, 1]), (True, [1, 2])])
-def test_batches_are_in_the_order_of_arrival(
-    sockets: list[tuple[socket.socket, ...]], is_shared: bool, sizes: list[int]
+@pytest.mark.parametrize(("batch_max", "sizes"), [(None, [5, 5]), (2, [2] * 5)])
+def test_descriptors_that_stay_ready_take_turns(
+    sockets: list[tuple[socket.socket, ...]], batch_max: int | None, sizes: list[int]
 ) -> None:
     batches: list[Ready] = []
-
-    def on_ready(ready: Ready) -> bool:
-        batches.append(ready)
-        if sum(map(len, batches)) == len(sockets):
-            loop.stop()
-        return is_shared
-
+    everyone = {(ours.fileno(), READABLE) for ours, _ in sockets}
     with contextlib.closing(asyncio.SelectorEventLoop()) as loop:
-        poller = EpollPoller(loop, on_ready)
-        for ours, _ in reversed(sockets):
+        poller = Poller(loop, batches.append, batch_max)
+        for ours, theirs in sockets:
             poller.add(ours.fileno())
-        for _, theirs in sockets:
             theirs.send(b"x")
-        assert len(poller.ready()) == len(sockets)  # polling does not consume events
-        loop.run_forever()
-        poller.close()
-    assert [fd for batch in batches for fd, _ in batch] == [ours.fileno() for ours, _ in sockets]
-    assert list(map(len, batches)) == [SMALL_BATCH * size for size in sizes]
-
-
-@pytest.mark.parametrize("clients", [1, 3])
-def test_each_batch_costs_one_poll(
-    sockets: list[tuple[socket.socket, ...]], monkeypatch: pytest.MonkeyPatch, clients: int
-) -> None:
-    """Between requests the server sleeps in the event loop, however soon the next one comes."""
-    epoll = Mock(wraps=select.epoll(), closed=False)
-    monkeypatch.setattr(select, "epoll", lambda: epoll)
-    used = sockets[:clients]
-    with contextlib.closing(asyncio.SelectorEventLoop()) as loop:
-        poller = EpollPoller(loop, lambda ready: not all(ours.recv(1) for ours, _ in used))
-        for ours, _ in used:
-            poller.add(ours.fileno())
+        assert set(poller.ready()) == everyone
         for _ in range(10):
-            for _, theirs in used:
-                theirs.send(b"x")
             loop.call_soon(loop.stop)
             loop.run_forever()
-        poller.close()
-    assert epoll.poll.call_count == 10
+    assert list(map(len, batches[: len(sizes)])) == sizes
+    served = [event for batch in batches for event in batch]
+    assert set(served[:5]) == set(served[5:12]) == everyone
+
+
+@pytest.mark.parametrize("last_input", [b"PING\r\n", b"BLPOP k 0\r\n", b"*2\r\n$3\r\nGET"])
+def test_a_reset_behind_unread_input_closes_the_connection(last_input: bytes) -> None:
+    with running() as node:
+        staying, leaving = node.client(), node.client()
+        assert staying("PING") == leaving("PING")
+        with stopped(node):
+            leaving.socket.sendall(last_input)
+            leaving.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            leaving.socket.close()
+        wait_until(lambda: staying("CLIENT", "LIST").count(b"\n") == 1, 10, "the client is gone")
 
 
 def test_a_long_value_is_read_at_once_and_short_requests_are_not(

@@ -391,10 +391,9 @@ def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_asyncio_poller_serves_clients() -> None:
-    """Clients are served on a plain asyncio loop, the fallback for platforms without epoll."""
+    """Clients are served on a plain asyncio loop, the fallback for platforms without uvloop."""
     import asyncio
 
-    from pyredis.server.net import poller
     from pyredis.server.net import server as net
     from tests.support import free_port, new_node
 
@@ -404,8 +403,6 @@ def test_asyncio_poller_serves_clients() -> None:
     engine.config.bind = ("127.0.0.1",)
     loop = asyncio.SelectorEventLoop()
     server = net.Server(node, engine.config, loop, lambda level, text: None)
-    server._poller.close()
-    server._poller = poller.LoopPoller(loop, server._on_ready)
     server.start()
 
     async def talk() -> bytes:
