@@ -12,7 +12,7 @@ from pathlib import Path
 import grimp
 import pytest
 
-from pyredis.commands.table import module_names
+from pyredis.commands.table import MODULE_NAMES
 from pyredis.lab.cli import _MODULES as LAB_MODULES
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
@@ -262,7 +262,7 @@ def test_every_module_is_imported() -> None:
     used.add("pyredis.lab.exercises.server")  # it is run with "python -m"
     used.add("pyredis.lab.exercises.clients.library")  # its source is loaded beside a submission
     used.update(f"pyredis.lab.cli.{name}" for name in LAB_MODULES)
-    used.update(module_names(), (family.path for family in FAMILIES))
+    used.update(MODULE_NAMES, (family.path for family in FAMILIES))
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     used.update(project["entry-points"]["pytest11"].values())
     for path in FILES:

@@ -20,28 +20,24 @@ _MODULES = {
     "hyperloglog geo streams stream_reads stream_groups stream_claims stream_deletes stream_info "
     "stream_producers",
 }
-
-
-def module_names(*folders: str) -> tuple[str, ...]:
-    """Return the dotted names of a data node's command modules in these folders, or in all."""
-    return tuple(
-        f"pyredis.commands.{folder}.{name}"
-        for folder in folders or _MODULES
-        for name in _MODULES[folder].split()
-    )
+MODULE_NAMES = tuple(
+    f"pyredis.commands.{folder}.{name}"
+    for folder, names in _MODULES.items()
+    for name in names.split()
+)
+"""The dotted names of a data node's command modules."""
 
 
 @cache
-def command_modules(*folders: str) -> tuple[ModuleType, ...]:
-    """Import and return a data node's command modules in these folders, or in all."""
+def command_modules() -> tuple[ModuleType, ...]:
+    """Import and return a data node's command modules."""
     with importing():
-        return tuple(importlib.import_module(name) for name in module_names(*folders))
+        return tuple(importlib.import_module(name) for name in MODULE_NAMES)
 
 
-@cache
 def command_catalog() -> Catalog:
-    """Return the catalog of a data node. Most programs use only a few of the data commands."""
-    return catalog_of(*command_modules("connection", "server"), later=module_names("data"))
+    """Return the catalog of a data node."""
+    return catalog_of(*command_modules())
 
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:

@@ -114,19 +114,3 @@ def test_nothing_of_the_process_is_imported(module: str, unwanted: set[str]) -> 
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     process = {"asyncio", "fcntl", "resource", "pyredis.server.process", "pyredis.server.net"}
     assert not (process | unwanted).intersection(imported)
-
-
-@pytest.mark.slow
-def test_data_commands_are_imported_as_far_as_needed() -> None:
-    program = """if True:
-        import sys
-        from pyredis.testing import FakeRedis
-        client = FakeRedis()
-        for request in ("SET k v", "INFO", "LPUSH l v", "ACL SETUSER u +@read"):
-            client.execute_command(*request.split())
-            print(*[f"pyredis.commands.data.{name}" in sys.modules for name in ("lists", "geo")])
-    """
-    done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True
-    )
-    assert done.stdout.splitlines() == ["False False", "False False", "True False", "True True"]

@@ -78,9 +78,9 @@ class Reading:
 
 
 def _table_bytes(catalog: Catalog) -> int:
-    """Return about the size of the entries of all commands that are imported so far."""
-    entry = catalog.new_entry(next(iter(catalog.imported)))
-    count = sum(map(len, catalog.imported.values()))
+    """Return about the size of the entries of all built-in commands."""
+    entry = catalog.new_entry(next(iter(catalog.built_in)))
+    count = sum(map(len, catalog.built_in.values()))
     return count * sum(map(object_bytes, (entry, entry.latency, {})))
 
 

@@ -24,7 +24,6 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any, Final, TypeVar
 
-from pyredis.base.starting import importing
 from pyredis.protocol.specs.families import Family, wire_name
 from pyredis.protocol.specs.keys import KeyPosition, key_position, keys_at
 from pyredis.protocol.specs.releases import NEWEST
@@ -292,14 +291,9 @@ class Catalog:
     two subcommands with the same name, the later one wins. Of the commands of ``families`` only the
     names are known until a spec is needed. Raises ValueError for a command that is defined twice,
     and for a subcommand without a container.
-
-    ``later`` names modules with more built-in commands, each with its own subcommands. They are
-    imported in order, as far as necessary to find a command, or all at once to list the commands.
     """
 
-    def __init__(
-        self, specs: Iterable[Spec], families: Sequence[Family] = (), later: Sequence[str] = ()
-    ) -> None:
+    def __init__(self, specs: Iterable[Spec], families: Sequence[Family] = ()) -> None:
         built_in: dict[str, dict[str, Spec]] = {}
         for spec in sorted(specs, key=lambda spec: " " in spec.name):
             parent, _, child = spec.name.partition(" ")
@@ -308,52 +302,21 @@ class Catalog:
             if not child and parent in built_in:
                 raise ValueError(f"{parent} is defined twice")
             built_in.setdefault(parent, {})[spec.name] = spec
-        self.imported = {name: tuple(each.values()) for name, each in built_in.items()}
+        self.built_in = {name: tuple(each.values()) for name, each in built_in.items()}
         self.families = families
         self.family_of = {name: family for family in families for name in family.commands()}
-        self._later = tuple(later)
-        self._names = {name.encode(): name for name in [*built_in, *self.family_of]}
-        self._positions: dict[str, int] = {}
+        names = [*self.built_in, *self.family_of]
+        self.names = {name.encode(): name for name in names}  # upper case, as bytes and as text
+        self.positions = {name: at for at, name in enumerate(names)}  # in a list of the commands
         self._subcommands: dict[str, dict[bytes, Spec]] = {}
-
-    def find(self, name: bytes) -> str | None:
-        """Return an upper-case name as text, or None if there is no such command."""
-        later = self._later  # threads may get here together, which at worst repeats a step
-        while later and name not in self._names:
-            with importing():
-                added = catalog_of(import_module(later[0])).imported
-            self.imported.update(added)
-            self._names.update({each.encode(): each for each in added})
-            self._later = later = later[1:]
-        return self._names.get(name)
-
-    @property
-    def names(self) -> dict[bytes, str]:
-        """The upper-case names of all top-level commands, each also as text."""
-        self.find(b"")
-        return self._names
-
-    @property
-    def built_in(self) -> dict[str, tuple[Spec, ...]]:
-        """The specs of all built-in commands; ``imported`` has those that are imported so far."""
-        self.find(b"")
-        return self.imported
-
-    @property
-    def positions(self) -> dict[str, int]:
-        """The position of each top-level name in a list of the commands."""
-        if not self._positions:
-            names = [*self.built_in, *self.family_of]
-            self._positions = {name: at for at, name in enumerate(names)}
-        return self._positions
 
     def specs_of(self, name: str) -> tuple[Spec, ...]:
         """Return the specs of a top-level command and its subcommands. Raises KeyError.
 
         If the command belongs to a family, the family is imported.
         """
-        if self.find(name.encode()) and name in self.imported:
-            return self.imported[name]
+        if name in self.built_in:
+            return self.built_in[name]
         return catalog_of(import_module(self.family_of[name].path)).built_in[name]
 
     def new_entry(self, name: str) -> Entry:
@@ -371,14 +334,13 @@ class Catalog:
 
 
 @cache
-def catalog_of(*modules: ModuleType, later: tuple[str, ...] = ()) -> Catalog:
+def catalog_of(*modules: ModuleType) -> Catalog:
     """Return the catalog of all command handlers that these modules define, built only once."""
     values = [value for module in modules for value in vars(module).values()]
     groups = [value for value in values if isinstance(value, CommandGroup)]
     return Catalog(
         [spec for group in groups for spec in group.specs],
         [family for group in groups for family in group.families],
-        later,
     )
 
 
@@ -412,16 +374,11 @@ class Table:
         self.catalog = catalog
         self.entries = Entries(catalog)
         self.release = NEWEST  # may be changed before the first request
-        self._renamed: dict[bytes, str] | None = None  # ``_names``, once a command is renamed
+        self._names = catalog.names  # what clients send, in upper case -> the original name
         self.memo: dict[object, Any] = {}  # a cache of data derived from the entries
         self.in_use: list[Entry] = []
         self.by_token: dict[bytes, Entry] = {}
         self.plain: dict[bytes, Entry] = {}
-
-    @property
-    def _names(self) -> dict[bytes, str]:
-        """What clients send, in upper case -> the original name."""
-        return self.catalog.names if self._renamed is None else self._renamed
 
     def rename(self, old: bytes, new: bytes) -> None:
         """Rename a command, or disable it if ``new`` is empty (``rename-command``).
@@ -434,7 +391,7 @@ class Table:
             raise ValueError("No such command in rename-command")
         if new.upper() in self._names:
             raise ValueError("Target command name already exists")
-        self._renamed = dict(self._names)  # the catalog's own is shared with other servers
+        self._names = dict(self._names)  # the catalog's own is shared with other servers
         name = self._names.pop(old.upper())
         if new:
             self._names[new.upper()] = name
@@ -477,7 +434,7 @@ class Table:
         entry = self.by_token.get(argv[0])
         if entry is None:
             name = argv[0].upper()
-            original = self.catalog.find(name) if self._renamed is None else self._renamed.get(name)
+            original = self._names.get(name)
             if original is None:
                 return None
             entry = self.entries[original]
@@ -502,7 +459,7 @@ class Table:
         commands stay disabled, so that a hostile primary cannot run CONFIG or MIGRATE.
         """
         entry = self.find(argv)
-        if entry is not None or (name := self.catalog.find(argv[0].upper())) is None:
+        if entry is not None or (name := self.catalog.names.get(argv[0].upper())) is None:
             return entry
         entry = self.entries[name]
         if name not in _ALSO_PROPAGATED and (not entry.write or name == "MIGRATE"):
