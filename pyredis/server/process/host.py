@@ -173,7 +173,9 @@ class ProcessHost(Host):
 
     def exec_restart(self) -> None:
         """Wait for the restart delay, then re-execute the program. Does not return."""
-        time.sleep((self.restart_delay_ms or 0) / 1000)
+        # Python handles a signal that arrives just before a sleep only when that sleep has ended.
+        for left_ms in range(self.restart_delay_ms or 0, 0, -100):
+            time.sleep(min(left_ms, 100) / 1000)
         sys.stdout.flush()
         sys.stderr.flush()
         os.chdir(self._home)

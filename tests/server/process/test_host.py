@@ -94,7 +94,8 @@ def test_a_restart_waits_and_starts_where_the_first_process_did(
     with pytest.raises(SystemExit):
         host.restart(250, orderly=False)
     again = call.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
-    assert system.mock_calls == [call.sleep(0), call.sleep(0.25), call.chdir(os.getcwd()), again]
+    sleeps = map(call.sleep, [0, 0.1, 0.1, 0.05])
+    assert system.mock_calls == [*sleeps, call.chdir(os.getcwd()), again]
 
 
 def test_a_peer_has_one_step_of_time_for_each_64_kb_and_each_line() -> None:
