@@ -6,6 +6,7 @@ recording is kept in the cache folder until the script or the versions change.
 
 import hashlib
 import selectors
+import shutil
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -59,6 +60,8 @@ def recording(program: Program, redis: Target) -> list[Write]:
     """Return a program's traffic, in an order in which no request has to wait for a later one."""
     job = programs.PROGRAMS[program.job]
     source = (programs.JOBS / job.script).read_bytes() + repr(job).encode() + PREFIX
+    # A client sends other commands to another release of the server.
+    source += str(shutil.which(redis.command[0])).encode()
     path = cache() / f"traffic-{hashlib.sha1(source).hexdigest()}.msgpack"
     if not path.exists():
         path.write_bytes(msgpack.packb(_record(job, redis)))
