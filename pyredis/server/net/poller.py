@@ -38,17 +38,21 @@ class Poller:
         self._on_ready = on_ready
         self._batch_max = batch_max
         self._ready: dict[int, int] = {}  # events by descriptor, in the order of arrival
+        self._is_scheduled = False
         self._readers: set[int] = set()
         self._writers: set[int] = set()
 
     def _mark(self, fd: int, event: int) -> None:
-        if not self._ready:
+        if not self._is_scheduled:
             self._schedule()
         self._ready[fd] = self._ready.get(fd, 0) | event
 
     def _schedule(self) -> None:
-        # With ``call_soon``, asyncio would report each socket once more after it has been read.
+        # The loop itself clears the flag, so that polling continues even if ``_wake`` fails. With
+        # ``call_soon``, asyncio would report each socket once more after it has been read.
+        self._loop.call_later(0, setattr, self, "_is_scheduled", False)
         self._loop.call_later(0, self._wake)
+        self._is_scheduled = True
 
     def _wake(self) -> None:
         batch = list(islice(self._ready.items(), self._batch_max))
@@ -61,6 +65,7 @@ class Poller:
 
     def add(self, fd: int) -> None:
         """Start watching a descriptor for input."""
+        self.remove(fd)  # in case an error has left a closed socket with this number registered
         self._readers.add(fd)
         self._loop.add_reader(fd, self._mark, fd, READABLE)
 
@@ -72,7 +77,7 @@ class Poller:
         """
         if fd in self._readers:
             self._loop.remove_reader(fd)
-            self.add(fd)
+            self._loop.add_reader(fd, self._mark, fd, READABLE)
 
     def want_write(self, fd: int, wanted: bool) -> None:
         """Start or stop watching a descriptor for writability as well."""
