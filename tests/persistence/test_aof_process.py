@@ -51,7 +51,8 @@ def rewrite(client: WireClient) -> None:
 @pytest.mark.parametrize("form", ["increment", "rdb", "commands"])
 def test_redis_loads_our_aof(tmp_path: Path, form: str) -> None:
     preamble = "no" if form == "commands" else "yes"
-    with running(tmp_path, "--aof-use-rdb-preamble", preamble) as node:
+    release = "--announced-version", processes.system_release()
+    with running(tmp_path, "--aof-use-rdb-preamble", preamble, *release) as node:
         client = node.client()
         fill(client)
         if form != "increment":
@@ -81,7 +82,7 @@ def test_we_load_the_aof_of_redis(tmp_path: Path, form: str) -> None:
             rewrite(client)
         client("SET", "after", 1)
         digest = client("DEBUG", "DIGEST")
-        with running(folder) as node:
+        with running(folder, "--announced-version", processes.system_release()) as node:
             ours = node.client()
             assert ours("DEBUG", "DIGEST") == digest
             assert ours("FCALL", "f", 0) == 42

@@ -9,8 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.data.codec.crc import crc64
+from pyredis.protocol.specs.releases import RELEASES
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, Listener, Twin, new_client
+from tests.support.processes import system_release
 from tests.support.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS
 from tests.support.simserver import SimServer
 
@@ -22,6 +24,7 @@ NAMES = sorted(VALUES)
 def fill(twin: Twin, name: str) -> None:
     """Create the same value at ``k`` on both servers."""
     twin.ours.engine.config.enable_debug_command = "yes"
+    twin.ours.engine.release = RELEASES[system_release()]  # for the digests
     for command in VALUES[name]:
         if command[0] in ("XREADGROUP", "XCLAIM"):
             twin.real(*command)

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.support import WireClient
-from tests.support.processes import children_of, fill, info, real, running, until
+from tests.support.processes import children_of, fill, info, real, running, system_release, until
 from tests.support.samples import VALUES
 from tests.support.systems import unix_module
 
@@ -109,7 +109,7 @@ def test_we_load_the_rdb_file_of_redis(tmp_path: Path) -> None:
         fill(client)
         digest = client("DEBUG", "DIGEST")
         assert client("SAVE") == b"OK"
-        with running(tmp_path) as node:
+        with running(tmp_path, "--announced-version", system_release()) as node:
             ours = node.client()
             assert ours("DEBUG", "DIGEST") == digest
             assert ours("FCALL", "f", 0) == 42
@@ -121,7 +121,8 @@ def test_we_load_the_rdb_file_of_redis(tmp_path: Path) -> None:
 @pytest.mark.needs("redis-server")
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru", "allkeys-lfu"])
 def test_redis_loads_our_rdb_file(tmp_path: Path, policy: str) -> None:
-    with running(tmp_path, "--maxmemory-policy", policy) as node:
+    options = "--maxmemory-policy", policy, "--announced-version", system_release()
+    with running(tmp_path, *options) as node:
         client = node.client()
         fill(client)
         digest = client("DEBUG", "DIGEST")

@@ -262,7 +262,8 @@ class Load:
             ("HSET", f"h{key}", word, number, "f", word),
             ("HINCRBYFLOAT", f"h{key}", "pi", "0.1"),
             ("HDEL", f"h{key}", word),
-            ("ZADD", f"z{key}", number / 3, word),
+            # The digests of Redis 7.0 and 8.8 would differ for a score such as a third.
+            ("ZADD", f"z{key}", number / 4, word),
             ("ZINCRBY", f"z{key}", number, word),
             ("ZPOPMIN", f"z{key}"),
             ("ZUNIONSTORE", f"z{other}", 2, f"z{key}", f"t{key}"),

@@ -5,16 +5,18 @@ from __future__ import annotations
 import contextlib
 import subprocess
 from collections.abc import Iterator, Sequence
+from functools import cache
 from pathlib import Path
 
-from pyredis.local import wait_until
+from pyredis import local
 from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.specs.releases import NEWEST
 from tests.support import Node, RealRedis, WireClient
 from tests.support.samples import VALUES
 
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 42 end)"
 
-until = wait_until
+until = local.wait_until
 
 
 @contextlib.contextmanager
@@ -37,6 +39,13 @@ def real(
         yield server
     finally:
         server.close()
+
+
+@cache
+def system_release() -> str:
+    """Return the ``announced-version`` with which DEBUG DIGEST is that of the system's Redis."""
+    version = subprocess.check_output([*local.REDIS, "--version"], text=True)
+    return "7.0" if " v=7.0." in version else NEWEST.name
 
 
 def fill(client: WireClient) -> None:
