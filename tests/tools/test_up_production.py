@@ -141,9 +141,14 @@ def test_cluster(start: Start, node_project: Path, capsys: Capture) -> None:
     # A client can start at HAProxy, and read from replicas.
     login = pasted(group, "from redis.")["login"]
     port, strategy = proxy(group, Target())[1].port, LoadBalancingStrategy.ROUND_ROBIN_REPLICAS
-    with RedisCluster("127.0.0.1", port, load_balancing_strategy=strategy, **login) as reader:  # type: ignore[arg-type]
-        until(lambda: reader.get("a") == b"2", LIMIT_S)
-    assert "cmdstat_get:" in run(capsys, "cli", "node-6", "INFO", "commandstats")
+
+    def is_read_from_replica() -> bool:
+        # A new client each time: CLUSTER SLOTS lists a replica only once gossip has its offset.
+        with RedisCluster("127.0.0.1", port, load_balancing_strategy=strategy, **login) as reader:  # type: ignore[arg-type]
+            is_current = reader.get("a") == b"2"
+        return is_current and "cmdstat_get:" in run(capsys, "cli", "node-6", "INFO", "commandstats")
+
+    until(is_read_from_replica, LIMIT_S)
 
     run(capsys, "up", "kill", "node-1")
     group.wait_for("RedisFailover fires: pyredis has a new primary.")
