@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from itertools import islice
 
 from pyredis.base.system.sockets import ready_now
 
@@ -18,6 +17,8 @@ READABLE, WRITABLE = 1, 2
 
 Ready = list[tuple[int, int]]
 """Descriptors with their events."""
+
+_OVERDUE_S = 0.1
 
 
 class Poller:
@@ -38,27 +39,31 @@ class Poller:
         self._on_ready = on_ready
         self._batch_max = batch_max
         self._ready: dict[int, int] = {}  # events by descriptor, in the order of arrival
-        self._is_scheduled = False
+        self._scheduled_s = 0.0  # the loop's time when the last batch was scheduled
         self._readers: set[int] = set()
         self._writers: set[int] = set()
 
     def _mark(self, fd: int, event: int) -> None:
-        if not self._is_scheduled:
-            self._schedule()
-        self._ready[fd] = self._ready.get(fd, 0) | event
+        if fd not in self._ready:
+            if not self._ready:
+                self._schedule()
+            self._ready[fd] = event
+            return
+        self._ready[fd] |= event
+        if self._loop.time() > self._scheduled_s + _OVERDUE_S:
+            self._schedule()  # ``_wake`` has failed, or the descriptor would have been served
 
     def _schedule(self) -> None:
-        # The loop itself clears the flag, so that polling continues even if ``_wake`` fails. With
-        # ``call_soon``, asyncio would report each socket once more after it has been read.
-        self._loop.call_later(0, setattr, self, "_is_scheduled", False)
+        # With ``call_soon``, asyncio would report each socket once more after it has been read.
         self._loop.call_later(0, self._wake)
-        self._is_scheduled = True
+        self._scheduled_s = self._loop.time()
 
     def _wake(self) -> None:
-        batch = list(islice(self._ready.items(), self._batch_max))
-        for fd, _ in batch:
-            del self._ready[fd]
-        if self._ready:
+        batch = list(self._ready.items())
+        self._ready.clear()
+        if self._batch_max is not None and len(batch) > self._batch_max:
+            self._ready.update(batch[self._batch_max :])
+            del batch[self._batch_max :]
             self._schedule()
         if batch:  # empty if the ready descriptors have been removed meanwhile
             self._on_ready(batch)
