@@ -18,7 +18,7 @@ READABLE, WRITABLE = 1, 2
 Ready = list[tuple[int, int]]
 """Descriptors with their events."""
 
-_OVERDUE_S = 0.1
+_OVERDUE_S = 0.1  # a batch that has not begun after this time is scheduled again
 
 
 class Poller:
@@ -51,7 +51,9 @@ class Poller:
             return
         self._ready[fd] |= event
         if self._loop.time() > self._scheduled_s + _OVERDUE_S:
-            self._schedule()  # ``_wake`` has failed, or the descriptor would have been served
+            # The descriptor has long been waiting for its batch, so ``_wake`` may have raised an
+            # exception. No socket would then be served again. A needless call does no harm.
+            self._schedule()
 
     def _schedule(self) -> None:
         # With ``call_soon``, asyncio would report each socket once more after it has been read.
