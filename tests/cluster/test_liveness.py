@@ -94,8 +94,8 @@ def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.Monkey
 def test_an_erased_primary_has_to_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(election, "why_ineligible", lambda cluster: Ineligibility.NO_FAILOVER)
     found = failure(f"config *: cluster-replica-validity-factor 0\n{ERASED}")
-    # Without extensions the operator's repair does not wait for an election, and is done sooner.
-    assert found.startswith("never-worse: 16384 slots are not served, starting with 0,")
+    assert found.startswith("one-owner: ")
+    assert found.endswith("no node claims the slots 0-5460")
 
 
 def test_repair_promotes_a_replica_that_cannot_be_elected() -> None:

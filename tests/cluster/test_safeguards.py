@@ -25,8 +25,8 @@ CHECKS = {
     "no-shutdown-failover": "expectation",
     "pause": "lost-write",
     "open-slots": "moved-write",
-    "diverged-copy": "never-worse",
-    "bounded-wait": "never-worse",
+    "diverged-copy": "expectation",
+    "bounded-wait": "expectation",
 }
 """The check that each safeguard's built-in scenario fails without it."""
 

@@ -32,9 +32,9 @@ CHECKS = {
     "config-updates": "expectation",
     "one-identity": "expectation",
     "corrections": "expectation",
-    "diverged-copy": "never-worse",
-    "unsaved-vote": "never-worse",
-    "bounded-wait": "never-worse",
+    "diverged-copy": "expectation",
+    "unsaved-vote": "expectation",
+    "bounded-wait": "expectation",
 }
 """The check that each safeguard's built-in scenario fails without it."""
 

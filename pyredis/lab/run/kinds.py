@@ -73,14 +73,6 @@ class DeploymentKind:
         """Return the model of this deployment's failovers, which is used to explain lost writes."""
         return FailoverModel(run)
 
-    def outages(self, run: Simulation) -> dict[str, str]:
-        """Return what accepts no writes now, such as a group, each with a sentence that says so."""
-        raise NotImplementedError
-
-    def data_wait_us(self, run: Simulation) -> int | None:
-        """Return how long extensions may postpone a failover; None if no server has any."""
-        raise NotImplementedError
-
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
         """Start an operator procedure such as ``reshard``. Only cluster scenarios have these."""
         raise NotImplementedError

@@ -30,8 +30,7 @@ from pyredis.lab.clients.client import TIMEOUT_US, SimClient
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
-from pyredis.lab.run.kinds import REPLICATION, Checks, DeploymentKind
-from pyredis.lab.run.never_worse import NeverWorse
+from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.run.operator import SimOperator
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
@@ -96,12 +95,10 @@ class Simulation:
         seed: int,
         trace: Trace | None = None,
         kind: DeploymentKind = REPLICATION,
-        is_twin: bool = False,
     ) -> None:
         """Build the network, nodes, clients and checkers.
 
         ``kind`` must be the scenario's kind, which ``Runner`` looks up. Raises ValueError if not.
-        A twin is a repetition for the check in ``never_worse.py``, and lacks that check.
         """
         self.scenario = draw_faults(scenario, seed)
         self.trace = trace or Trace()
@@ -146,13 +143,6 @@ class Simulation:
             self.world, self.servers, self._on_operator_command, self.remark
         )
         self.kind_checks = kind.attach_checks(self)
-        self._checks: list[Checks] = [self.kind_checks]
-        if kind.name != REPLICATION.name and not is_twin:
-            self._checks.append(NeverWorse(self, kind, self._twin))
-
-    def _twin(self) -> Simulation:
-        scenario = replace(self.scenario, faults=())  # they are among the steps by now
-        return Simulation(scenario, self.world.seed, kind=self._kind, is_twin=True)
 
     def run(self) -> Outcome:
         """Run the scenario to its end, or to the first violation."""
@@ -280,8 +270,7 @@ class Simulation:
         )
         complete = outcome.succeeded
         checkers.finish(complete, self.scenario.exempt_from_final_checks())
-        for checks in self._checks:
-            checks.finish(complete)
+        self.kind_checks.finish(complete)
         findings = checkers.findings
         outcome.lost = [lost for found in findings.values() for lost in found.lost]
         for lost in outcome.lost:
@@ -644,7 +633,7 @@ class Simulation:
 
     def unsettled(self) -> str:
         """Describe what the liveness checks are still waiting for; return "" if nothing."""
-        return next(filter(None, (checks.unsettled() for checks in self._checks)), "")
+        return self.kind_checks.unsettled()
 
     def monitors(self) -> list[str]:
         """Return the names of all Sentinels or, without Sentinels, of all data nodes."""

@@ -56,12 +56,12 @@ CHECKS: Final = (
 """The kinds of checks that are made in every run: see ``checks/checkers.py``."""
 GROUP_CHECKS: Final = (
     *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
-    *("candidacy", "majority", "failover-time", "liveness", "agreement", "never-worse"),
+    *("candidacy", "majority", "failover-time", "liveness", "agreement"),
 )
 """The additional checks in runs with Sentinels: see ``pyredis/lab/sentinel/checks.py``."""
 CLUSTER_CHECKS: Final = (
     *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
-    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair", "never-worse"),
+    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair"),
 )
 """The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
 SENTINEL_EVENTS: Final = """

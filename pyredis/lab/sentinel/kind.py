@@ -4,20 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from random import Random
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.lab.run.kinds import DeploymentKind
-from pyredis.lab.scenario.groups import monitored, running_primary
 from pyredis.lab.sentinel.campaign import random_scenario
 from pyredis.lab.sentinel.checks import GroupChecks
 from pyredis.lab.sentinel.client import SimSentinelClient
 from pyredis.lab.sentinel.failover_model import SentinelFailoverModel
-from pyredis.lab.sentinel.liveness import serves
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
-from pyredis.lab.world.world import US_PER_MS
-from pyredis.replication.copies import wait_limit_ms
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.settings import Settings
 
@@ -47,27 +43,6 @@ class SimSentinelKind(DeploymentKind):
     def failover_model(self, run: Simulation) -> SentinelFailoverModel:
         """Return the model of Sentinel failovers that the lost-write checker uses."""
         return SentinelFailoverModel(run)
-
-    def outages(self, run: Simulation) -> dict[str, str]:
-        """Return the groups in which the primary that most Sentinels name accepts no writes."""
-        groups = monitored(each.text for each in run.scenario.config)
-        primaries = {group: running_primary(run, (group,)) for group in dict.fromkeys(groups)}
-        return {
-            group: f"{group} has no primary that accepts writes"
-            for group, name in primaries.items()
-            if name not in run.nodes or not serves(run.nodes[name])
-        }
-
-    def data_wait_us(self, run: Simulation) -> int | None:
-        """Return the longest ``ha-data-wait`` of any group; None if no Sentinel has extensions."""
-        hosts = (cast(SimSentinelNode, run.servers[name]) for name in run.scenario.sentinels)
-        waits_us = (
-            wait_limit_ms(sentinel.settings.ha_data_wait, group.settings.down_after_ms) * US_PER_MS
-            for sentinel in (host.sentinel for host in hosts if host.incarnation)
-            if sentinel.settings.ha_extensions
-            for group in sentinel.groups.values()
-        )
-        return max(waits_us, default=None)
 
     def check_config(self, config: Config) -> None:
         """Validate the ``sentinel`` lines of a configuration. Raise LineError for a bad one."""

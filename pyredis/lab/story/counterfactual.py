@@ -100,7 +100,7 @@ class _Trial(Simulation):
 
     def __init__(self, scenario: Scenario, seed: int, salt: int) -> None:
         """A ``salt`` other than 0 changes the seed of everything but the data nodes."""
-        super().__init__(scenario, seed, _NoTrace(), KINDS[scenario.kind], is_twin=True)
+        super().__init__(scenario, seed, _NoTrace(), KINDS[scenario.kind])
         self._names = Journal(self.network)
         self._times: dict[tuple[str, ...], list[int]] = defaultdict(list)  # by topic
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``

@@ -45,8 +45,7 @@ class ClientRun(Simulation):
     def __init__(self, trial: Trial, modules: Modules) -> None:
         """Prepare a run, whose ``session`` will have the verdict. Raises SubmissionError."""
         scenario = replace(trial.scenario, loads=())
-        # As a twin, it does not compare the servers with those of further runs.
-        super().__init__(scenario, trial.seed, kind=KINDS[scenario.kind], is_twin=True)
+        super().__init__(scenario, trial.seed, kind=KINDS[scenario.kind])
         for node in self.nodes.values():
             node.script_divisor = _SCRIPT_DIVISOR
             # The checks of the data take every key for one of the lab's own clients.
