@@ -13,9 +13,9 @@ import grimp
 import pytest
 
 from pyredis.commands.table import MODULE_NAMES
-from pyredis.lab.cli import _MODULES as LAB_MODULES
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
+from pyredis.tools.lab import _MODULES as LAB_MODULES
 from tests import layers
 from tests.support import ROOT
 
@@ -49,7 +49,7 @@ SHELL = {
 }
 SHELL_FOLDERS = tuple(
     f"pyredis/{folder}/"
-    for folder in """base/system server/net server/process lab/cli lab/real
+    for folder in """base/system server/net server/process real
         local testing caching tools""".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
@@ -74,7 +74,7 @@ PLATFORM_NAMES = re.compile(
 PLATFORM_SPECIFIC = (
     "pyredis/base/system/",
     "pyredis/server/process/children.py",  # used only if ``system.CAN_FORK``
-    "pyredis/lab/real/processes.py",  # used only if ``system.IS_LINUX``
+    "pyredis/real/processes.py",  # used only if ``system.IS_LINUX``
 )
 
 # A path in backticks. A name without a folder counts only if it is that of a source file, since
@@ -261,7 +261,7 @@ def test_every_module_is_imported() -> None:
     used.update(command.module for command in COMMANDS.values())
     used.add("pyredis.lab.exercises.server")  # it is run with "python -m"
     used.add("pyredis.lab.exercises.clients.library")  # its source is loaded beside a submission
-    used.update(f"pyredis.lab.cli.{name}" for name in LAB_MODULES)
+    used.update(f"pyredis.tools.lab.{name}" for name in LAB_MODULES)
     used.update(MODULE_NAMES, (family.path for family in FAMILIES))
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     used.update(project["entry-points"]["pytest11"].values())

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from pyredis import local
-from pyredis.lab.cli.files import read_scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
+from pyredis.tools.lab.files import read_scenario
 from tests.support import ROOT, EngineClient, Listener, calls
 
 pytestmark = [pytest.mark.slow, pytest.mark.gate]

@@ -32,7 +32,7 @@ from compat.environments import ROOT, redis_server
 from compat.nemesis.faults import FAULTS
 from compat.nemesis.result import Result, Tally
 from compat.nemesis.run import KINDS, SIDES, Plan
-from pyredis.lab.cli.arguments import seed_range
+from pyredis.tools.lab.arguments import seed_range
 
 _UNSHARE = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 

@@ -7,13 +7,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from pyredis.lab.cli.files import SHIPPED
 from pyredis.lab.course.experiments import scenario_text
 from pyredis.lab.course.library import installed
-from pyredis.lab.real.run import SimulationOnlyError, check_possible
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.real.run import SimulationOnlyError, check_possible
+from pyredis.tools.lab.files import SHIPPED
 
 _WITHOUT_EFFECT = ("ha-extensions ", "ha-data-wait ", "startup-guard no")
 """Redis does not start with these lines, and the simulator ignores them in this comparison."""

@@ -27,10 +27,10 @@ from compat.scenarios.cases import make_case
 from pyredis.lab.course import library
 from pyredis.lab.course.document import Document, Prediction, parse_document
 from pyredis.lab.course.experiments import WITHOUT_EXTENSIONS, Result, run_experiment, scenario_text
-from pyredis.lab.real.run import RealRun, Setup
 from pyredis.lab.scenario.model import Expectation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Trace
+from pyredis.real.run import RealRun, Setup
 
 ANSWERS = Path(__file__).parents[2] / "docs/answers"
 _ABOUT_PYREDIS = "it is about an extension or a disabled safeguard, not about Redis"

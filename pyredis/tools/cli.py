@@ -62,7 +62,7 @@ COMMANDS: Final = {
         "ask a cluster or Sentinels why there is no failover, and how the last one went",
     ),
     "lab": Command(
-        "pyredis.lab.cli", "run scenarios with failing servers and networks in a simulator"
+        "pyredis.tools.lab", "run scenarios with failing servers and networks in a simulator"
     ),
 }
 NAMES: Final = {f"redis-{name}": name for name in ("server", "sentinel", "cli", "check-aof")}

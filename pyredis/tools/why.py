@@ -18,9 +18,9 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple
 
 from pyredis.lab.display import echo
-from pyredis.lab.real.hub import Directory
 from pyredis.local import GROUP_NAME
 from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
+from pyredis.real.hub import Directory
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.login import add_sentinel_login, add_server, locate

@@ -14,11 +14,11 @@ from pyredis import cluster
 from pyredis.cluster.model import failover
 from pyredis.cluster.rules import health
 from pyredis.config.ha_extensions import ALL, CLUSTER, show
-from pyredis.lab.cli import SHIPPED
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.compare import measure
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
+from pyredis.tools.lab import SHIPPED
 
 PATH = Path(cluster.__file__).with_name("README.md")
 README = PATH.read_text()

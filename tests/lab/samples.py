@@ -5,9 +5,9 @@ from __future__ import annotations
 import functools
 from typing import Any
 
-from pyredis.lab.cli import SHIPPED
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.recorder import record
+from pyredis.tools.lab import SHIPPED
 
 MARKUP = "<img/src=x/onerror=console.log(1)>"
 OWN = f"""# Own {MARKUP}

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.cli import _parser, arguments, main
 from pyredis.lab.web.server import WebServer
+from pyredis.tools.lab import _parser, arguments, main
 
 
 @pytest.mark.parametrize(

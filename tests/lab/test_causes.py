@@ -10,12 +10,12 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.losses import Cause
-from pyredis.lab.cli import SHIPPED
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.world.world import US_PER_S
 from pyredis.replication.failover import Failover
 from pyredis.sentinel.model.failover import Mode, Selection
 from pyredis.sentinel.model.group import Group
+from pyredis.tools.lab import SHIPPED
 from tests.lab.losses import (
     CLUSTER,
     GROUP,

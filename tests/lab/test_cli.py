@@ -8,13 +8,13 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from pyredis.lab.cli import SHIPPED, main
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.run.report import MIN_SEEDS
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.world.trace import Trace, read_trace
 from pyredis.tools.cli import main as pyredis
+from pyredis.tools.lab import SHIPPED, main
 
 IS_FOLDER = "Permission denied" if sys.platform == "win32" else "Is a directory"
 GOOD = "title Two of them\nnodes a b\nconfig b: replicaof {a}\nload w to a until 3s\nend 4s\n"

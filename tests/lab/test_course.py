@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.cli import main
-from pyredis.lab.cli.presenter import Presenter
 from pyredis.lab.course.document import CourseError, Document, parse_document
 from pyredis.lab.course.experiments import (
     WITHOUT_EXTENSIONS,
@@ -27,6 +25,8 @@ from pyredis.lab.exercises.library import CATALOG
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
+from pyredis.tools.lab import main
+from pyredis.tools.lab.presenter import Presenter
 from tests.support import ROOT
 
 LESSONS, PITFALLS = installed("lesson"), installed("pitfall")

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.cli.web import _sandbox
 from pyredis.lab.web.catalog import catalog
+from pyredis.tools.lab.web import _sandbox
 from tests.lab.exercises.answers import ANSWERS
 from tests.lab.pages import click, grade, looks, scenario, watch
 from tests.lab.samples import MARKUP, OWN

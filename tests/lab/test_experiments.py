@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.cli import SHIPPED, main
 from pyredis.lab.compare import ASCII_BARS, Measurement, chart, statistics
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
+from pyredis.tools.lab import SHIPPED, main
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
 GROUP = f"{PAIR}sentinels s\nmonitor m a quorum 1 down-after 500ms\nload x to m\n"

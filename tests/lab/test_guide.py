@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.cli import main
 from pyredis.lab.web.server import WebServer
+from pyredis.tools.lab import main
 from tests.support import ROOT
 from tests.support.transcripts import matches_lab_output
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.cli import main
 from pyredis.lab.hunt import decision_points
+from pyredis.tools.lab import main
 
 PAIR = """nodes a b
 config b: replicaof {a}

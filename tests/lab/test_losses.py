@@ -10,11 +10,11 @@ import pytest
 
 from pyredis.lab.checks.losses import ranges
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.cli import main
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import read_trace
 from pyredis.lab.world.world import US_PER_S
+from pyredis.tools.lab import main
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
 FAILOVER = (

@@ -14,7 +14,6 @@ import pytest
 
 from pyredis.base.interfaces.system import Output
 from pyredis.engine.jobs import JobRunner
-from pyredis.lab.cli import SHIPPED
 from pyredis.lab.run.campaign import random_scenario
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
@@ -25,6 +24,7 @@ from pyredis.replication.attached_replica import Phase
 from pyredis.replication.history import History, Refusal
 from pyredis.replication.primary import Primary
 from pyredis.replication.role import Replication
+from pyredis.tools.lab import SHIPPED
 
 SEEDS = range(1, 61)
 FAILOVER = """\

@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.cli import main
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.format import StoryError
 from pyredis.lab.story.recorder import record
 from pyredis.lab.web.page import PAGE_LIMIT, render_page
+from pyredis.tools.lab import main
 
 SCENARIO = "nodes a\nload w to a from 1s until 2s\nend 3s\n"
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.cli import SHIPPED
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
+from pyredis.tools.lab import SHIPPED
 from tests.support import ROOT
 
 FILES = [*sorted((ROOT / "tests" / "scenarios").glob("*.txt")), *sorted(SHIPPED.glob("*.txt"))]

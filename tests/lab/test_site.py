@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.cli import SHIPPED, main
+from pyredis.tools.lab import SHIPPED, main
 from tests.lab.exercises.answers import ANSWERS
 from tests.lab.exercises.clients import CORRECT
 from tests.lab.pages import click, grade, link, looks, watch

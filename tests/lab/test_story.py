@@ -17,7 +17,6 @@ from pyredis.base.interfaces.machine import Decision
 from pyredis.cluster.model import events as cluster_events
 from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.server.explain import Wait
-from pyredis.lab.cli import SHIPPED, main
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.conditions import failover_conditions
@@ -28,6 +27,7 @@ from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import causes, explain, states_at
 from pyredis.sentinel.model import events as sentinel_events
 from pyredis.sentinel.server.explain import Requirement
+from pyredis.tools.lab import SHIPPED, main
 
 GROUP = """nodes a b
 config b: replicaof {a}

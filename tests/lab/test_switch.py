@@ -8,12 +8,12 @@ import pytest
 
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.real.run import Setup, check_possible, run_real
 from pyredis.lab.scenario.actions import ACTIONS
 from pyredis.lab.scenario.model import OPERATIONS
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
+from pyredis.real.run import Setup, check_possible, run_real
 from pyredis.tools.up.command import HELP
 from pyredis.tools.up.options import NETWORK_ACTIONS, NODE_ACTIONS, SCENARIO_ONLY
 

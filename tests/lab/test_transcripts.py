@@ -38,9 +38,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab import cli
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.cli.presenter import Presenter
 from pyredis.lab.course.document import CourseError, parse_document
 from pyredis.lab.exercises import grading
 from pyredis.lab.exercises.library import find_exercise, parse_exercise
@@ -56,6 +54,8 @@ from pyredis.lab.simulator import KINDS
 from pyredis.lab.story.summary import overview
 from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.course import with_course
+from pyredis.tools import lab as cli
+from pyredis.tools.lab.presenter import Presenter
 from tests.lab.exercises.answers import ANSWERS
 from tests.support import ROOT
 from tests.support.transcripts import compare

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.cli import main
 from pyredis.lab.story.wire import readable
+from pyredis.tools.lab import main
 
 SENTINELS = """nodes a b
 config b: replicaof {a}

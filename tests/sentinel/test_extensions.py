@@ -12,10 +12,10 @@ from statistics import median
 import pytest
 
 from pyredis.config import ha_extensions
-from pyredis.lab.cli.files import read_scenario
 from pyredis.lab.compare import measure
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
+from pyredis.tools.lab.files import read_scenario
 from tests.support import ROOT
 
 README = ROOT / "sentinel" / "README.md"

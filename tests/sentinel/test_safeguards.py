@@ -6,12 +6,12 @@ import re
 
 import pytest
 
-from pyredis.lab.cli import main
 from pyredis.lab.run.safeguards import Safeguard
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS, SimSentinelKind
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
 from pyredis.lab.simulator import Runner
+from pyredis.tools.lab import main
 from tests.support.safeguards import assert_complete, assert_needed
 
 CHECKS = {

@@ -26,9 +26,9 @@ from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
 from pathlib import Path
 
-from pyredis.lab.cli import SHIPPED
-from pyredis.lab.real.run import SimulationOnlyError, check_possible
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.real.run import SimulationOnlyError, check_possible
+from pyredis.tools.lab import SHIPPED
 from tests.support import ROOT
 
 FOLDERS = (SHIPPED, *(ROOT / "tests" / each / "scenarios" for each in ("", "cluster", "soak")))

@@ -14,11 +14,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pyredis.lab.cli import SHIPPED
-from pyredis.lab.cli import main as lab
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
+from pyredis.tools.lab import SHIPPED
+from pyredis.tools.lab import main as lab
 from tests.support.browser import chromium, serve_directory, watched_page
 
 _RUN = """async (experiment) => {

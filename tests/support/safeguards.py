@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyredis.lab.cli import SHIPPED
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
+from pyredis.tools.lab import SHIPPED
 
 
 def assert_needed(kind: DeploymentKind, name: str, check: str) -> None:

@@ -15,7 +15,6 @@ from queue import SimpleQueue
 from typing import Final, NoReturn
 
 from pyredis.lab.clients.client import Load
-from pyredis.lab.real.actions import POLL_S, Operator
 from pyredis.lab.scenario.actions import parse_actions
 from pyredis.lab.scenario.groups import running_primary
 from pyredis.lab.scenario.scope import Scope
@@ -24,6 +23,7 @@ from pyredis.local import GROUP_NAME, Member, State
 from pyredis.local.process import START_S, STOP_S
 from pyredis.protocol.client import replies
 from pyredis.protocol.client.blocking import Client
+from pyredis.real.actions import POLL_S, Operator
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.group import WatchedGroup
 from pyredis.tools.up.options import LOAD, NETWORK_ACTIONS

@@ -13,12 +13,12 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.lab.real.group import Group, exit_reason
-from pyredis.lab.real.hub import Report
-from pyredis.lab.real.recorder import LiveRecorder
-from pyredis.lab.real.routes import Routes
 from pyredis.lab.story.wording import counted, duration
 from pyredis.local import Node, State
+from pyredis.real.group import Group, exit_reason
+from pyredis.real.hub import Report
+from pyredis.real.recorder import LiveRecorder
+from pyredis.real.routes import Routes
 from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout

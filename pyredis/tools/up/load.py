@@ -17,11 +17,11 @@ from typing import Final
 
 from pyredis.cluster.model.slots import tag_of
 from pyredis.lab.clients.client import Load
-from pyredis.lab.real.hub import Hub
 from pyredis.local import GROUP_NAME, Node
 from pyredis.protocol.client.blocking import Client, ClientError, TransportError
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.nodes import divide_slots
+from pyredis.real.hub import Hub
 from pyredis.tools.up.layout import Layout
 
 TIMEOUT_S: Final = 1.0

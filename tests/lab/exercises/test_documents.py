@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pyredis.base import system
-from pyredis.lab.cli import main
 from pyredis.lab.exercises.library import CATALOG
+from pyredis.tools.lab import main
 from tests.lab.exercises.answers import ANSWERS
 from tests.support import ROOT
 from tests.support.transcripts import commands, matches_lab_output

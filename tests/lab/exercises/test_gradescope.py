@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from pyredis.base import system
-from pyredis.lab.cli import main
 from pyredis.lab.exercises import gradescope
+from pyredis.tools.lab import main
 from tests.lab.exercises.answers import ANSWERS
 
 pytestmark = pytest.mark.slow

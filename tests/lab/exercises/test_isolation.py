@@ -16,12 +16,12 @@ import pytest
 
 from pyredis.base import system
 from pyredis.base.system import limits
-from pyredis.lab.cli import main
 from pyredis.lab.exercises import batch, isolation
 from pyredis.lab.exercises.grading import grade, grade_in_steps, rejected
 from pyredis.lab.exercises.isolation import Limits, isolated, limited_steps
 from pyredis.lab.exercises.library import find_exercise, path_of
 from pyredis.lab.exercises.submission import SubmissionError
+from pyredis.tools.lab import main
 from tests.lab.exercises.answers import ANSWERS
 from tests.lab.exercises.submissions import BROKEN, HOSTILE, SOLUTION, fill, source
 

@@ -10,9 +10,9 @@ import pytest
 
 from pyredis import local
 from pyredis.base import system
-from pyredis.lab.cli import main
-from pyredis.lab.cli.exercises import server_command
 from pyredis.protocol.client.blocking import TransportError
+from pyredis.tools.lab import main
+from pyredis.tools.lab.exercises import server_command
 from tests.lab.exercises.answers import ANSWERS
 
 # The built-in rule promotes b, and this function c.

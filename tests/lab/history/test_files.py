@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.cli import main
 from pyredis.lab.history.jsonl import history_lines, parse_history
+from pyredis.tools.lab import main
 from tests.lab.history.orders import FUNCTIONS, random_history
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.cli import main
+from pyredis.tools.lab import main
 
 pytestmark = pytest.mark.needs("chromium")
 

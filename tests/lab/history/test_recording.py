@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.cli import SHIPPED, main
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.format import dumps, loads
 from pyredis.lab.story.recorder import record
+from pyredis.tools.lab import SHIPPED, main
 
 ONE = "nodes n1\nend 3s\n"
 FAULTY = """nodes n1

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from pyredis.base.system import IS_LINUX
-from pyredis.lab.cli import main
 from pyredis.lab.exercises import batch
 from pyredis.lab.exercises.clients import runs
 from pyredis.lab.exercises.clients.applications import Conditions, Lock
@@ -24,6 +23,7 @@ from pyredis.lab.exercises.library import CATALOG, all_exercises, find_exercise
 from pyredis.lab.exercises.marks import Check, load_locally
 from pyredis.lab.history.verdicts import linearizable
 from pyredis.lab.story.format import dumps, loads
+from pyredis.tools.lab import main
 from tests.lab.exercises.clients import CORRECT, MISTAKES, Mistake
 
 NAMES = sorted({name for name, _ in CORRECT})

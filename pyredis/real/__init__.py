@@ -1,0 +1,31 @@
+"""Observed groups of real processes, with faults: up and lab run --real.
+
+``pyredis up`` runs such a group by hand, and ``pyredis lab run --real`` by a scenario. Both use the
+same group and the same actions:
+
+    group.py       the processes: starts them, notices their end, and queries them
+    actions.py     carries out kill, partition, switch and the other actions
+    routes.py      the partitions and delays that are in effect
+
+A pyredis process can run with a *probe*, which reports its decisions. In ``pyredis up`` the probes
+also partition the network, which works on every system:
+
+    probe.py       the entry point of a node; it sends reports and receives the routes
+    links.py       holds and delays the traffic on a node's links to other nodes
+    hub.py         the other end of all probes; it orders their reports by time
+    recorder.py    turns reports into a story
+
+A scenario puts each server behind a *proxy* instead, which works for Redis too, but needs Linux:
+
+    addresses.py   two loopback addresses for each host
+    proxy.py       blocks, delays and resets the connections to one port
+    network.py     all proxies, and the connections of the scenario's clients
+    processes.py   a process whose disk and children can fail
+    servers.py     the group of a scenario, and the queries of its conditions
+    cluster.py     the nodes' views, for the procedures of a cluster's operator
+    ledgers.py     finds lost writes
+    world.py       the scenario's clock
+    permissions.py the directives and commands that a scenario may use
+    run.py         the steps and the conditions, each at its time
+    story.py       the story of such a run
+"""

@@ -1,0 +1,105 @@
+"""``pyredis lab campaign``: a random scenario for each of many seeds."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from collections.abc import Iterator
+
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.display import print_table, track
+from pyredis.lab.run.report import CampaignReport
+from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
+from pyredis.tools.lab.arguments import (
+    Commands,
+    LabError,
+    add_without,
+    positive_int,
+    seed_range,
+)
+from pyredis.tools.lab.files import (
+    make_runner,
+)
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the commands of this module to the parser."""
+    campaign = commands.add_parser("campaign", help="run random scenarios")
+    campaign.set_defaults(run=_campaign)
+    campaign.add_argument("--seeds", type=seed_range, default=range(1, 101), metavar="A..B")
+    campaign.add_argument(
+        "--jobs", type=positive_int, default=1, help="number of worker processes (default: 1)"
+    )
+    campaign.set_defaults(kind="replication")
+    kinds = campaign.add_mutually_exclusive_group()
+    for name, what in (("sentinels", "Sentinel deployments"), ("cluster", "clusters")):
+        kinds.add_argument(
+            f"--{name}", dest="kind", action="store_const", const=name, help=f"test {what}"
+        )
+    add_without(campaign)
+    campaign.add_argument(
+        "--without-each",
+        action="store_true",
+        help="disable each safeguard in turn, and print the first seed that fails",
+    )
+    campaign.add_argument(
+        "--show", action="store_true", help="print the scenarios without running them"
+    )
+
+
+def _campaign(options: argparse.Namespace) -> int:
+    """Run ``pyredis lab campaign``: one random scenario for each of many seeds.
+
+    It fails if a seed fails, or if a check hardly ever applies.
+    """
+    if options.without_each:
+        return _campaign_without_each(options)
+    runner = make_runner(options.kind, options.without)
+    if options.show:
+        for seed in options.seeds:
+            print(render(runner.draw(seed)))
+        return 0
+    report, start_s = CampaignReport(), time.perf_counter()
+    for outcome in _run_campaign(runner, options, "campaign"):
+        report.add(outcome)
+        if not outcome.succeeded:
+            print(f"seed {outcome.seed} FAILED at {outcome.violations[0]}", flush=True)
+    elapsed_s = time.perf_counter() - start_s
+    for headers, rows in (
+        (("check", "seeds", "times"), report.checks()),
+        (("cause of loss", "seeds", "writes"), report.causes()),
+    ):
+        cells = ((row.name, f"{row.share:.1%}", row.total) for row in rows)
+        print_table(headers, cells, numeric=headers[1:])
+        print()
+    print("\n".join(report.summary()), flush=True)
+    # The duration goes to standard error, so that standard output depends only on the seeds.
+    print(f"{elapsed_s:.0f} s, {1000 * elapsed_s / report.seeds:.1f} ms per seed", file=sys.stderr)
+    return 0 if report.succeeded else 1
+
+
+def _run_campaign(runner: Runner, options: argparse.Namespace, title: str) -> Iterator[Outcome]:
+    return track(runner.run_campaign(options.seeds, options.jobs), len(options.seeds), title)
+
+
+def _campaign_without_each(options: argparse.Namespace) -> int:
+    """Disable each safety rule in turn, and print the first seed that fails only without it."""
+    if options.without or options.show:
+        raise LabError("--without-each cannot be combined with --without or --show")
+    protected, status = make_runner(options.kind, None), 0
+    if not protected.kind.safeguards:
+        raise LabError("--without-each requires --sentinels or --cluster")
+    rows: list[tuple[object, ...]] = []
+    for each in protected.kind.safeguards:
+        runner = protected._replace(disabled=(each.name,))
+        for outcome in _run_campaign(runner, options, f"without {each.name}"):
+            if not outcome.succeeded and protected.run(outcome.scenario, outcome.seed).succeeded:
+                rows.append((each.name, outcome.seed, outcome.violations[0]))
+                break
+        else:
+            status = 1
+            rows.append((each.name, "-", f"none in {len(options.seeds)} seeds"))
+    print_table(("safeguard", "seed", "violation"), rows, numeric=("seed",))
+    return status

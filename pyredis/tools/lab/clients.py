@@ -1,0 +1,107 @@
+"""``pyredis lab try``: runs of a client exercise without marks, also against real servers."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pyredis.lab.display import echo
+from pyredis.lab.web.page import render_page
+from pyredis.tools.lab.arguments import Commands, LabError, positive_int, seed_range
+from pyredis.tools.lab.files import write_file
+
+if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
+
+    from pyredis.lab.exercises.clients.exercise import Client, Trial
+    from pyredis.lab.exercises.clients.session import Session
+    from pyredis.lab.exercises.submission import Module
+
+    Load = Callable[[str], AbstractContextManager[Module]]
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the commands of this module to the parser."""
+    tried = commands.add_parser("try", help="run your client of an exercise, without marks")
+    tried.set_defaults(run=_try)
+    tried.add_argument("name", help="the name of a client exercise, or its .toml file")
+    tried.add_argument("file", type=Path, help="your client; it runs with all your rights")
+    tried.add_argument("--level", type=positive_int, help="only this level (default: all)")
+    tried.add_argument(
+        "--seeds", type=seed_range, default=[1], metavar="A..B", help="the seeds (default: 1..1)"
+    )
+    tried.add_argument("--verbose", action="store_true", help="print every call, and its requests")
+    tried.add_argument(
+        "--html", type=Path, metavar="OUT", help="write the page of the failure, or of the last run"
+    )
+    tried.add_argument("--real", action="store_true", help="use real processes, in real time")
+    tried.add_argument("--server", metavar="PROGRAM", help="with --real: such as redis-server")
+
+
+def _try(options: argparse.Namespace) -> int:
+    """Implement ``try``."""
+    from pyredis.lab.exercises.batch import read_submission
+    from pyredis.lab.exercises.clients.exercise import Client
+    from pyredis.lab.exercises.library import find_exercise
+    from pyredis.lab.exercises.marks import load_locally
+    from pyredis.lab.exercises.model import ExerciseError
+    from pyredis.lab.exercises.submission import SubmissionError
+
+    if options.html if options.real else options.server:
+        raise LabError("--server requires --real, and --html a simulated run")
+    try:
+        exercise = find_exercise(options.name)
+        if not isinstance(exercise, Client):
+            raise LabError(f"{options.name} is not an exercise of the kind 'client'")
+        if (options.level or 0) > len(exercise.level):
+            raise LabError(f"--level: {options.name} has {len(exercise.level)} levels")
+        load = partial(load_locally, read_submission(options.file), options.file.name)
+        return _run_levels(exercise, load, options)
+    except (ExerciseError, SubmissionError) as error:
+        raise LabError(str(error)) from None
+
+
+def _run_levels(exercise: Client, load: Load, options: argparse.Namespace) -> int:
+    """Run each level with each seed, up to the first failure. Return the exit status."""
+    from pyredis.lab.exercises.clients import runs
+    from pyredis.lab.exercises.clients.session import loaded
+
+    first = exercise.trial(exercise.level[0], 1)
+    with loaded(load, first, runs.addresses(first)) as modules:
+        for number in [options.level] if options.level else range(1, len(exercise.level) + 1):
+            level, scores = exercise.level[number - 1], []
+            for seed in options.seeds:
+                trial = exercise.trial(level, seed)
+                if options.real:
+                    session = _run_real(trial, load, options.server)
+                else:
+                    session = runs.simulate(trial, modules)
+                if options.verbose:
+                    echo(*session.details(session.application.calls), sep="\n")
+                if session.finding is not None:
+                    echo(f"FAILED  level {number}, seed {seed}: {session.finding.text}")
+                    echo(*session.details(session.finding.calls), sep="\n")
+                    break
+                scores.append(session.score)
+            if session.finding is not None:
+                break
+            print(f"ok      level {number}: {runs.total(scores)}", flush=True)
+        if options.html is not None:
+            write_file(options.html, render_page([runs.explain(session, modules)[1]]).encode())
+            print(f"Open in a browser: {options.html.resolve().as_uri()}")
+    return int(session.finding is not None)
+
+
+def _run_real(trial: Trial, load: Load, server: str | None) -> Session:
+    from pyredis.local import StartError
+    from pyredis.real.client_run import RealClientRun
+    from pyredis.real.run import SimulationOnlyError
+
+    try:
+        return RealClientRun(trial, load, shlex.split(server or "")).judge()
+    except (SimulationOnlyError, StartError, OSError, ValueError) as error:
+        raise LabError(f"--real: {error}") from error

@@ -1,0 +1,137 @@
+"""Reading and writing the files that a command line of ``pyredis lab`` names."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import cast
+
+from pyredis import lab
+from pyredis.commands.table import command_table
+from pyredis.lab.course.experiments import scenario_text
+from pyredis.lab.course.library import Kind, find
+from pyredis.lab.display import echo
+from pyredis.lab.run.validation import check_config
+from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import show_time
+from pyredis.lab.simulator import KINDS, Runner
+from pyredis.lab.story.format import Story, StoryError, loads
+from pyredis.lab.story.recorder import record
+from pyredis.tools.lab.arguments import (
+    LabError,
+)
+
+SHIPPED = Path(lab.__file__).parent / "scenarios"
+
+
+def read_scenario(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenario]:
+    """Return the text and the parsed form of a scenario, given a path or a built-in name.
+
+    Each of ``settings`` (NAME=VALUE) is appended to the text as a ``set`` statement.
+    """
+    text = _read_text(name)
+    scenario = parse_scenario(text, name)
+    for warning in _warnings(scenario):
+        echo(warning, file=sys.stderr)
+    for setting in settings:
+        text = text.removesuffix("\n") + f"\nset {setting.replace('=', ' ', 1)}\n"
+        place = f"{name}, line {text.count(chr(10))}: "
+        try:
+            scenario = parse_scenario(text, name)
+            check_config(scenario, scenario.servers, KINDS[scenario.kind])
+        except ScenarioError as error:
+            raise LabError(str(error).replace(place, f"{setting}: ")) from error
+    return text, scenario
+
+
+def _read_text(name: str) -> str:
+    """Read a file, a built-in scenario, or one of the course, such as ``lesson/1/healthy``."""
+    path = Path(name)
+    kind, _, rest = name.partition("/")
+    if not path.exists() and kind in ("lesson", "pitfall") and "/" in rest:
+        document, _, experiment = rest.rpartition("/")
+        # A lesson's scenarios are there to be changed, so the author's claims are left out.
+        return scenario_text(find(cast("Kind", kind), document), experiment, kind == "pitfall")
+    if not path.exists() and (SHIPPED / f"{name}.txt").exists():
+        path = SHIPPED / f"{name}.txt"
+    try:
+        data = path.read_bytes()
+    except OSError as error:
+        unknown = isinstance(error, FileNotFoundError) and "/" not in name
+        hint = " ('list' shows the built-in scenarios)" if unknown else ""
+        raise LabError(f"cannot read {name or repr('')}: {error.strerror}{hint}") from error
+    try:
+        return data.decode("utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise LabError(f"{name}, line {line}: not valid UTF-8") from error
+
+
+def _warnings(scenario: Scenario) -> Iterator[str]:
+    """Yield warnings about probable mistakes: unknown commands, and steps after the end."""
+    known = set(command_table().catalog.positions)
+    known |= {"SENTINEL"} if scenario.sentinels else set()
+    ends = [(e.until_us or e.time_us or 0) + (e.within_us or 0) for e in scenario.expectations]
+    last_us = max([scenario.end_us, *ends])  # an undecided expectation prolongs the run
+    printed = set()
+    for step in scenario.steps:
+        if step.words[0] == "command" and step.words[3].upper() not in known:
+            warning = f"unknown command {step.words[3]}"
+        elif step.time_us > last_us:
+            warning = f"this step is after the end of the run ({show_time(last_us)})"
+        else:
+            continue
+        if step.line not in printed:
+            printed.add(step.line)
+            yield f"{scenario.source}, line {step.line}: {warning}"
+
+
+def make_runner(kind: str, without: str | None) -> Runner:
+    """Return a runner for a kind of deployment, with the safety rules in ``without`` disabled."""
+    runner = Runner(KINDS[kind], tuple(without.split(",")) if without else ())
+    known = [each.name for each in runner.kind.safeguards]
+    for each in runner.disabled:
+        if not known:
+            raise LabError("--without requires Sentinels or a cluster")
+        if each not in known:
+            raise LabError(f"--without {each}: unknown safeguard; choose from {', '.join(known)}")
+    return runner
+
+
+def prepare(options: argparse.Namespace, *settings: str) -> tuple[Scenario, Runner]:
+    """Return the scenario that the command line names, with extra settings, and its runner."""
+    scenario = read_scenario(options.file, [*options.set, *settings])[1]
+    runner = make_runner(scenario.kind, options.without)
+    check_config(scenario, scenario.servers, runner.kind)
+    return scenario, runner
+
+
+def load_story(path: Path) -> Story:
+    """Read the file in which a run's events were saved (a story). Raises LabError."""
+    try:
+        return loads(path.read_bytes())
+    except OSError as error:
+        raise LabError(f"cannot read {path}: {error.strerror}") from error
+    except StoryError as error:
+        raise LabError(f"{path}: {error}") from error
+
+
+def story_of(options: argparse.Namespace) -> Story:
+    """Return the saved story that the command line names, or record its scenario."""
+    if not options.file.endswith(".json"):
+        scenario, runner = prepare(options)
+        return record(scenario, 1 if options.seed is None else options.seed, runner).story
+    if options.seed is not None or options.without or options.set:
+        raise LabError("--seed, --set and --without apply to a scenario, not to a story")
+    return load_story(Path(options.file))
+
+
+def write_file(path: Path, data: bytes) -> None:
+    """Write an output file. Raises LabError."""
+    try:
+        path.write_bytes(data)
+    except OSError as error:
+        raise LabError(f"cannot write {path}: {error.strerror}") from error

@@ -1,0 +1,146 @@
+"""``pyredis lab list``, ``new``, ``compare`` and ``shrink``: finding and varying scenarios."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+from pathlib import Path
+
+from pyredis.lab import compare
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.display import echo, print_table, track
+from pyredis.lab.run.shrink import Shrinker
+from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import KINDS
+from pyredis.lab.story.wording import counted, listed
+from pyredis.tools.lab.arguments import (
+    Commands,
+    LabError,
+    add_changes,
+    name_and_value,
+    positive_int,
+    seed_count_or_range,
+    seed_number,
+)
+from pyredis.tools.lab.files import (
+    SHIPPED,
+    prepare,
+    read_scenario,
+    write_file,
+)
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the commands of this module to the parser."""
+    listed = commands.add_parser("list", help="list the built-in scenarios and safeguards")
+    listed.set_defaults(run=_list)
+
+    new = commands.add_parser("new", help="copy a scenario, to edit it")
+    new.set_defaults(run=_new)
+    new.add_argument("name", help="the file to create; .txt is added")
+    new.add_argument("--from", dest="file", default="first-failover", metavar="SCENARIO")
+
+    _add_compare(commands.add_parser("compare", help="compare outages and losses of settings"))
+
+    shrink = commands.add_parser("shrink", help="minimize a failing scenario")
+    shrink.set_defaults(run=_shrink)
+    shrink.add_argument("file")
+    shrink.add_argument("--seed", type=seed_number, default=1)
+    shrink.add_argument(
+        "--runs", type=positive_int, default=600, help="maximum number of runs (default: 600)"
+    )
+    add_changes(shrink)
+    shrink.add_argument("-o", "--output", type=Path, help="write the scenario to this file")
+
+
+def _add_compare(parser: argparse.ArgumentParser) -> None:
+    parser.set_defaults(run=_compare)
+    parser.add_argument("file", help="a scenario file, or the name of a built-in scenario")
+    parser.add_argument("--vary", type=name_and_value, required=True, metavar="NAME=VALUE,VALUE")
+    parser.add_argument(
+        "--seeds",
+        type=seed_count_or_range,
+        default="20",
+        metavar="N|A..B",
+        help="for each value (default: 20)",
+    )
+    parser.add_argument("--jobs", type=positive_int, default=1, help="number of worker processes")
+    add_changes(parser)
+
+
+def _list(options: argparse.Namespace) -> int:
+    """Run ``pyredis lab list``: print the built-in scenarios and the rules that can be disabled."""
+    paths = [path for each in ("*.txt", "histories/*.txt") for path in sorted(SHIPPED.glob(each))]
+    names = (path.relative_to(SHIPPED).with_suffix("").as_posix() for path in paths)
+    titles = (parse_scenario(path.read_text("utf-8"), path.name).title for path in paths)
+    print_table(("scenario", "title"), zip(names, titles, strict=True))
+    for kind in KINDS.values():
+        if kind.safeguards:
+            print(f"\nSafeguards that --without can disable ({kind.name}):\n")
+            rows = ((one.name, f"{kind.name}/{one.name}", one.purpose) for one in kind.safeguards)
+            print_table(("name", "scenario", "purpose"), rows)
+    print("\nSee what one is for: pyredis lab run SCENARIO --without NAME")
+    print("The course has more scenarios: pyredis lab lessons, pyredis lab pitfalls")
+    return 0
+
+
+def _new(options: argparse.Namespace) -> int:
+    """Implement ``new``: copy a scenario to a file that does not exist yet."""
+    path = Path(options.name.removesuffix(".txt") + ".txt")
+    if path.exists():
+        raise LabError(f"{path} already exists")
+    write_file(path, read_scenario(options.file)[0].encode())
+    print(f"Created {path}. Edit it, then: pyredis lab run {shlex.quote(str(path))}")
+    return 0
+
+
+def _compare(options: argparse.Namespace) -> int:
+    """Run ``pyredis lab compare``: print the outages and lost writes for several settings.
+
+    It fails if a run violates an invariant.
+    """
+    name, _, values = options.vary.partition("=")
+    variants = {f"{name}={each}": prepare(options, f"{name}={each}") for each in values.split(",")}
+    if all(load.only_reads for scenario, _ in variants.values() for load in scenario.loads):
+        raise LabError(f"{options.file} has no client that writes, so it has no outages to compare")
+    results, seeds = {}, options.seeds
+    for setting, (scenario, runner) in variants.items():
+        runs = compare.measure(runner, scenario, seeds, options.jobs)
+        results[setting] = list(track(runs, len(seeds), setting))
+    rows = ((setting, *compare.statistics(runs)) for setting, runs in results.items())
+    print_table(("setting", *compare.HEADERS), rows, numeric=compare.HEADERS)
+    bars = compare.BARS if "utf" in sys.stdout.encoding.lower() else compare.ASCII_BARS
+    echo("", *compare.chart(results, bars), sep="\n")
+    failed = [(each, run) for each, runs in results.items() for run in runs if run.violation]
+    for setting, run in failed:
+        echo(f"{setting}, seed {run.seed} FAILED at {run.violation}")
+    return 1 if failed else 0
+
+
+def _shrink(options: argparse.Namespace) -> int:
+    """Implement ``shrink``: print or save the smallest scenario that fails in the same way."""
+    scenario, runner = prepare(options)
+
+    def run(smaller: Scenario) -> Outcome:
+        return runner.run(smaller, options.seed)
+
+    try:
+        shrinker = Shrinker(scenario, options.seed, run, options.runs, keeps_cause=True)
+    except ValueError as error:
+        raise LabError(f"{options.file}, seed {options.seed}: {error}") from error
+    found = shrinker.shrink()
+    head = (
+        f"# Shrunk from {options.file}. Run it with --seed {options.seed}.\n"
+        f"# {shrinker.violation}\n"
+    )
+    if options.output is None:
+        echo(head + render(found), end="")
+    else:
+        write_file(options.output, (head + render(found)).encode())
+        sizes = map(len, (found.nodes, found.loads, found.steps))
+        left = listed(map(counted, sizes, ("node", "client", "step")))
+        echo(f"{shrinker.runs} runs: {left} are left in {options.output}")
+    return 0

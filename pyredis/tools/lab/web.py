@@ -1,0 +1,154 @@
+"""``pyredis lab serve`` and ``site``: the sandbox and the course, with CPython or Pyodide."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import threading
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pyredis.lab.web.api import Experiment, RequestError, Sandbox
+from pyredis.lab.web.worker import Worker
+from pyredis.tools.lab.arguments import Commands, LabError, add_without, seed_number
+from pyredis.tools.lab.files import make_runner, read_scenario, write_file
+
+if TYPE_CHECKING:
+    from pyredis.lab.web.server import WebServer
+
+_PORT_MAX = 65535
+_USUAL_PORT = 8379  # a browser stores a student's progress by origin, which includes the port
+
+
+def add_commands(commands: Commands) -> None:
+    """Add the commands of this module to the parser."""
+    serve = commands.add_parser("serve", help="open the sandbox and the course in a browser")
+    serve.set_defaults(run=_serve)
+    _add_experiment(serve)
+    serve.add_argument(
+        "--port", type=_port, help=f"on 127.0.0.1 (default: {_USUAL_PORT} if it is free)"
+    )
+    serve.add_argument("--no-browser", action="store_true", help="only print the address")
+
+    site = commands.add_parser("site", help="write the sandbox and the course as static files")
+    site.set_defaults(run=_site)
+    site.add_argument("directory", type=Path)
+    _add_experiment(site)
+    site.add_argument(
+        "--pyodide",
+        type=Path,
+        metavar="FILE",
+        help="a copy of the npm package; else npm fetches it",
+    )
+
+
+def _add_experiment(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "files", nargs="*", metavar="SCENARIO", help="scenarios to offer; the first one is opened"
+    )
+    parser.add_argument("--seed", type=seed_number, default=1, help="the random seed (default: 1)")
+    add_without(parser)
+
+
+def _port(text: str) -> int:
+    if not text.isdecimal() or int(text) > _PORT_MAX:
+        raise argparse.ArgumentTypeError(f"expected a port up to {_PORT_MAX}")
+    return int(text)
+
+
+def _sandbox(options: argparse.Namespace) -> Sandbox:
+    """Return a sandbox with the scenarios of the command line. Raises LabError, ScenarioError."""
+    from pyredis.lab.exercises.isolation import Limits, isolated
+    from pyredis.lab.web.course import with_course
+
+    read = [read_scenario(name) for name in options.files]
+    text, kind = (read[0][0], read[0][1].kind) if read else (Sandbox().first.scenario, "sentinels")
+    first = Experiment(text, options.seed, make_runner(kind, options.without).disabled)
+    try:
+        first.parse()
+    except RequestError as error:
+        raise LabError(str(error)) from error
+    sandbox = Sandbox(first, {Path(scenario.source).stem: text for text, scenario in read})
+    return with_course(sandbox, partial(isolated, limits=Limits()))
+
+
+def _listen(sandbox: Sandbox, port: int | None) -> WebServer:
+    """Return a server on ``port``; by default on the usual or a free one. Raises LabError."""
+    from pyredis.lab.web.server import WebServer
+
+    create = partial(WebServer, sandbox.handle, "app/serve.js")
+    if port is None:
+        with suppress(OSError):
+            return create(port=_USUAL_PORT)
+        print(f"Port {_USUAL_PORT} is in use, so earlier answers are not shown.", file=sys.stderr)
+    try:
+        return create(port=port or 0)
+    except OSError as error:
+        raise LabError(f"cannot listen on port {port or 0}: {error.strerror}") from error
+
+
+def _serve(options: argparse.Namespace) -> int:
+    """Implement ``serve``: answer the page's requests until the user interrupts."""
+    import webbrowser
+
+    sandbox = _sandbox(options)
+    with _listen(sandbox, options.port) as server, Worker(sandbox):
+        try:
+            print(f"The sandbox is at {server.url}")
+            print(f"The course is at  {server.url}#course\nPress Ctrl-C to stop it.", flush=True)
+            if not options.no_browser and sys.stdout.isatty():
+                # The call blocks if the browser runs in the terminal.
+                url = server.single_use_url()
+                threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
+            server.serve_forever()
+        except KeyboardInterrupt:
+            pass
+    return 0
+
+
+def _site(options: argparse.Namespace) -> int:
+    """Implement ``site``: write the files into a new or empty directory, or over an older site."""
+    from pyredis.lab.web.site import PYODIDE, SiteError, site_files
+
+    directory: Path = options.directory
+    sandbox = _sandbox(options)
+    try:
+        if (
+            directory.exists()
+            and any(directory.iterdir())
+            and not (directory / "pyredis.zip").exists()
+        ):
+            raise LabError(f"{directory} is neither empty nor an earlier site")
+        archive = options.pyodide.read_bytes() if options.pyodide else _npm_pack(PYODIDE)
+        files = site_files(sandbox, archive)
+        for name, data in files.items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            write_file(directory / name, data)
+    except (SiteError, RequestError) as error:
+        raise LabError(str(error)) from error
+    except OSError as error:
+        raise LabError(f"{error.filename}: {error.strerror}") from error
+    megabytes = sum(map(len, files.values())) / 1e6
+    print(f"Wrote {len(files)} files, {megabytes:.0f} MB. Put them on any web server, or try them:")
+    print(f"  python -m http.server --bind 127.0.0.1 --directory {shlex.quote(str(directory))}")
+    return 0
+
+
+def _npm_pack(package: str) -> bytes:
+    """Return the archive of an npm package. npm applies the user's registry, proxy and cache."""
+    advice = f"run 'npm pack {package}' on another machine, and pass its file with --pyodide"
+    npm = shutil.which("npm")
+    if npm is None:
+        raise LabError(f"npm is not installed; install it, or {advice}")
+    with tempfile.TemporaryDirectory() as folder:
+        command = [npm, "pack", package, "--prefer-offline", "--ignore-scripts", "--silent"]
+        subprocess.run(command, cwd=folder, capture_output=True, check=False)
+        for path in Path(folder).glob("*.tgz"):
+            return path.read_bytes()
+    raise LabError(f"npm could not fetch Pyodide; {advice}")
