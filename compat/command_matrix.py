@@ -107,7 +107,7 @@ def page() -> str:
     lines.append("| all | " + " | ".join(str(counts[kind]) for kind in kinds) + " |")
     for version in versions:
         title = f"Redis {version} and before" if version == versions[0] else f"New in {version}"
-        title = {"Valkey": "Only in Valkey 9.1", "Other": "In neither"}.get(version, title)
+        title = "Only in Valkey 9.1" if version == "Valkey" else title
         lines += ["", f"## {title}", "", "| command | state | compared by |", "|---|---|---|"]
         lines += [
             f"| {command.name} | {command.state} | {command.judge} |"

@@ -12,7 +12,6 @@ from typing import Final, NamedTuple
 from pyredis.base.interfaces.machine import Action as LinkAction
 from pyredis.base.interfaces.machine import Log
 from pyredis.cluster.model.events import ClusterDecision
-from pyredis.cluster.model.nodes import KnownNode
 
 OVERFLOW: Final = "cluster-link-sendbuf-limit"
 """The reason in ``Lost`` when the driver closes a link because its send buffer is too large."""
@@ -67,13 +66,6 @@ class Deliver(NamedTuple):
     is_sharded: bool
 
 
-class Switched(NamedTuple):
-    """An action: notify clients that a replica has replaced its primary."""
-
-    old: KnownNode
-    new: KnownNode
-
-
 class RoutesChanged(NamedTuple):
     """An action: update client routing, because the set of slots served here has changed.
 
@@ -94,5 +86,4 @@ Action = (
     | DropData
     | Deliver
     | RoutesChanged
-    | Switched
 )

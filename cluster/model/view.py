@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from pyredis.base.interfaces.machine import Log
 from pyredis.base.timers import NEVER
-from pyredis.cluster.model.actions import Action, DropKeys, RoutesChanged, Switched
+from pyredis.cluster.model.actions import Action, DropKeys, RoutesChanged
 from pyredis.cluster.model.bus import Bus, Link
 from pyredis.cluster.model.events import (
     ClusterDecision,
@@ -209,8 +209,6 @@ class Cluster:
         if node is not None and not node.slots:
             # See ``rules/replica_migration.py``.
             node.had_replicas |= any(each.primary is not None for each in self.nodes.values())
-            if (old := node.former_primary) is not None and old.slots & slots:
-                self.actions.append(Switched(old, node))
         self.table.assign(slots, node)
         for slot in [slot for slot in self.migrating if not myself.slots >> slot & 1]:
             del self.migrating[slot]

@@ -31,13 +31,11 @@ from pyredis.cluster.model.actions import (
     ResumeWrites,
     RoutesChanged,
     StopReplicating,
-    Switched,
 )
 from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.server import admin, foreign_stream, keys
 from pyredis.cluster.server.admission import Admission
-from pyredis.cluster.server.notices import Notices
 from pyredis.cluster.server.secret import Authenticator
 from pyredis.cluster.server.shutdown_failover import ShutdownFailover
 from pyredis.cluster.server.slot_usage import SlotUsage
@@ -98,7 +96,6 @@ class Service(StateMachineComponent):
         self.cluster: Cluster = self.machine.cluster
         self.admission = Admission(self)
         self.slot_usage = SlotUsage(self.engine)
-        self.notices = Notices(self.engine, self.cluster)
         self.observers.append(self._log_decision)
         self.handlers |= {
             ReplicateFrom: self._replicate_from,
@@ -110,7 +107,6 @@ class Service(StateMachineComponent):
             DropKeys: self._drop_keys,
             DropData: self._drop_data,
             RoutesChanged: self._reroute,
-            Switched: self._notify_switch,
         }
         self._is_complete = False  # on a replica: it has synchronized with its shard at some time
         self._has_changed_shards = False  # when it last became incomplete
@@ -272,9 +268,6 @@ class Service(StateMachineComponent):
         else:
             unblocker.lift_pause(STALL_PAUSE)
 
-    def _notify_switch(self, action: Switched) -> None:
-        self.notices.notify_switch(action)
-
     def _deliver(self, action: Deliver) -> None:
         pubsub = self.engine.pubsub
         publish = pubsub.spublish if action.is_sharded else pubsub.publish
@@ -304,7 +297,6 @@ class Service(StateMachineComponent):
     def _reroute(self, action: RoutesChanged) -> None:
         """Apply a change of the slot owners or of the cluster state."""
         self.admission.update()
-        self.notices.on_slots_changed()
         if self.engine.ks.unit.depth:
             # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
             self.engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, True)

@@ -107,7 +107,6 @@ class ShutdownFailover:
     def _redirect_clients(self) -> None:
         if not self._are_redirected:
             self._are_redirected = True
-            self._service.notices.notify_shutdown(self._cluster.myself.shard)
             self._engine.unblocker.lift_pause(PAUSE)
 
     def _may_ask(self) -> bool:

@@ -14,7 +14,7 @@ from pyredis.protocol.specs.registry import Catalog, Table, catalog_of
 _MODULES = {
     "connection": "connection clients tracking pubsub transactions acl",
     "server": "server introspection config latency memory debug scripting functions persistence "
-    "cluster modules replication wait maintenance command_logs hot_keys",
+    "cluster modules replication wait command_logs hot_keys",
     "data": "strings counters string_conditions bitmaps lists sets hashes hash_ttl zsets "
     "zset_pops zset_ranges zset_algebra keys databases ttl dump migrate objects sorting "
     "hyperloglog geo streams stream_reads stream_groups stream_claims stream_deletes stream_info "

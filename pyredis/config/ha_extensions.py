@@ -10,7 +10,7 @@ from typing import Final
 
 from pyredis.config.kinds import ConfigError, Kind
 
-REPLICATION: Final[tuple[str, ...]] = ("repair", "client-notices")
+REPLICATION: Final[tuple[str, ...]] = ("repair",)
 """The extensions of every data node: see ``pyredis/replication/README.md``."""
 
 SENTINEL: Final[tuple[str, ...]] = (

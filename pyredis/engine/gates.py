@@ -235,8 +235,6 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
         found.append(forbid_in_multi)
     if session.restricted is not None:
         found.append(session.restricted)
-    if session.moved is not None:
-        found.append(session.moved)
     if engine.pause.reasons:
         # The pause precedes the server-wide gates, since the role may be about to change: a write
         # that arrives during a failover must wait, not fail because the server is now a replica.

@@ -71,7 +71,7 @@ class Unblocker:
             self._run_lazyfree()
         for session in waiters.due_for_retry(monotonic_ms):
             if session.blocked is not None:
-                engine.run_for_client(session, self.retry, session)
+                engine.run_for_client(session, self._retry, session)
         for session in waiters.expired(monotonic_ms):
             engine.run_for_client(session, self.unblock, session)
 
@@ -160,11 +160,11 @@ class Unblocker:
             # A key that was created already expired counts as missing but is not deleted here.
             value = None if db.is_expired(key) else unpacked(db.data.get(key))
             if waiters.may_serve(session, value):
-                engine.run_for_client(session, self.retry, session)
+                engine.run_for_client(session, self._retry, session)
             elif waiters.none_served_by(value):
                 break
 
-    def retry(self, session: Session) -> None:
+    def _retry(self, session: Session) -> None:
         """Run a blocked client's command again. If it blocks again, it keeps its queue position.
 
         The admission checks run again, since memory use, permissions or the role may have changed.
@@ -267,4 +267,4 @@ class Unblocker:
         engine, waiters = self._engine, self._engine.waiters
         for session in [*waiters.for_disk, *(() if for_disk_only else waiters.for_replicas)]:
             if session.blocked is not None:
-                engine.run_for_client(session, self.retry, session)
+                engine.run_for_client(session, self._retry, session)

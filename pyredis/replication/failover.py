@@ -128,11 +128,9 @@ class Failover:
 
     def on_accepted(self) -> None:
         """Complete a failover in progress, once the new primary has accepted the PSYNC."""
-        if self.state is State.IN_PROGRESS and self._target is not None:
-            target = self._target
+        if self.state is State.IN_PROGRESS:
             self._clear()
             self._inherited = dict(self._node.engine.pause.reasons)
-            self._node.notifications.redirect_clients(*target)
 
     def is_stream_paused(self) -> bool:
         """Return whether a pause keeps this server from applying its primary's stream.

@@ -42,7 +42,6 @@ from pyredis.replication.history import NO_OFFSET, NO_REPLID, History
 from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError
 from pyredis.replication.incoming_stream import BrokenStreamError, IncomingStream
 from pyredis.replication.local_expiry import LocalExpiry
-from pyredis.replication.maintenance_notifications import MaintenanceNotifier
 from pyredis.replication.outcomes import (
     Continue,
     Failed,
@@ -84,7 +83,6 @@ class Replication(StateMachineComponent):
         self.primary = Primary(engine, saver, self.history)
         self.replica = Replica(ServerHandshakeContext(self))
         self.failover = Failover(self)
-        self.notifications = MaintenanceNotifier(engine)
         self.local_expiry = LocalExpiry(engine)
         self.own_writes = engine.own_writes
         self.divergence = Divergence(engine, lambda: saver.disk)
@@ -253,7 +251,6 @@ class Replication(StateMachineComponent):
         if role != engine.role:
             self.own_writes.reset()
         engine.config.replicaof = PrimaryAddress(*self.address) if self.address else None
-        self.notifications.primary_changed(self.address)
         engine.role = role
         self.primary.subscribe()
         engine.refresh_all()
@@ -270,8 +267,6 @@ class Replication(StateMachineComponent):
                 engine.unblocker.unblock(session)  # its operation has already completed
             elif hands_over and state is not None and state.entry.spec.name == "SHUTDOWN":
                 continue  # this SHUTDOWN caused the role change; it stays blocked until exit
-            elif self.notifications.postpone_blocked_write(session):
-                continue
             elif engine.unblocker.unblock(session, UNBLOCKED):
                 engine.close(session)
 

@@ -15,7 +15,6 @@ from pyredis.cluster.model.actions import (
     ReplicateFrom,
     RoutesChanged,
     StopReplicating,
-    Switched,
 )
 from pyredis.cluster.model.events import RoleChanged, RoleReason, SlotImported
 from pyredis.cluster.model.messages import (
@@ -40,7 +39,7 @@ def test_a_claim_wins_only_with_a_larger_config_epoch(epoch: int, wins: bool) ->
     rig = Rig("a")
     rig.receive(rig.e, PONG, config_epoch=epoch, slots=B)
     assert (rig.e.slots, rig.sent_to(UPDATE)) == (B * wins, "e" * (epoch < 2))
-    assert (rig.e.config_epoch, rig.is_saved, rig.actions_of(Switched)) == (epoch, True, [])
+    assert (rig.e.config_epoch, rig.is_saved) == (epoch, True)
 
 
 def test_an_outdated_header_changes_nothing() -> None:
@@ -70,11 +69,7 @@ def test_a_replaced_primary_follows_its_successor(by_update: bool, extensions: s
     else:
         rig.receive(rig.r, PONG, primary_id="", config_epoch=4)
     assert (rig.a.primary, rig.r.is_replica, rig.actions_of(DropKeys)) == (rig.r, False, [])
-    assert (
-        len(rig.actions_of(Switched)),
-        len(rig.actions_of(ReplicateFrom)),
-        rig.cluster.importing,
-    ) == (1, 1, {})
+    assert (len(rig.actions_of(ReplicateFrom)), rig.cluster.importing) == (1, {})
 
 
 def test_an_update_about_this_node_an_unknown_node_or_an_old_epoch_is_ignored() -> None:

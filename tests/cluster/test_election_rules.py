@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.base.interfaces.machine import Log
-from pyredis.cluster.model.actions import DropKeys, PauseWrites, ResumeWrites, Switched
+from pyredis.cluster.model.actions import DropKeys, PauseWrites, ResumeWrites
 from pyredis.cluster.model.events import DownReason, FailoverMode, Ineligibility
 from pyredis.cluster.model.failover import ManualState
 from pyredis.cluster.model.messages import (
@@ -119,7 +119,7 @@ def test_only_votes_of_primaries_with_slots_in_our_epoch_count() -> None:
     assert rig.cluster.rules_are_due
     cron.after_change(rig.cluster)
     assert (rig.r.slots, rig.r.config_epoch, rig.cluster.must_sync) == (A, 4, True)
-    assert (rig.actions_of(DropKeys), len(rig.actions_of(Switched))) == ([DropKeys(1 << 100)], 1)
+    assert rig.actions_of(DropKeys) == [DropKeys(1 << 100)]
     assert rig.sent_to(PONG) == "abcest"
 
 

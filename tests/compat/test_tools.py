@@ -57,14 +57,14 @@ def test_every_command_is_listed_with_its_origin() -> None:
     missing = sorted({entry.spec.name for entry in command_table().all()} - listed)
     assert not missing, (
         f"Add {', '.join(missing)} to compat/redis-commands.txt: under the release of Redis that "
-        'has it, or else under "Valkey" or "Other".'
+        'has it, or else under "Valkey".'
     )
 
 
 def test_new_commands_have_the_version_of_their_spec() -> None:
     since = {entry.spec.name: entry.spec.since for entry in command_table().all()}
     for name, version in specs.names():
-        if name in since and version not in ("7.0", "Valkey", "Other"):
+        if name in since and version not in ("7.0", "Valkey"):
             hint = f'compat/redis-commands.txt has {name} in {version}: write since="{version}.0"'
             assert since[name].startswith(f"{version}."), hint
 

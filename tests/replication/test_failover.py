@@ -12,6 +12,19 @@ def state(member: Member) -> str:
     return member.info()["master_failover_state"]
 
 
+def test_a_client_of_the_old_primary_stays_connected_to_it() -> None:
+    group = Group()
+    primary, _ = group.pair()
+    client = primary.connect()
+    client("HELLO", 3)
+    # redis-py sends this by default, and would follow a notification to another server.
+    refusal = client("CLIENT", "MAINT_NOTIFICATIONS", "ON")
+    assert refusal == b"ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP."
+    assert primary("FAILOVER") == b"OK"
+    group.wait_for_links()
+    assert client("SET", "a", "1") == READONLY
+
+
 def test_failover_promotes_the_only_replica() -> None:
     group = Group()
     primary, replica = group.pair()

@@ -103,7 +103,7 @@ def test_up(shell: Shell) -> None:
         print(group.kind, *(each.endpoint for each in group.nodes), *group.clients, "/", *rest[:4])
         settings = [each for each in group.nodes[-1].directives if not BORING.search(each)]
         print(os.path.basename(group.nodes[0].program[-1]), *settings, sep=", ")
-        for snippet in (*clients.lines(group, group.servers[0]), clients.port_warning(group)):
+        for snippet in clients.lines(group, group.servers[0]):
             print(*(f"  {each}\n" for each in snippet), sep="", end="")
 
     def request(home: Path, name: str, *arguments: Any, limit_s: float = 0) -> object:

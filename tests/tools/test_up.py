@@ -53,8 +53,6 @@ def test_nodes_share_a_port_if_several_addresses_are_available(
         assert [node.endpoint for node in group.nodes] == addresses.split()
         for lines in clients.lines(group, group.servers[0])[1:]:
             assert all(re.search(rf"\b{node.port}\b", "\n".join(lines)) for node in group.sentinels)
-        warning = "\n".join(clients.port_warning(group))
-        assert ("for n in 2; do sudo ifconfig lo0 alias" in warning) is not has_many
 
 
 def test_directives_go_to_the_data_servers_and_the_password_to_all() -> None:

@@ -216,10 +216,9 @@ def reset(ctx: NodeContext) -> Reply:
     ctx.node.guard.reset_session(session)
     if session.reply_mode != REPLY_SKIP:  # CLIENT REPLY SKIP still applies to RESET's reply
         session.reply_mode = REPLY_ON
-    session.no_touch = session.no_evict = session.wants_notifications = session.readonly = False
+    session.no_touch = session.no_evict = session.readonly = False
     session.is_import_source = False
     session.asking = None
-    session.moved = None
     # Most connections have no checks to lose, and gain none.
     if session.gates or session.is_special or session.restricted or not session.authenticated:
         engine.refresh(session)

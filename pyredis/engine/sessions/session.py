@@ -131,7 +131,6 @@ class Session:
         "measured_bytes",
         "measured_pieces",
         "monitor",
-        "moved",
         "multi",
         "multi_sizes",
         "name",
@@ -161,7 +160,6 @@ class Session:
         "unsent_pieces",
         "user",
         "wanted_bytes",
-        "wants_notifications",
         "watching",
         "wire",
         "write_offset",
@@ -200,8 +198,6 @@ class Session:
         self.gates: tuple[Gate, ...] = ()
         self.is_special = False  # it is in a mode that needs the general path: see gates.py
         self.reply_mode = REPLY_ON
-        self.wants_notifications = False  # failover notices: CLIENT MAINT_NOTIFICATIONS
-        self.moved: Gate | None = None  # a gate for a client that should move to another node
         self.follows_redirects = False  # CLIENT CAPA redirect
         self.is_import_source = False
         self.no_touch = False

@@ -28,20 +28,6 @@ def variables(layout: Layout) -> list[str]:
     return [f"export {name}={shlex.quote(value)}" for name, value in values.items()]
 
 
-def port_warning(layout: Layout) -> list[str]:
-    """Return the lines of a warning if a Sentinel group's servers have different ports."""
-    servers = layout.servers
-    if not layout.sentinels or all(node.port == servers[0].port for node in servers):
-        return []
-    numbers = " ".join(str(number) for number in range(2, len(servers) + 1))
-    return [
-        "This system lacks 127.0.0.2, so the servers have different ports, and a client",
-        "with one server's address cannot follow a switch. Connect through the Sentinels,",
-        "as above, or add addresses and start again. On macOS:",
-        f"for n in {numbers}; do sudo ifconfig lo0 alias 127.0.0.$n up; done",
-    ]
-
-
 def _python(layout: Layout, primary: Node) -> Iterator[str]:
     login = layout.application_login
     options = "decode_responses=True, **login" if login.password else "decode_responses=True"

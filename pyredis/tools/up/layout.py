@@ -1,8 +1,8 @@
 """The layout of a group: which addresses its nodes get. ``pyredis.local`` configures them.
 
-All servers of a group use the same port on 127.0.0.1, 127.0.0.2 and so on, because some clients
-keep their port when they are redirected to another host. On a system that has only 127.0.0.1, each
-server gets its own port. Sentinels listen 20000 ports higher, as they do by default.
+All servers of a group use the same port on 127.0.0.1, 127.0.0.2 and so on, as they would on
+separate hosts. On a system that has only 127.0.0.1, each server gets its own port. Sentinels listen
+20000 ports higher, as they do by default.
 """
 
 from __future__ import annotations

@@ -150,7 +150,6 @@ class Session:
         """Return the text that says how to connect."""
         group, layout = self._group, self._group.layout
         parts = clients.lines(layout, group.entry())
-        parts += filter(None, [clients.port_warning(layout)])
         parts += [[*self._companions.lines()]] if self._companions and self._is_ready else []
         parts += [[f"In a browser: {self._url}"]] if self._url else []
         return Text("".join("\n" + "\n".join(lines) + "\n" for lines in parts))

@@ -34,9 +34,7 @@ def test_spec_matches_redis(name: str, reference: Wire) -> None:
     client("HELLO", 3)
     assert ENTRIES[name].spec.summary.endswith("."), "the docstring must begin with a sentence"
     if reference.ask(b"COMMAND", b"INFO", name.encode()) == [None]:
-        hint = (
-            'move the name to "Other" in compat/redis-commands.txt, or to the release that has it'
-        )
+        hint = "move the name to the release that has it, in compat/redis-commands.txt"
         assert ENTRIES[name].spec.name not in in_reference(), hint
         return
     for word, facts in (("INFO", info_facts), ("DOCS", docs_facts)):
