@@ -11,6 +11,7 @@ import pyredis.lab
 from pyredis.lab.simulator import Runner
 from pyredis.lab.world.trace import Trace
 from pyredis.tools.cli import main as pyredis_main
+from tests.lab.campaigns.replication import random_scenario
 
 SEEDS = range(1, 101)
 
@@ -21,7 +22,7 @@ def main() -> None:
         pyredis_main(["lab", "run", "--details", path.stem])
     runner = Runner()
     for seed in SEEDS:
-        print(f"seed {seed}: trace {runner.run(runner.draw(seed), seed, Trace()).trace_hash}")
+        print(f"seed {seed}: trace {runner.run(random_scenario(seed), seed, Trace()).trace_hash}")
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ and each kind of major decision, and a second after the last of these. The point
 come from the run that has the first, so they include each phase of the failover that it set off.
 
 Runs with fewer faults come first, and among these the ones whose last fault is earliest. So the
-first run that fails is the shortest. The order of messages is not varied; ``--seed`` does that.
+first run that fails is the shortest. The order of messages is not varied; ``--seeds`` does that.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ KINDS: Final[dict[str, DeploymentKind]] = {
 class Runner(NamedTuple):
     """The settings for a series of runs. It can be pickled for worker processes."""
 
-    kind: DeploymentKind = REPLICATION  # of the random scenarios; a given scenario has its own kind
+    kind: DeploymentKind = REPLICATION  # the one whose safeguards ``disabled`` names
     disabled: tuple[str, ...] = ()  # names of safeguards
 
     def run(
@@ -62,17 +62,6 @@ class Runner(NamedTuple):
     ) -> Iterator[Outcome]:
         """Run a scenario with each seed in ``jobs`` processes; yield the outcomes in seed order."""
         return map_seeds(partial(self.run, scenario), seeds, jobs)
-
-    def run_campaign(self, seeds: Sequence[int], jobs: int = 1) -> Iterator[Outcome]:
-        """Run each seed's random scenario in ``jobs`` processes; yield the outcomes in order."""
-        return map_seeds(self._run_drawn, seeds, jobs)
-
-    def draw(self, seed: int) -> Scenario:
-        """Generate the random scenario for a seed."""
-        return self.kind.random_scenario(seed)
-
-    def _run_drawn(self, seed: int) -> Outcome:
-        return self.run(self.draw(seed), seed)
 
 
 def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> Iterator[T]:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.cluster.campaign import random_scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_action
 from tests.cluster.scenes import run
+from tests.lab.campaigns.cluster import random_scenario
 
 CLOSED = 'expect a1: CLUSTER NODES lacks "->-"\nexpect b1: CLUSTER NODES lacks "-<-"\nend 5s\n'
 TWELVE_KEYS = "at 3s a1: MSET " + " ".join(f"{{06S}}{n} v" for n in range(12)) + "\n"  # in slot 0

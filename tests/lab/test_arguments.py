@@ -15,13 +15,11 @@ from pyredis.tools.lab import _parser, arguments, main
 @pytest.mark.parametrize(
     ("line", "defaults"),
     [
-        ("run x", {"seed": 1, "jobs": 1}),
+        ("run x", {"seed": 1}),
         ("compare x --vary a=b", {"seeds": range(1, 21), "jobs": 1}),
-        ("shrink x", {"seed": 1, "runs": 600}),
-        ("campaign", {"seeds": range(1, 101), "jobs": 1, "kind": "replication"}),
-        ("grade x y", {"jobs": 1, "cpu": None, "memory": None, "pages": None}),
-        ("show x", {"start": 0}),
-        ("lesson x", {"seed": 1, "check": False}),
+        ("hunt x", {"seeds": None, "shrink": 300}),
+        ("grade x y", {"jobs": None, "cpu": None, "memory": None, "pages": None}),
+        ("lesson x", {"seed": None, "check": False}),
         ("serve", {"seed": 1, "port": None, "no_browser": False, "without": None}),
         ("serve --port 65535", {"port": 65535}),
         ("site x", {"seed": 1, "pyodide": None, "files": []}),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterator
+import webbrowser
 from pathlib import Path
 
 import pytest
@@ -16,7 +16,6 @@ from pyredis.lab.course.experiments import (
     attempt,
     check_document,
     judge,
-    parse_answer,
     run_experiment,
     scenario_text,
 )
@@ -26,7 +25,6 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.tools.lab import main
-from pyredis.tools.lab.presenter import Presenter
 from tests.support import ROOT
 
 LESSONS, PITFALLS = installed("lesson"), installed("pitfall")
@@ -174,14 +172,8 @@ def test_an_invalid_document_gets_one_sentence(old: str, new: str, message: str)
 def test_a_number_is_judged_with_its_tolerance() -> None:
     lesson = find("lesson", "lag")
     prediction, result = blocks(lesson, "predict")[1], run_experiment(lesson, "crash")
-    for typed, is_right in (
-        ("40", True),
-        (" 44 ", True),
-        ("40,5 writes", True),
-        ("45", False),
-        ("nan", False),
-    ):
-        verdict = judge(prediction, result, parse_answer(prediction, typed))
+    for answer, is_right in ((40, True), (44, True), (40.5, True), (45, False), (None, False)):
+        verdict = judge(prediction, result, answer)
         assert verdict == {"is_right": is_right, "answer": "40"}
 
 
@@ -220,32 +212,17 @@ def test_a_task_is_judged_by_its_goal(lesson: str, lines: str, problem: str) -> 
     assert problem in tried["problem"]
 
 
-def test_an_interactive_lesson_asks_again_until_the_input_is_valid(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize(("browser", "is_opened"), [("firefox", True), ("lynx", False)])
+def test_a_lesson_on_a_terminal_opens_its_page_if_a_browser_can_show_it(
+    monkeypatch: pytest.MonkeyPatch, browser: str, is_opened: bool
 ) -> None:
-    typed: Iterator[str] = iter(
-        "z;B;;help;hint;show;kill n1;at 7s n2: PING;at 1s n2: REPLICAOF NO ONE".split(";")
-    )
-    monkeypatch.setattr("builtins.input", lambda prompt: next(typed))
-    Presenter(parse_document(EXAMPLE, "x"), "lesson/x", 1, is_interactive=True).present()
-    out = capsys.readouterr().out
-    expected = (
-        *("Right. The run shows: b)", "Type a line", "Type a line", "Only a primary"),
-        *("must begin", "Not yet: the reply write is", "Solved.", "1 of"),
-    )
-    assert re.search(".*".join(map(re.escape, expected)), out, re.S), out
-    assert "connected_slaves" not in out
-
-
-def test_the_end_of_the_input_ends_a_lesson_without_revealing_answers(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    def end(prompt: str) -> str:
-        raise EOFError
-
-    monkeypatch.setattr("builtins.input", end)
-    Presenter(parse_document(EXAMPLE, "x"), "lesson/x", 1, is_interactive=True).present()
-    assert "Answer" not in capsys.readouterr().out
+    opened: list[str] = []
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setattr("webbrowser.get", lambda: webbrowser.GenericBrowser(browser))
+    monkeypatch.setattr("pyredis.tools.lab.web.serve_course", opened.append)
+    monkeypatch.setattr("pyredis.tools.lab.printer.Printer.print_document", lambda printer: None)
+    main(["lesson", "pitfall/wait"])
+    assert opened == ["pitfall/wait"] * is_opened
 
 
 def test_a_lecturers_lesson_follows_the_built_in_ones(
@@ -254,15 +231,15 @@ def test_a_lecturers_lesson_follows_the_built_in_ones(
     (tmp_path / "lessons").mkdir()
     (tmp_path / "lessons/01-read-only.md").write_text(EXAMPLE)
     monkeypatch.setenv("PYREDIS_COURSE", str(tmp_path))
-    assert main(["lessons"]) == main(["lesson", "17"]) == 0
+    assert main(["list", "lessons"]) == main(["lesson", "17"]) == 0
     assert re.search(r"17  read-only .*Answer: b\) An error", capsys.readouterr().out, re.S)
 
 
 @pytest.mark.parametrize(
     ("command", "message"),
     [
-        ("lesson 99", "there is no lesson '99'; 'pyredis lab lessons' lists them"),
-        ("pitfall none.md", "cannot read none.md"),
+        ("lesson 99", "there is no lesson '99'; 'pyredis lab list lessons' lists them"),
+        ("lesson none.md", "cannot read none.md"),
         ("run lesson/1/none", "lag has no scenario 'none'; choose from reads, crash"),
     ],
 )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -24,7 +23,7 @@ Open = Callable[[str], Any]
 @pytest.fixture
 def course(browser: Any) -> Iterator[Open]:
     """A function that opens a fragment in the page of ``pyredis lab serve``."""
-    sandbox = _sandbox(argparse.Namespace(files=[], seed=1, without=[]))
+    sandbox = _sandbox()
     with (
         serve_sandbox(sandbox) as server,
         watched_page(browser, f"http://127.0.0.1:{server.port}/") as page,

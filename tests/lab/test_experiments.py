@@ -162,14 +162,11 @@ def test_mistakes_are_reported(line: str, expected: str) -> None:
     assert f": expected {expected}" in str(error.value)
 
 
-def test_a_setting_is_saved_in_the_trace(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    path, trace = tmp_path / "s.txt", str(tmp_path / "s.lab")
+def test_a_setting_changes_the_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = tmp_path / "s.txt"
     path.write_text(f"{RESTART}expect lost-writes == 0")
     assert main(["run", str(path), "--quiet"]) == 1
-    assert main(["run", str(path), "--quiet", "--set", "appendonly=yes", "--trace", trace]) == 0
-    assert main(["replay", trace]) == 0
+    assert main(["run", str(path), "--quiet", "--set", "appendonly=yes"]) == 0
     for setting in ("appendonly=maybe", "nonsense=1", "rate=fast"):
         assert main(["run", str(path), "--set", setting]) == 2
         (line,) = capsys.readouterr().err.splitlines()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from pathlib import Path
 
@@ -12,7 +11,6 @@ from pyredis.lab.checks.losses import ranges
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.world.trace import read_trace
 from pyredis.lab.world.world import US_PER_S
 from pyredis.tools.lab import main
 
@@ -64,24 +62,17 @@ def test_a_failed_run_also_reports_its_lost_writes() -> None:
     assert failed.checks_made["lost-write"] == passed.checks_made["lost-write"] > 0
 
 
-def test_losses_are_grouped_in_text_trace_and_json(
+def test_losses_are_grouped_in_the_text_and_the_trace(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    path, trace = tmp_path / "s.txt", tmp_path / "t.lab"
+    path = tmp_path / "s.txt"
     path.write_text('nodes a\nconfig a: save ""\nload w to a until 8s\nat 9s restart a\n')
-    assert main(["run", str(path), "--trace", str(trace), "--details"]) == 0
+    assert main(["run", str(path), "--details"]) == 0
     lines = capsys.readouterr().out.splitlines()
     total = int(lines[2].partition("lost-writes ")[2].partition(",")[0])
     assert lines[5].startswith(f"  lost: {total} writes of w (0-{total - 1}), acknowledged by a")
-    records = [record for record in read_trace(trace.read_bytes())[1] if record[1] == "lost-write"]
-    assert len(records) == 1
-    assert main(["run", str(path), "--seeds", "1..2", "--json"]) == 0
-    results = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    assert [result["seed"] for result in results] == [1, 2]
-    assert results[0]["counters"]["lost-writes"] == total
-    (lost,) = results[0]["lost"]
-    assert (lost["client"], lost["cause"]) == ("w", "not-persisted")
-    assert (lost["count"], lost["ranges"]) == (total, [[0, total - 1]])
+    assert main(["run", str(path), "--verbose", "--quiet"]) == 0
+    assert capsys.readouterr().out.count(" lost-write ") == 1
 
 
 # Several primaries

@@ -14,7 +14,6 @@ import pytest
 
 from pyredis.base.interfaces.system import Output
 from pyredis.engine.jobs import JobRunner
-from pyredis.lab.run.campaign import random_scenario
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
@@ -25,6 +24,7 @@ from pyredis.replication.history import History, Refusal
 from pyredis.replication.primary import Primary
 from pyredis.replication.role import Replication
 from pyredis.tools.lab import SHIPPED
+from tests.lab.campaigns.replication import random_scenario
 
 SEEDS = range(1, 61)
 FAILOVER = """\

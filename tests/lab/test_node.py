@@ -20,7 +20,7 @@ class Lab:
 
     def __init__(self, *directives: str) -> None:
         self.world = World(1)
-        self.trace = Trace(keep=True)
+        self.trace = Trace()
         self.network = SimNetwork(self.world, self.trace)
         self.defects: list[str] = []
         self.node = self.add("a", *directives)

@@ -82,7 +82,6 @@ def test_command_line_puts_a_saved_story_beside_the_run(run: list[str]) -> None:
         ("--html page.html --beside damaged.json", "damaged.json"),
         ("--html page.html --beside missing.json", "cannot read missing.json"),
         ("--html missing/page.html", f"cannot write {Path('missing/page.html')}"),
-        ("--html page.html --seeds 1..2", "--html"),
         ("--html page.html --beside", "--beside"),
     ],
 )
@@ -93,30 +92,3 @@ def test_wrong_options_get_one_line(
     (line,) = capsys.readouterr().err.splitlines()
     assert message in line
     assert not Path("page.html").exists()
-
-
-@pytest.mark.needs("chromium")
-@pytest.mark.parametrize(
-    ("options", "expected"), [("--at 1.5s", ">writes to a<"), ("--animate --dark", "<animate ")]
-)
-def test_draw_writes_an_svg_file(run: list[str], options: str, expected: str) -> None:
-    pytest.importorskip("playwright.sync_api", reason="needs the extra 'browser'")
-    assert main(["draw", "small.txt", "-o", "out.svg", *options.split()]) == 0
-    assert expected in Path("out.svg").read_text("utf-8")
-
-
-@pytest.mark.parametrize(
-    ("options", "message"),
-    [
-        ("--at 4s", "the run's end at 3s"),
-        ("--animate --from 2s --until 1s", "times in order"),
-        ("--until 1s", "require --messages or --animate"),
-        ("--animate --at 1s", "cannot be combined"),
-        ("--event promoted", "no sentence has 'promoted'"),
-    ],
-)
-def test_draw_refuses_a_moment_that_does_not_exist(
-    run: list[str], capsys: pytest.CaptureFixture[str], options: str, message: str
-) -> None:
-    assert main(["draw", "small.txt", "-o", "out.svg", *options.split()]) == 2
-    assert message in capsys.readouterr().err

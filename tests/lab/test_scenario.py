@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.lab.run.campaign import random_scenario
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import count_events
 from pyredis.lab.scenario.model import (
@@ -21,6 +20,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.world.world import US_PER_S
 from pyredis.tools.lab import SHIPPED
+from tests.lab.campaigns.replication import random_scenario
 from tests.support import ROOT
 
 FILES = sorted([*(ROOT / "tests" / "scenarios").glob("*.txt"), *SHIPPED.glob("*.txt")])

@@ -9,9 +9,9 @@ import sys
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.run.campaign import random_scenario
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
+from tests.lab.campaigns.replication import random_scenario
 from tests.support import ROOT
 
 BASE = """\
@@ -22,7 +22,7 @@ load w to a rate 20 until 8s mix all
 """
 HASHES = (
     "import sys; sys.path.insert(0, sys.argv[1])\n"
-    "from pyredis.lab.run.campaign import random_scenario\n"
+    "from tests.lab.campaigns.replication import random_scenario\n"
     "from pyredis.lab.run.simulation import Simulation\n"
     "print([Simulation(random_scenario(n), n).run().trace_hash for n in (3, 4, 5)])\n"
 )

@@ -28,6 +28,7 @@ from pyredis.lab.story.summary import causes, explain, states_at
 from pyredis.sentinel.model import events as sentinel_events
 from pyredis.sentinel.server.explain import Requirement
 from pyredis.tools.lab import SHIPPED, main
+from tests.lab.campaigns import GENERATORS
 
 GROUP = """nodes a b
 config b: replicaof {a}
@@ -94,7 +95,7 @@ def test_recording_changes_no_trace(path: Path) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 def test_recording_changes_no_random_run(kind: str) -> None:
     runner = Runner(KINDS[kind])
-    scenario = runner.draw(1)
+    scenario = GENERATORS[kind](1)
     outcome, story = record(scenario, 1)
     assert outcome == runner.run(scenario, 1)
     assert loads(dumps(story)) == story

@@ -1,46 +1,25 @@
-"""Traces: hashes, files, and records as text."""
+"""Traces: hashes, and records as text."""
 
 from __future__ import annotations
 
-import pytest
-
-from pyredis.lab.world.trace import Record, Trace, read_trace, show_record
+from pyredis.lab.world.trace import Record, Trace, show_record
 from pyredis.protocol.resp import encode_command
 
 
-def filled(keep: bool = True) -> Trace:
-    trace = Trace(keep)
+def filled() -> Trace:
+    trace = Trace()
     for n in range(3000):
         trace.add(n, "data", "a-b#1", "b", b"\xff%d" % n)
     trace.add(3000, "log", "a", "notice", "odd \udcff text")
     return trace
 
 
-def test_hash_depends_on_the_records_and_not_on_keep() -> None:
-    first, second = filled(), filled(keep=False)
+def test_hash_depends_on_the_records() -> None:
+    first, second = filled(), filled()
     assert first.digest() == second.digest()
     assert first.count == 3001
     second.add(3001, "heal")
     assert first.digest() != second.digest()
-
-
-def test_a_trace_file_round_trips() -> None:
-    header, records = read_trace(filled().encode(seed=7, scenario="nodes a"))
-    assert (header["seed"], header["scenario"]) == (7, "nodes a")
-    assert records[0] == (0, "data", "a-b#1", "b", b"\xff0")
-    assert records[-1] == (3000, "log", "a", "notice", "odd \udcff text")
-
-
-@pytest.mark.parametrize("data", [b"", b"no trace", b"\x80", b"\xc1", b"\x81\xa1a\xa1b"])
-def test_data_that_is_not_a_trace_is_rejected(data: bytes) -> None:
-    with pytest.raises(ValueError, match="not a trace"):
-        read_trace(data)
-
-
-def test_a_corrupt_trace_is_rejected() -> None:
-    data = filled().encode()
-    with pytest.raises(ValueError, match="corrupt trace"):
-        read_trace(data.replace(b"\xff77\x95", b"\xff78\x95", 1))
 
 
 def test_on_record_gets_every_record_at_once() -> None:

@@ -9,6 +9,7 @@ input for the last command, and one with ``|`` is output. All other lines are co
 
     pyredis lab ...    runs the program. It may end with "> FILE", or with "| head N", which shows
                        the first N lines and a hash of all. A file in tests/ can be an argument.
+    campaign ...       runs ``python -m tests.soak campaign`` in the same way
     write FILE         saves its input
     cat FILE           prints a file
     story FILE         prints the size and a hash of each part of a story
@@ -19,7 +20,6 @@ input for the last command, and one with ``|`` is output. All other lines are co
     observe FILE       runs the scenario. The input is "at TIME", or a condition to evaluate.
     shrink FILE        minimizes the scenario as if it failed while it has each part of the input
     sandbox            answers requests. "@FILE" stands for the text of a file.
-    take FILE LINE...  presents a lesson as on a terminal, and types these lines at its prompts
     document FILE      prints the block that each line of input adds to a lesson, or the error
 """
 
@@ -55,8 +55,8 @@ from pyredis.lab.story.summary import overview
 from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.course import with_course
 from pyredis.tools import lab as cli
-from pyredis.tools.lab.presenter import Presenter
 from tests.lab.exercises.answers import ANSWERS
+from tests.soak.campaign import main as campaign_main
 from tests.support import ROOT
 from tests.support.transcripts import compare
 
@@ -95,10 +95,18 @@ def cat(name: str) -> None:
 
 
 def pyredis(_: str, *words: str) -> None:
+    run_program(cli.main, words)
+
+
+def campaign(*words: str) -> None:
+    run_program(campaign_main, words)
+
+
+def run_program(main: Callable[..., int], words: tuple[str, ...]) -> None:
     for name in (word for word in words if word.startswith("tests/")):
         write(name)((ROOT / name).read_text("utf-8"))
     end = next((at for at, word in enumerate(words) if word in (">", "|")), len(words))
-    status, text = captured(cli.main, words[:end])
+    status, text = captured(main, words[:end])
     lines = text.splitlines()
     if ">" in words:
         write(words[-1])(text)
@@ -223,19 +231,6 @@ def sandbox() -> Reader:
     return ask
 
 
-def take(name: str, *typed: str) -> None:
-    left = list(typed)
-
-    def type_next(prompt: str) -> str:
-        line = "" if prompt.startswith("[") else left.pop(0)
-        print(prompt + line)
-        return line
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("builtins.input", type_next)
-        Presenter(parse_document(read(name), name), name, 1, is_interactive=True).present()
-
-
 def document(name: str) -> Reader:
     def add(line: str) -> None:
         try:
@@ -252,6 +247,7 @@ COMMANDS: dict[str, Callable[..., Reader | None]] = {
     each.__name__: each
     for each in (
         pyredis,
+        campaign,
         write,
         cat,
         story,
@@ -262,7 +258,6 @@ COMMANDS: dict[str, Callable[..., Reader | None]] = {
         observe,
         shrink,
         sandbox,
-        take,
         document,
     )
 }

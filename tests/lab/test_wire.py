@@ -1,4 +1,4 @@
-"""``pyredis lab show`` prints whole messages with the names of nodes, and all of a reply to WHY."""
+"""``pyredis lab run --verbose`` prints whole messages with names, and all of a reply to WHY."""
 
 from __future__ import annotations
 
@@ -24,10 +24,9 @@ CLUSTER = (
 )
 
 
-def traced(text: str, folder: Path) -> str:
+def run_verbosely(text: str, folder: Path) -> None:
     (folder / "s.txt").write_text(text)
-    assert main(["run", f"{folder}/s.txt", "--trace", f"{folder}/t.lab"]) == 0
-    return f"{folder}/t.lab"
+    assert main(["run", f"{folder}/s.txt", "--verbose", "--quiet"]) == 0
 
 
 def test_commands_are_shown_whole_and_a_snapshot_as_bytes() -> None:
@@ -41,23 +40,16 @@ def test_commands_are_shown_whole_and_a_snapshot_as_bytes() -> None:
 
 
 def test_bus_packets_are_decoded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    trace = traced(CLUSTER, tmp_path)
-    assert main(["show", trace, "--from", "1s"]) == 0
+    run_verbosely(CLUSTER, tmp_path)
     shown = capsys.readouterr().out
     assert "AUTH_REQUEST: b asked c for a vote in epoch 3" in shown
     assert "Failover auth granted to b for epoch 3" in shown
     assert "RCmb" not in shown
-    assert main(["show", trace, "--from", "1s", "--raw"]) == 0
-    assert "RCmb" in capsys.readouterr().out
-    assert main(["show", trace, "--node", "zz"]) == 2
-    assert capsys.readouterr().err.endswith("--node zz: expected one of a, b, c\n")
 
 
 def test_reply_to_why_is_printed_in_full(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    trace = traced(SENTINELS, tmp_path)
+    run_verbosely(SENTINELS, tmp_path)
     line = r"\n +last-attempt: .* promoted b\S*, 2\d\d ms after the primary stopped answering\n"
-    assert re.search(line, capsys.readouterr().out)
-    assert main(["show", trace, "--kind", "ask"]) == 0
     assert re.search(line, capsys.readouterr().out)

@@ -8,6 +8,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
+from tests.lab.campaigns.sentinel import random_scenario
 
 FOUND = {
     # The primary follows b, and no Sentinel has seen why.
@@ -156,7 +157,7 @@ def test_the_group_recovers(name: str) -> None:
 
 def test_a_random_scenario_can_be_printed_and_run_again() -> None:
     for seed in range(1, 60):
-        drawn = SENTINELS.random_scenario(seed)
+        drawn = random_scenario(seed)
         parsed = parse_scenario(render(drawn))
         assert [(s.time_us, s.words) for s in parsed.steps] == [
             (s.time_us, s.words) for s in drawn.steps
@@ -165,7 +166,7 @@ def test_a_random_scenario_can_be_printed_and_run_again() -> None:
 
 
 def test_the_campaign_includes_operator_commands() -> None:
-    texts = [render(SENTINELS.random_scenario(seed)) for seed in range(1, 201)]
+    texts = [render(random_scenario(seed)) for seed in range(1, 201)]
     for words in (
         *("group_b", ".svc.lab", "ip6-long", "slow-resolver", "break-resolver", "new-address"),
         *("erase", "restart", "REPLICAOF", "SENTINEL RESET", "SENTINEL REMOVE", "COORDINATED"),

@@ -11,7 +11,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS, SimSentinelKind
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
 from pyredis.lab.simulator import Runner
-from pyredis.tools.lab import main
+from tests.soak import campaign
 from tests.support.safeguards import assert_complete, assert_needed
 
 CHECKS = {
@@ -82,7 +82,7 @@ def test_without_each_prints_the_first_failing_seed_of_each_safeguard(
     updates = next(each for each in SAFEGUARDS if each.name == "config-updates")
     no_change = Safeguard("nothing", "None.", SimSentinelKind, "client", SimSentinelKind.client)
     monkeypatch.setattr(SimSentinelKind, "safeguards", (updates, no_change))
-    assert main(["campaign", "--sentinels", "--without-each", "--seeds", "1..3"]) == 1
+    assert campaign.main(["--sentinels", "--without-each", "--seeds", "1..3"]) == 1
     header, found, none = capsys.readouterr().out.splitlines()
     assert header.split() == ["safeguard", "seed", "violation"]
     assert re.match(r"config-updates +\d+  \d+\.\d+ [a-z-]+: ", found)

@@ -17,7 +17,6 @@ Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario pass
 from __future__ import annotations
 
 import argparse
-import json
 import re
 import subprocess
 import sys
@@ -52,13 +51,13 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
         return "refused", [str(error)]
     command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
     command += ["--trust", *(f"--server={each}" for each in servers.split())]
-    done = subprocess.run([*command, "--quiet", "--json", *options], capture_output=True, text=True)
+    done = subprocess.run([*command, *options], capture_output=True, text=True)
     if not done.stdout or done.stderr:
         return "FAILS", done.stderr.splitlines()
-    result = json.loads(done.stdout)
-    late = [each for each in result["remarks"] if each.startswith("late by")]
-    if not result["succeeded"]:
-        return "FAILS", late + [each["text"] for each in result["violations"]]
+    lines = [each.strip() for each in done.stdout.splitlines()]
+    late = [each for each in lines if each.startswith("late by")]
+    if done.returncode:
+        return "FAILS", late + [each for each in lines if each.startswith("FAILED")]
     return "late" if late else "holds", late
 
 

@@ -326,7 +326,7 @@ def test_report_and_errors(capsys: pytest.CaptureFixture[str]) -> None:
     with local.RealServer("--rename-command", "CONFIG", "") as server:
         assert main(["doctor", server.target.name]) == 1
         out = capsys.readouterr().out
-        assert "See:  pyredis lab pitfall maxmemory\n" in out
+        assert "See:  pyredis lab lesson pitfall/maxmemory\n" in out
         assert "Examined 1 node: 1 finding.\nCONFIG GET was refused" in out
         server.call("ACL", "SETUSER", "default", ">secret")
         for login, message in (([], "NOAUTH"), (["--pass", "wrong"], "WRONGPASS")):

@@ -1,4 +1,4 @@
-"""The result of a run: as text, and as JSON for other programs.
+"""The result of a run, and its text.
 
 A successful run reports as much as a failed one: which acknowledged writes are lost and why, and
 how often each check was made. A check that was never made proves nothing.
@@ -6,12 +6,10 @@ how often each check was made. A check that was never made proves nothing.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Any
 
-from pyredis.lab.checks.losses import LostWrites, ranges
+from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.history.operations import History
 from pyredis.lab.history.picture import judge
 from pyredis.lab.scenario.model import Scenario
@@ -81,44 +79,6 @@ class Outcome:
         yield from (f"  lost: {each}" for each in self.lost)
         if self.history.operations:
             yield from (f"  {line}" for each in judge(self.history) for line in each.lines())
-
-    def as_json(self) -> str:
-        """Return the result as one line of JSON. Times are in seconds."""
-        found: dict[str, Any] = {
-            "scenario": self.scenario.source,
-            "title": self.scenario.title,
-            "seed": self.seed,
-            "succeeded": self.succeeded,
-            "violations": [
-                {
-                    "time": each.time_us / US_PER_S,
-                    "kind": each.kind,
-                    "line": each.line,
-                    "text": each.text,
-                }
-                for each in self.violations
-            ],
-            "remarks": self.remarks,
-            "counters": self.counters,
-            "checks": self.checks_made,
-            "lost": [
-                {
-                    "client": each.client,
-                    "key": each.key,
-                    "cause": each.cause,
-                    "why": each.why,
-                    "count": len(each.numbers),
-                    "ranges": list(ranges(each.numbers)),
-                    "nodes": each.nodes,
-                    "from": each.first_us / US_PER_S,
-                    "until": each.last_us / US_PER_S,
-                    "confirmed": each.confirmed,
-                }
-                for each in self.lost
-            ],
-            "trace": self.trace_hash,
-        }
-        return json.dumps(found)
 
 
 def _listed(numbers: dict[str, int]) -> str:

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.cluster import bootstrap, operator
-from pyredis.lab.cluster.campaign import random_scenario
 from pyredis.lab.cluster.checks import ClusterChecks
 from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.failover_model import ClusterFailoverModel
@@ -16,11 +15,10 @@ from pyredis.lab.run.kinds import DeploymentKind
 
 if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.scenario.model import Scenario
 
 
 class SimClusterKind(DeploymentKind):
-    """The nodes, checks, safeguards, operator procedures and random scenarios of clusters."""
+    """The nodes, checks, safeguards and operator procedures of clusters."""
 
     name = "cluster"
     safeguards = SAFEGUARDS
@@ -46,10 +44,6 @@ class SimClusterKind(DeploymentKind):
         """Start an administrative procedure of a scenario, such as ``reshard``."""
         assert isinstance(run.kind_checks, ClusterChecks)
         operator.perform(run, run.kind_checks.liveness, words)
-
-    def random_scenario(self, seed: int) -> Scenario:
-        """Return the random scenario for a seed."""
-        return random_scenario(seed)
 
 
 CLUSTERS: Final = SimClusterKind()

@@ -1,7 +1,7 @@
 """The cluster's safety mechanisms, each with a broken replacement that disables it.
 
     pyredis lab run FILE --without majority
-    pyredis lab campaign --cluster --without majority
+    pyredis lab hunt cluster/majority --bare --without majority
 
 ``--without`` patches in the functions below. The checks (``checks.py``) eventually catch every one
 of them, which shows what each mechanism is for.

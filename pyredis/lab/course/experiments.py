@@ -51,7 +51,6 @@ _MISSED_GOAL: Final = re.compile(
     re.S,
 )
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
-_TYPED_NUMBER: Final = re.compile(r"(\d+(?:\.\d+|,\d\d?)?) *(?:s|seconds?|writes?)?")
 _CHOICE_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 
 
@@ -144,18 +143,8 @@ def run_experiment(
     return result
 
 
-def parse_answer(prediction: Prediction, typed: str) -> float | None:
-    """Return the index of the chosen letter, or the number; None if ``typed`` is neither."""
-    typed = typed.strip().lower().removesuffix(")")
-    if prediction["choices"]:
-        letters = [*_CHOICE_LETTERS[: len(prediction["choices"])]]
-        return letters.index(typed) if typed in letters else None
-    number = _TYPED_NUMBER.fullmatch(typed)
-    return None if number is None else float(number[1].replace(",", "."))
-
-
 def judge(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
-    """Compare an answer from ``parse_answer`` with the run. None is never right."""
+    """Compare a number, or the index of a choice, with the run. None is never right."""
     if prediction["choices"]:
         right = _right_choices(prediction, result)
         shown = (f"{_CHOICE_LETTERS[at]}) {prediction['choices'][at]['text']}" for at in right)

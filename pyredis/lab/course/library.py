@@ -41,7 +41,7 @@ def find(kind: Kind, name: str) -> Document:
     for number, (each, path) in enumerate(_paths(kind), 1):
         if name in (str(number), each):
             return _read(path, each)
-    raise CourseError(f"there is no {kind} {name!r}; 'pyredis lab {kind}s' lists them")
+    raise CourseError(f"there is no {kind} {name!r}; 'pyredis lab list {kind}s' lists them")
 
 
 def find_code(target: str) -> Code:

@@ -101,7 +101,7 @@ def path_of(name: str) -> Path:
     """Return the file of an exercise, given its name or its path. Raises ExerciseError."""
     path = Path(name) if name.endswith(".toml") else _paths().get(name)
     if path is None:
-        raise ExerciseError(f"unknown exercise {name!r} ('pyredis lab exercises' lists them)")
+        raise ExerciseError(f"unknown exercise {name!r} ('pyredis lab list exercises' lists them)")
     return path
 
 

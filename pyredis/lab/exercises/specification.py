@@ -217,7 +217,7 @@ def _read_table(path: Path, function: str) -> list[Any]:
         problem = "it was recorded for other arguments"
     except (OSError, ValueError, LookupError, TypeError) as error:
         problem = getattr(error, "strerror", "it is no table of results")
-    raise ExerciseError(f"cannot use {path}: {problem} ('pyredis lab specify' writes it)")
+    raise ExerciseError(f"cannot use {path}: {problem} ('pyredis lab grade --specify' writes it)")
 
 
 @cache

@@ -8,11 +8,10 @@ docs/histories.md describes the keys.
 
 from __future__ import annotations
 
-import itertools
 import json
 import sys
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any, Final
 
 from pyredis.lab.history.models import MODELS, model_of
@@ -156,36 +155,3 @@ def _name(value: Any) -> str:
 def _time_us(event: dict[str, Any]) -> int | None:
     time = event.get("time")
     return time // _NS_PER_US if type(time) is int and 0 <= time < NEVER else None
-
-
-def history_lines(operations: Iterable[Operation]) -> Iterator[str]:
-    """Yield the lines of a file with these operations, except those that were refused.
-
-    As in Jepsen, a client continues as a new process after a call without a reply.
-    """
-    kept = [op for op in operations if op.status != "refused"]
-    events = [(op.call, op) for op in kept] + [(op.end, op) for op in kept if op.end < NEVER]
-    numbers = itertools.count()
-    idle: dict[str, int] = {}  # the process of each client that is not waiting
-    processes: dict[Operation, int] = {}
-    for at, op in sorted(events, key=lambda event: event[0]):
-        is_call = at == op.call
-        if is_call:
-            processes[op] = idle.pop(op.process) if op.process in idle else next(numbers)
-        elif op.status != "info":
-            idle[op.process] = processes[op]
-        time_us, result = (op.call_us, None) if is_call else (op.end_us, op.result)
-        extras = {
-            "result": None if op.f == "read" else result,
-            "key": op.key or None,
-            "client": op.process,
-            "node": None if is_call else op.node or None,
-            "time": None if time_us is None else time_us * _NS_PER_US,
-        }
-        event = {
-            "process": processes[op],
-            "type": "invoke" if is_call else op.status,
-            "f": op.f,
-            "value": result if op.f == "read" else op.value,
-        }
-        yield json.dumps(event | {name: each for name, each in extras.items() if each is not None})

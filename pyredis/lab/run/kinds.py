@@ -13,14 +13,12 @@ from pyredis.lab.checks.failover_model import FailoverModel
 from pyredis.lab.checks.recovery import ReplicationChecks
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.nodes.server import SimDataNode
-from pyredis.lab.run.campaign import random_scenario
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.scenario.model import Scenario
 
 
 class Checks(Protocol):
@@ -34,7 +32,7 @@ class Checks(Protocol):
 
 
 class DeploymentKind:
-    """The nodes, checks and random scenarios of plain replication; the base of the other kinds.
+    """The nodes and checks of plain replication; the base of the other kinds.
 
     A kind has no state, so it can be passed to worker processes.
     """
@@ -45,10 +43,6 @@ class DeploymentKind:
     """The protocol rules that ``--without`` can disable."""
     client: type[SimClient] = SimClient
     """The class of clients that discover their server through Sentinels or cluster nodes."""
-
-    def random_scenario(self, seed: int) -> Scenario:
-        """Generate the random scenario for a seed."""
-        return random_scenario(seed)
 
     def check_config(self, config: Config) -> None:
         """Validate the directives that only this kind knows. Raises LineError."""

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.lab.run.kinds import DeploymentKind
-from pyredis.lab.sentinel.campaign import random_scenario
 from pyredis.lab.sentinel.checks import GroupChecks
 from pyredis.lab.sentinel.client import SimSentinelClient
 from pyredis.lab.sentinel.failover_model import SentinelFailoverModel
@@ -20,11 +19,10 @@ from pyredis.sentinel.model.settings import Settings
 if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.scenario.model import Scenario
 
 
 class SimSentinelKind(DeploymentKind):
-    """The nodes, checks, safeguards and random scenarios of groups that Sentinels monitor."""
+    """The nodes, checks and safeguards of groups that Sentinels monitor."""
 
     name = "sentinels"
     safeguards = SAFEGUARDS
@@ -49,10 +47,6 @@ class SimSentinelKind(DeploymentKind):
         settings = Settings(resolve_hostnames=True)
         sentinel = Sentinel(settings, ManualClock(), Random(0), _Anything())
         sentinel.load(0, config.sentinel_lines)
-
-    def random_scenario(self, seed: int) -> Scenario:
-        """Return the random scenario for ``seed``."""
-        return random_scenario(seed)
 
 
 class _Anything:

@@ -1,7 +1,7 @@
 """Sentinel's safeguards, which can be switched off by name to show why each is needed.
 
     pyredis lab run FILE --without majority
-    pyredis lab campaign --sentinels --without majority
+    pyredis lab hunt sentinels/majority --bare --without majority
 
 Each function here is a deliberately faulty replacement for one in the real code; ``SAFEGUARDS``
 says which. With any of them in place, the simulator's checks eventually report a violation.

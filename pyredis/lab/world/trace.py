@@ -1,9 +1,8 @@
-"""The trace of a run: all its events, as a hash for comparing runs, as a file, and as text.
+"""The trace of a run: all its events, as a hash for comparing runs, and as text.
 
-A record is ``(time_us, kind, ...)``, followed by strings, bytes and integers. A trace file is a
-stream of msgpack values: a header, then the records. The *hash* of a trace is the SHA-256 of the
-packed records. Two runs have the same hash only if all events were equal, including all bytes sent.
-A trace that does not keep its records uses constant memory, and still has a hash.
+A record is ``(time_us, kind, ...)``, followed by strings, bytes and integers. The *hash* of a trace
+is the SHA-256 of its records, packed by msgpack. Two runs have the same hash only if all events
+were equal, including all bytes sent. A trace keeps no records, so it uses constant memory.
 
 The main kinds of record, and their fields:
 
@@ -28,7 +27,6 @@ from pyredis.protocol.client.replies import text as reply_text
 from pyredis.protocol.quoting import quote
 from pyredis.protocol.requests import ProtocolError, RequestReader
 
-VERSION: Final = 1
 _PART: Final = 1024
 _SHOWN_BYTES: Final = 200
 _PLAIN: Final = re.compile(rb"[!-~]{1,200}")  # needs no quotes
@@ -39,16 +37,10 @@ Record = tuple[Any, ...]
 class Trace:
     """Collects the records of one run. ``add`` is O(1), amortized."""
 
-    def __init__(
-        self, keep: bool = False, on_record: Callable[[Record], None] | None = None
-    ) -> None:
-        """Start an empty trace, which stores its records if ``keep`` and passes each to
-        ``on_record``.
-        """
-        self._keep = keep
+    def __init__(self, on_record: Callable[[Record], None] | None = None) -> None:
+        """Start an empty trace, which passes each record to ``on_record``."""
         self.observers = [] if on_record is None else [on_record]  # called with each record
         self._fresh: list[Record] = []
-        self._packed: list[bytes] = []
         self._hash = sha256()
         self._pack: Callable[[Record], bytes] = msgpack.Packer(
             use_bin_type=True, unicode_errors="surrogateescape"
@@ -70,42 +62,11 @@ class Trace:
             self.count += len(self._fresh)
             self._fresh.clear()
             self._hash.update(packed)
-            if self._keep:
-                self._packed.append(packed)
 
     def digest(self) -> str:
         """Return the hex SHA-256 of all records so far."""
         self._pack_fresh()
         return self._hash.hexdigest()
-
-    def encode(self, **header: Any) -> bytes:
-        """Return the content of a trace file; ``header`` identifies the scenario and the seed."""
-        self._pack_fresh()
-        first = {"pyredis-trace": VERSION, **header, "hash": self.digest()}
-        return self._pack(first) + b"".join(self._packed)  # type: ignore[arg-type]
-
-
-def read_trace(data: bytes) -> tuple[dict[str, Any], list[Record]]:
-    """Return the header and records of a trace file. Raises ValueError if it is invalid."""
-    unpacker = msgpack.Unpacker(raw=False, use_list=False, unicode_errors="surrogateescape")
-    unpacker.feed(data)
-    try:
-        values = list(unpacker)
-    except (ValueError, msgpack.UnpackException) as error:
-        raise ValueError(f"not a trace: {error}") from error
-    header = values.pop(0) if values else None
-    if not isinstance(header, dict) or "pyredis-trace" not in header:
-        raise ValueError("not a trace: the header is missing")
-    if header["pyredis-trace"] != VERSION:
-        raise ValueError(f"unsupported trace version {header['pyredis-trace']}, expected {VERSION}")
-    trace = Trace()
-    for record in values:
-        if not isinstance(record, tuple):
-            break
-        trace.add(*record)
-    if trace.digest() != header.get("hash"):
-        raise ValueError("corrupt trace: the records do not match the hash in the header")
-    return header, values
 
 
 # Formatting

@@ -1,6 +1,6 @@
 """The pitfalls that servers can reveal, as functions of the facts about a deployment.
 
-Each pitfall has the name under which ``pyredis lab pitfall`` demonstrates it.
+Each pitfall has the name under which ``pyredis lab lesson pitfall/NAME`` shows it.
 """
 
 from __future__ import annotations

@@ -101,7 +101,7 @@ def _print_report(deployment: Deployment, findings: list[Finding], notes: list[s
         for step in steps:
             print(" " * len("   Cure: "), escaped(step))
         if finding.pitfall:
-            show("   See:  ", f"pyredis lab pitfall {finding.pitfall}")
+            show("   See:  ", f"pyredis lab lesson pitfall/{finding.pitfall}")
         print()
     servers = _count(len(deployment.nodes), "node")
     if deployment.sentinels:

@@ -1,37 +1,19 @@
-"""``pyredis lab``: run scenarios, show traces, shrink failing scenarios.
+"""``pyredis lab``: the command line of the simulator and the course.
 
-    pyredis lab list                              list the built-in scenarios and safeguards
-    pyredis lab lesson 1                          take a lesson; 'lessons' lists them
-    pyredis lab pitfall split-brain               show a mistake and its cure; 'pitfalls' lists them
-    pyredis lab run FILE --seed 7 --verbose       run once, and print every event
-    pyredis lab run FILE --seeds 1..1000          run many seeds, and print those that fail
-    pyredis lab run FILE --seed 7 --trace t.lab   run once, and save the trace
-    pyredis lab run FILE --real --server b=redis-server   use real processes, with Redis as b
-    pyredis lab run FILE --real --server sentinels=redis-sentinel --patience 30
-    pyredis lab run FILE --story s.json           run once, and save the story
-    pyredis lab run FILE --html run.html          run once, and write an interactive page
-    pyredis lab run FILE --history h.jsonl        run once, and save the clients' operations
-    pyredis lab history h.jsonl --html h.html     check whether a history is linearizable
-    pyredis lab draw FILE --at 6s -o frame.svg    draw a moment, its messages or an animation
-    pyredis lab serve                             open the sandbox in a browser
-    pyredis lab site DIR                          write the sandbox as static files
-    pyredis lab explain FILE --at 6s              print what each node believes and waits for
-    pyredis lab compare FILE --vary quorum=1,2    compare outages and losses over many seeds
-    pyredis lab new mine --from first-failover    copy a scenario to mine.txt
-    pyredis lab show t.lab --node b --kind log    print a trace as text
-    pyredis lab replay t.lab                      repeat a run, and compare all events
-    pyredis lab shrink FILE --seed 7 -o small.txt find the smallest scenario that still fails
-    pyredis lab hunt FILE --expect 'lost-writes == 0'     find the fewest faults that break this
-    pyredis lab campaign --seeds 1..1000          run random replication scenarios
-    pyredis lab campaign --cluster --seeds 1..100 run random cluster scenarios
-    pyredis lab campaign --sentinels --without majority   disable one safeguard
-    pyredis lab campaign --sentinels --without-each       disable each safeguard in turn
-    pyredis lab exercises                         list the exercises
-    pyredis lab start vote-rule                   write an exercise's task and a file to fill in
-    pyredis lab grade vote-rule vote-rule.py      grade a file, or a folder of submissions
-    pyredis lab try client-lock client-lock.py    run your client of an exercise, without marks
-    pyredis lab autograder vote-rule OUT.zip      write an autograder for Gradescope
-    pyredis lab run FILE --with my.py             run with your own functions in the servers
+    run FILE --html run.html                run a scenario, and write its page
+    run FILE --real --server redis-server   run it on real processes
+    explain FILE --at 6s                    print what each node believes and waits for
+    hunt FILE --expect 'lost-writes == 0'   find the fewest faults that break this, and shrink
+    hunt FILE --seeds 1000                  find the seeds that fail, and shrink the first
+    compare FILE --vary quorum=1,2          compare outages and losses over many seeds
+    history h.jsonl                         check whether a history is linearizable
+    list [lessons|pitfalls|exercises]       list these, or the scenarios and safeguards
+    new mine --from first-failover          copy a scenario to mine.txt
+    lesson 1, lesson pitfall/split-brain    open a part of the course
+    start vote-rule                         write an exercise's task, and a file to fill in
+    grade vote-rule vote-rule.py            grade a file, or a folder of submissions
+    serve                                   open the sandbox in a browser
+    site DIR                                write the sandbox and the course as static files
 
 The exit status is 0 on success, 1 if a run failed, and 2 for invalid arguments or files.
 """
@@ -64,16 +46,13 @@ _EPILOG = """\
 to begin:
   {program} run first-failover --html run.html    see a failover
   {program} new mine --from first-failover        copy it to mine.txt, to change it
-  {program} lessons                               take the course
+  {program} lesson 1                              take the course
 
 The scenario language: {reference}
 """
 
 # Each has a function add_commands. The help lists the commands in this order.
-_MODULES = (
-    *("run", "draw", "web", "scenarios", "course", "traces", "history", "hunt", "campaign"),
-    *("exercises", "clients"),
-)
+_MODULES = ("run", "hunt", "scenarios", "history", "course", "exercises", "web")
 
 
 def main(arguments: Sequence[str] | None = None, program: str = "pyredis lab") -> int:

@@ -1,4 +1,4 @@
-"""``pyredis lab try``: runs of a client exercise without marks, also against real servers."""
+"""``pyredis lab grade --seeds``: a client exercise without marks, also against real servers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.lab.display import echo
 from pyredis.lab.web.page import render_page
-from pyredis.tools.lab.arguments import Commands, LabError, positive_int, seed_range
+from pyredis.tools.lab.arguments import LabError, positive_int, seed_count_or_range
 from pyredis.tools.lab.files import write_file
 
 if TYPE_CHECKING:
@@ -24,16 +24,15 @@ if TYPE_CHECKING:
     Load = Callable[[str], AbstractContextManager[Module]]
 
 
-def add_commands(commands: Commands) -> None:
-    """Add the commands of this module to the parser."""
-    tried = commands.add_parser("try", help="run your client of an exercise, without marks")
-    tried.set_defaults(run=_try)
-    tried.add_argument("name", help="the name of a client exercise, or its .toml file")
-    tried.add_argument("file", type=Path, help="your client; it runs with all your rights")
-    tried.add_argument("--level", type=positive_int, help="only this level (default: all)")
+def add_options(tried: argparse._ArgumentGroup) -> None:
+    """Add the options of this module to those of ``grade``."""
     tried.add_argument(
-        "--seeds", type=seed_range, default=[1], metavar="A..B", help="the seeds (default: 1..1)"
+        "--seeds",
+        type=seed_count_or_range,
+        metavar="N|A..B",
+        help="run these seeds; the file then runs with all your rights",
     )
+    tried.add_argument("--level", type=positive_int, help="only this level (default: all)")
     tried.add_argument("--verbose", action="store_true", help="print every call, and its requests")
     tried.add_argument(
         "--html", type=Path, metavar="OUT", help="write the page of the failure, or of the last run"
@@ -42,27 +41,22 @@ def add_commands(commands: Commands) -> None:
     tried.add_argument("--server", metavar="PROGRAM", help="with --real: such as redis-server")
 
 
-def _try(options: argparse.Namespace) -> int:
-    """Implement ``try``."""
+def try_client(options: argparse.Namespace) -> int:
+    """Implement ``--seeds``. Raises LabError, ExerciseError or SubmissionError."""
     from pyredis.lab.exercises.batch import read_submission
     from pyredis.lab.exercises.clients.exercise import Client
     from pyredis.lab.exercises.library import find_exercise
     from pyredis.lab.exercises.marks import load_locally
-    from pyredis.lab.exercises.model import ExerciseError
-    from pyredis.lab.exercises.submission import SubmissionError
 
     if options.html if options.real else options.server:
         raise LabError("--server requires --real, and --html a simulated run")
-    try:
-        exercise = find_exercise(options.name)
-        if not isinstance(exercise, Client):
-            raise LabError(f"{options.name} is not an exercise of the kind 'client'")
-        if (options.level or 0) > len(exercise.level):
-            raise LabError(f"--level: {options.name} has {len(exercise.level)} levels")
-        load = partial(load_locally, read_submission(options.file), options.file.name)
-        return _run_levels(exercise, load, options)
-    except (ExerciseError, SubmissionError) as error:
-        raise LabError(str(error)) from None
+    exercise = find_exercise(options.name)
+    if not isinstance(exercise, Client):
+        raise LabError(f"--seeds: {options.name} is not an exercise of the kind 'client'")
+    if (options.level or 0) > len(exercise.level):
+        raise LabError(f"--level: {options.name} has {len(exercise.level)} levels")
+    load = partial(load_locally, read_submission(options.file), options.file.name)
+    return _run_levels(exercise, load, options)
 
 
 def _run_levels(exercise: Client, load: Load, options: argparse.Namespace) -> int:

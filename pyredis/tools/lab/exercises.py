@@ -1,4 +1,4 @@
-"""``pyredis lab exercises``, ``start``, ``grade``, ``autograder``, ``specify``, and ``--with``."""
+"""``pyredis lab start`` and ``grade``, and the option ``--with`` of ``run``."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ import argparse
 import shlex
 import sys
 import textwrap
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pyredis.lab.display import echo, escaped, print_table, track
 from pyredis.lab.web.page import render_page
+from pyredis.tools.lab import clients
 from pyredis.tools.lab.arguments import Commands, LabError, positive_int
 from pyredis.tools.lab.files import write_file
 
@@ -22,26 +22,33 @@ if TYPE_CHECKING:
     from pyredis.lab.exercises.marks import Check, Grade
 
 _NAME_HELP = "the name of an exercise, or its .toml file"
+_SETTINGS = ("secret", "personal", "cpu", "memory")
+_OPTIONS = {
+    "autograder": ("autograder", *_SETTINGS),
+    "specify": ("specify",),
+    "seeds": ("seeds", "level", "verbose", "html", "real", "server"),
+    "": ("json", "csv", "pages", "gradescope", "jobs", "unconfined", *_SETTINGS),
+}
+"""The options of ``grade`` that go with each of its modes. Without a mode, it gives marks."""
 _WIDTH = 100
 _SECRET_MIN = 16  # characters; results show the seeds, from which a short secret could be guessed
 
 
 def add_commands(commands: Commands) -> None:
     """Add the commands of this module to the parser."""
-    listed = commands.add_parser("exercises", help="list the graded exercises")
-    listed.set_defaults(run=partial(_reporting_errors, _list))
-
     start = commands.add_parser("start", help="write an exercise's task and a file to fill in")
-    start.set_defaults(run=partial(_reporting_errors, _start))
+    start.set_defaults(run=_start)
     start.add_argument("name", help=_NAME_HELP)
     start.add_argument(
         "--student", default="", metavar="NAME", help="draw a prediction's parameters for this name"
     )
 
     grade = commands.add_parser("grade", help="grade a solution, or a folder of submissions")
-    grade.set_defaults(run=partial(_reporting_errors, _grade))
+    grade.set_defaults(run=_grade)
     grade.add_argument("name", help=_NAME_HELP)
-    grade.add_argument("file", type=Path, help="a file, or a folder with one for each student")
+    grade.add_argument(
+        "file", type=Path, nargs="?", help="a file, or a folder with one for each student"
+    )
     grade.add_argument("--json", type=Path, metavar="OUT", help="write the results as JSON")
     grade.add_argument("--csv", type=Path, metavar="OUT", help="write the results as CSV")
     grade.add_argument(
@@ -53,26 +60,25 @@ def add_commands(commands: Commands) -> None:
     grade.add_argument(
         "--gradescope", type=Path, metavar="OUT", help="write a file's results.json for Gradescope"
     )
-    grade.add_argument(
-        "--jobs", type=positive_int, default=1, help="number of worker processes (default: 1)"
-    )
+    grade.add_argument("--jobs", type=positive_int, help="number of worker processes (default: 1)")
     grade.add_argument(
         "--unconfined",
         action="store_true",
         help="grade a folder even if this system cannot confine the submissions",
     )
     _add_grading_options(grade)
-
-    autograder = commands.add_parser("autograder", help="write an autograder for Gradescope")
-    autograder.set_defaults(run=partial(_reporting_errors, _autograder))
-    autograder.add_argument("name", help=_NAME_HELP)
-    autograder.add_argument("archive", type=Path, help="the ZIP file to write")
-    _add_grading_options(autograder)
-
-    specify = commands.add_parser("specify", help="record the right results for your own exercise")
-    specify.set_defaults(run=partial(_reporting_errors, _specify))
-    specify.add_argument("name", help=_NAME_HELP)
-    specify.add_argument("file", type=Path, help="your solution")
+    grade.add_argument(
+        "--autograder",
+        type=Path,
+        metavar="OUT",
+        help="grade nothing, but write an autograder for Gradescope to this ZIP file",
+    )
+    grade.add_argument(
+        "--specify",
+        action="store_true",
+        help="for your own exercise: record the results of the file as the right ones",
+    )
+    clients.add_options(grade.add_argument_group("a client, in runs of your choice without marks"))
 
 
 def _add_grading_options(parser: argparse.ArgumentParser) -> None:
@@ -90,27 +96,19 @@ def _add_grading_options(parser: argparse.ArgumentParser) -> None:
         )
 
 
-def _reporting_errors(
-    command: Callable[[argparse.Namespace], int], options: argparse.Namespace
-) -> int:
+@contextmanager
+def reporting_errors() -> Iterator[None]:
+    """Turn the error of an invalid exercise, or of a student's file, into a LabError."""
     from pyredis.lab.exercises.model import ExerciseError
+    from pyredis.lab.exercises.submission import SubmissionError
 
     try:
-        return command(options)
-    except ExerciseError as error:
-        raise LabError(str(error)) from error
+        yield
+    except (ExerciseError, SubmissionError) as error:
+        raise LabError(str(error)) from None
 
 
-def _list(options: argparse.Namespace) -> int:
-    """Implement ``exercises``."""
-    from pyredis.lab.exercises.library import all_exercises
-
-    rows = [(each.name, each.kind, each.lesson or "", each.title) for each in all_exercises()]
-    print_table(("exercise", "kind", "after lesson", "title"), rows, numeric=("after lesson",))
-    print("\nTo begin one: pyredis lab start NAME")
-    return 0
-
-
+@reporting_errors()
 def _start(options: argparse.Namespace) -> int:
     """Implement ``start``: print and save the task. An existing answer is never overwritten."""
     from pyredis.lab.exercises.library import find_exercise
@@ -139,8 +137,22 @@ def _grader(options: argparse.Namespace, explains: bool) -> FileGrader:
     return batch.FileGrader(exercise, secret, limits, explains, options.personal)
 
 
+@reporting_errors()
 def _grade(options: argparse.Namespace) -> int:
-    """Implement ``grade``. For a folder, the status is 0 even if submissions have failed."""
+    """Implement ``grade``: choose what its options ask for, and refuse those that do not apply."""
+    if (options.file is None) == (options.autograder is None):
+        raise LabError("expected either a file or folder to grade, or --autograder")
+    mode = next((each for each in _OPTIONS if each and getattr(options, each)), "")
+    for each in sorted({name for names in _OPTIONS.values() for name in names} - {*_OPTIONS[mode]}):
+        if getattr(options, each):
+            problem = f"cannot be combined with --{mode}" if mode else "requires --seeds"
+            raise LabError(f"--{each} {problem}")
+    commands = {"autograder": _autograder, "specify": _specify, "seeds": clients.try_client}
+    return commands.get(mode, _give_marks)(options)
+
+
+def _give_marks(options: argparse.Namespace) -> int:
+    """Grade a file or a folder. For a folder, the status is 0 even if submissions have failed."""
     from pyredis.lab.exercises import batch, gradescope
 
     path, is_folder = options.file, options.file.is_dir()
@@ -176,33 +188,30 @@ def _grade(options: argparse.Namespace) -> int:
 
 
 def _autograder(options: argparse.Namespace) -> int:
-    """Implement ``autograder``."""
+    """Implement ``--autograder``."""
     from pyredis.lab.exercises import gradescope, grading
 
     grader = _grader(options, explains=False)
     try:
         archive = gradescope.archive(options.name, grader)
-        options.archive.touch(0o600)  # it holds the secret
-        write_file(options.archive, archive)
+        options.autograder.touch(0o600)  # it holds the secret
+        write_file(options.autograder, archive)
     except OSError as error:
         raise LabError(f"{error.filename}: {error.strerror}") from error
     points = grading.rejected(grader.exercise, "")["max_points"]
-    print(f"Wrote {options.archive}. Set the assignment's autograder points to {points:g}.")
+    print(f"Wrote {options.autograder}. Set the assignment's autograder points to {points:g}.")
     return 0
 
 
 def _specify(options: argparse.Namespace) -> int:
-    """Implement ``specify``."""
+    """Implement ``--specify``."""
     from pyredis.lab.exercises import batch, library, model, specification, submission
 
     exercise = library.find_exercise(options.name)
     if not isinstance(exercise, model.Write) or not exercise.results:
         raise LabError(f"{options.name} needs the kind 'write', and a file name in 'results'")
-    try:
-        module = submission.LocalModule(batch.read_submission(options.file), options.file.name)
-        table = specification.table_of(exercise.function, module)
-    except submission.SubmissionError as error:
-        raise LabError(str(error)) from None
+    module = submission.LocalModule(batch.read_submission(options.file), options.file.name)
+    table = specification.table_of(exercise.function, module)
     write_file(Path(exercise.results), table.encode())
     count = len(specification.arguments_of(exercise.function))
     print(f"Wrote {count:,} results to {exercise.results}.")
@@ -253,7 +262,7 @@ def _grade_file(grader: FileGrader, path: Path, pages: Path) -> Grade:
         level = str(1 + [each["passed"] for each in grade["checks"]].index(False))
         seeds = f"{grade['seed']}..{grade['seed']}"
         again = [grader.exercise.name, str(path), "--level", level, "--seeds", seeds]
-        print(f"Repeat the run:    pyredis lab try {shlex.join(again)}")
+        print(f"Repeat the run:    pyredis lab grade {shlex.join(again)}")
     elif grade["last_calls"]:
         scenario = pages / f"{path.stem}.failure.txt"
         write_file(scenario, grade["scenario"].encode())
@@ -298,7 +307,7 @@ def _grade_folder(
     grades, warnings = {}, set()
     if getattr(grader.exercise, "parameter", ()) and not grader.is_personal:
         warnings.add("Without --personal, a copy of another student's prediction passes.")
-    results = track(grader.grade_all(submissions, options.jobs), len(submissions), "grading")
+    results = track(grader.grade_all(submissions, options.jobs or 1), len(submissions), "grading")
     for (student, *_), (grade, missing) in zip(submissions, results, strict=True):
         if grade["stories"]:
             _write_page(options.pages / f"{student}.html", grade)

@@ -19,7 +19,6 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import show_time
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.format import Story, StoryError, loads
-from pyredis.lab.story.recorder import record
 from pyredis.tools.lab.arguments import (
     LabError,
 )
@@ -117,16 +116,6 @@ def load_story(path: Path) -> Story:
         raise LabError(f"cannot read {path}: {error.strerror}") from error
     except StoryError as error:
         raise LabError(f"{path}: {error}") from error
-
-
-def story_of(options: argparse.Namespace) -> Story:
-    """Return the saved story that the command line names, or record its scenario."""
-    if not options.file.endswith(".json"):
-        scenario, runner = prepare(options)
-        return record(scenario, 1 if options.seed is None else options.seed, runner).story
-    if options.seed is not None or options.without or options.set:
-        raise LabError("--seed, --set and --without apply to a scenario, not to a story")
-    return load_story(Path(options.file))
 
 
 def write_file(path: Path, data: bytes) -> None:

@@ -1,4 +1,4 @@
-"""``pyredis lab hunt``: the search for the fewest faults that make a scenario fail."""
+"""``pyredis lab hunt``: the search for a run that fails, and for the smallest such scenario."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import argparse
 import sys
 import webbrowser
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from pyredis.lab.display import echo, track
@@ -18,6 +19,7 @@ from pyredis.lab.hunt import (
     lines,
     possible_faults,
 )
+from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
@@ -27,13 +29,25 @@ from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.wording import counted
 from pyredis.lab.web.page import render_page
-from pyredis.tools.lab.arguments import Commands, LabError, add_changes, seed_number, virtual_time
+from pyredis.tools.lab.arguments import (
+    Commands,
+    LabError,
+    add_changes,
+    positive_int,
+    seed_count_or_range,
+    seed_number,
+    virtual_time,
+)
 from pyredis.tools.lab.files import prepare, write_file
+
+_Failing = tuple[Scenario, int]  # with its seed
 
 
 def add_commands(commands: Commands) -> None:
     """Add the commands of this module to the parser."""
-    hunt = commands.add_parser("hunt", help="find the fewest faults that break an expectation")
+    hunt = commands.add_parser(
+        "hunt", help="find faults or a seed that make a run fail, and shrink it"
+    )
     hunt.set_defaults(run=_hunt)
     hunt.add_argument("file", help="a small scenario")
     hunt.add_argument(
@@ -49,22 +63,31 @@ def add_commands(commands: Commands) -> None:
     hunt.add_argument(
         "--faults",
         type=_fault_kinds,
-        default=DEFAULT_FAULTS,
         metavar="KIND,KIND",
         help=f"some of {', '.join(FAULTS)} (default: {','.join(DEFAULT_FAULTS)})",
     )
     hunt.add_argument(
-        "--depth", type=int, choices=(1, 2), default=2, help="the most faults in a run (default: 2)"
+        "--depth", type=int, choices=(1, 2), help="the most faults in a run (default: 2)"
     )
     hunt.add_argument(
         "--from",
         dest="start_us",
         type=virtual_time,
-        default=START_US,
         metavar="TIME",
         help=f"the time of the earliest fault (default: {show_time(START_US)})",
     )
-    hunt.add_argument("--seed", type=seed_number, default=1, help="the random seed (default: 1)")
+    hunt.add_argument("--seed", type=seed_number, help="the random seed (default: 1)")
+    hunt.add_argument(
+        "--seeds", type=seed_count_or_range, metavar="N|A..B", help="add no faults; try these seeds"
+    )
+    hunt.add_argument("--jobs", type=positive_int, help="with --seeds: worker processes")
+    hunt.add_argument(
+        "--shrink",
+        type=positive_int,
+        default=300,
+        metavar="RUNS",
+        help="the most runs to spend on shrinking; 1 keeps the scenario (default: %(default)s)",
+    )
     add_changes(hunt)
     hunt.add_argument(
         "-o", dest="output", type=Path, metavar="OUT", help="save the failing scenario"
@@ -83,70 +106,105 @@ def _fault_kinds(text: str) -> tuple[str, ...]:
 
 
 def _hunt(options: argparse.Namespace) -> int:
-    """Search round by round, and show the first run that fails. Return 1 if there is one."""
+    """Implement ``hunt``. Return 1 if a run fails."""
+    if options.seeds and any(
+        each is not None for each in (options.faults, options.depth, options.start_us, options.seed)
+    ):
+        raise LabError("--seeds cannot be combined with --faults, --depth, --from or --seed")
+    if options.jobs and not options.seeds:
+        raise LabError("--jobs requires --seeds")
     scenario, runner = prepare(options)
-    if options.start_us >= scenario.end_us:
-        raise LabError(f"the run ends at {show_time(scenario.end_us)}; give an earlier --from")
-    hunt = Hunt(_text(scenario, options), options.seed, runner, options.faults, options.start_us)
-    if not hunt.faults:
-        raise LabError("--faults promote requires plain replication with a replica")
-    placements: list[Placement] = [()]
-    harmless: list[Placement] = []
-    covered = 0
-    for depth in range(options.depth + 1):
-        title = counted(depth, "fault")
-        for done, placement in enumerate(track(placements, len(placements), title), 1):
-            found = hunt.run(placement, is_last_round=depth == options.depth)
-            # A leader without a majority does no harm by itself. Two leaders do.
-            if found and found.kind == "majority":
-                harmless.append(placement)
-            elif found:
-                echo(f"{title}: run {done} of {len(placements)} fails")
-                return _show(hunt, placement, covered + done, runner, options)
-        aside = ", except for leaders without a majority" if harmless else ""
-        print(f"{title}: no failure in {counted(len(placements), 'run')}{aside}", flush=True)
-        covered += len(placements)
-        placements = hunt.next_round()
-    if harmless:
-        return _show(hunt, harmless[0], covered, runner, options)
-    kinds = ", ".join(each for each in options.faults if any(possible_faults(scenario, [each])))
-    print(f"Covered {covered} runs with seed {options.seed} and the faults {kinds}. None fails.")
-    return 0
+    search = _try_seeds if options.seeds else _add_faults
+    failing = search(_with_options(scenario, options), runner, options)
+    if failing is None:
+        return 0
+    _show(*failing, runner, options)
+    return 1
 
 
-def _text(scenario: Scenario, options: argparse.Namespace) -> str:
-    """Return the scenario to which faults are added."""
-    scenario = draw_faults(scenario, options.seed)
+def _with_options(scenario: Scenario, options: argparse.Namespace) -> Scenario:
+    """Apply ``--bare`` and ``--expect``."""
+    if not (options.bare or options.expect):
+        return scenario
     if options.bare:
-        scenario = replace(scenario, steps=())
-    text = render(
-        replace(scenario, expectations=()) if options.bare or options.expect else scenario
-    )
+        scenario = replace(scenario, steps=(), faults=())
+    text = render(replace(scenario, expectations=()))
     for condition in options.expect:
         text += f"expect {condition}\n"
         try:
             parse_scenario(text)
         except ScenarioError as error:
             raise LabError(f"--expect {condition}: {str(error).partition(': ')[2]}") from error
-    return text
+    return parse_scenario(text, options.file)
 
 
-def _show(
-    hunt: Hunt, placement: Placement, covered: int, runner: Runner, options: argparse.Namespace
-) -> int:
-    """Print the story of a failing run, save it, and open its page. Return the exit status."""
-    print(f"Covered {counted(covered, 'run')}. The shortest that fails adds:")
-    echo(*(f"    {each}" for each in lines(placement) or ["nothing"]), "", sep="\n")
-    text = hunt.text(placement)
-    outcome, story = recording = record(parse_scenario(text, options.file), options.seed, runner)
+def _try_seeds(scenario: Scenario, runner: Runner, options: argparse.Namespace) -> _Failing | None:
+    """Run each of ``--seeds``, print those that fail, and return the first of them."""
+    failed = []
+    outcomes = runner.run_seeds(scenario, options.seeds, options.jobs or 1)
+    for outcome in track(outcomes, len(options.seeds), "seeds"):
+        if not outcome.succeeded:
+            failed.append(outcome.seed)
+            echo(f"seed {outcome.seed} FAILED at {outcome.violations[0]}")
+    print(f"{counted(len(options.seeds), 'seed')}, {len(failed)} failed", flush=True)
+    return (scenario, failed[0]) if failed else None
+
+
+def _add_faults(scenario: Scenario, runner: Runner, options: argparse.Namespace) -> _Failing | None:
+    """Search round by round, each with one more fault, and return the first run that fails."""
+    seed = 1 if options.seed is None else options.seed
+    start_us = START_US if options.start_us is None else options.start_us
+    kinds, depth_max = options.faults or DEFAULT_FAULTS, options.depth or 2
+    if start_us >= scenario.end_us:
+        raise LabError(f"the run ends at {show_time(scenario.end_us)}; give an earlier --from")
+    hunt = Hunt(render(draw_faults(scenario, seed)), seed, runner, kinds, start_us)
+    if not hunt.faults:
+        raise LabError("--faults promote requires plain replication with a replica")
+
+    def failing(placement: Placement, covered: int) -> _Failing:
+        print(f"Covered {counted(covered, 'run')}. The first that fails adds:")
+        echo(*(f"    {each}" for each in lines(placement) or ["nothing"]), sep="\n")
+        return parse_scenario(hunt.text(placement), options.file), seed
+
+    placements: list[Placement] = [()]
+    harmless: list[Placement] = []
+    covered = 0
+    for depth in range(depth_max + 1):
+        title = counted(depth, "fault")
+        for done, placement in enumerate(track(placements, len(placements), title), 1):
+            found = hunt.run(placement, is_last_round=depth == depth_max)
+            # A leader without a majority does no harm by itself. Two leaders do.
+            if found and found.kind == "majority":
+                harmless.append(placement)
+            elif found:
+                echo(f"{title}: run {done} of {len(placements)} fails")
+                return failing(placement, covered + done)
+        aside = ", except for leaders without a majority" if harmless else ""
+        print(f"{title}: no failure in {counted(len(placements), 'run')}{aside}", flush=True)
+        covered += len(placements)
+        placements = hunt.next_round()
+    if harmless:
+        return failing(harmless[0], covered)
+    tried = ", ".join(each for each in kinds if any(possible_faults(scenario, [each])))
+    print(f"Covered {covered} runs with seed {seed} and the faults {tried}. None fails.")
+    return None
+
+
+def _show(scenario: Scenario, seed: int, runner: Runner, options: argparse.Namespace) -> None:
+    """Shrink a failing scenario, print it and its story, save it, and open its page."""
+    run = partial(runner.run, seed=seed)
+    shrinker = Shrinker(scenario, seed, run, options.shrink, keeps_cause=True)
+    text = render(shrinker.shrink())
+    print(f"\nAfter {counted(shrinker.runs, 'run')} of shrinking, this fails with --seed {seed}:")
+    echo(*(f"    {each}" for each in text.splitlines()), "", sep="\n")
+    outcome, story = recording = record(parse_scenario(text, options.file), seed, runner)
     add_causes(recording, runner)
     echo(*outcome.lines(options.file), "", *story["summary"], sep="\n")
     if options.output is not None:
-        write_file(options.output, text.encode())
+        write_file(options.output, f"{text}# Run it with --seed {seed}.\n".encode())
     is_watched = sys.stdout.isatty() and not options.no_browser
     if page := options.html or (is_watched and Path("hunt.html")):
         write_file(page, render_page([story]).encode())
         print(f"Open in a browser: {page.resolve().as_uri()}")
         if is_watched:
             webbrowser.open(page.resolve().as_uri())
-    return 1

@@ -8,9 +8,7 @@ from contextlib import nullcontext
 from pathlib import Path
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.clients.counters import NO_HISTORY
-from pyredis.lab.display import echo, status_line, track
-from pyredis.lab.history.jsonl import history_lines
+from pyredis.lab.display import echo, status_line
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.render import show_time
@@ -19,16 +17,15 @@ from pyredis.lab.story.counterfactual import WORK_MAX, Inquiry, add_causes, fini
 from pyredis.lab.story.format import Story, dumps
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import explain, last_decision, overview
+from pyredis.lab.story.wire import readable
 from pyredis.lab.web.page import render_page
-from pyredis.lab.world.trace import Trace
+from pyredis.lab.world.trace import Record, Trace
 from pyredis.tools.lab.arguments import (
     Commands,
     LabError,
     add_changes,
-    positive_int,
     seconds,
     seed_number,
-    seed_range,
     virtual_time,
 )
 from pyredis.tools.lab.exercises import own_functions, server_command
@@ -39,7 +36,6 @@ from pyredis.tools.lab.files import (
     read_scenario,
     write_file,
 )
-from pyredis.tools.lab.traces import print_record
 
 _PATIENCE_S = 2.0
 _EXPLAIN_WORK_MAX = 10 * WORK_MAX
@@ -64,17 +60,7 @@ def _add_run(run: argparse.ArgumentParser) -> None:
     run.set_defaults(run=_run)
     run.add_argument("file", help="a scenario file, or the name of a built-in scenario")
     run.add_argument("--seed", type=seed_number, default=1, help="the random seed (default: 1)")
-    run.add_argument(
-        "--seeds", type=seed_range, metavar="A..B", help="run once with each of these seeds"
-    )
-    run.add_argument(
-        "--jobs", type=positive_int, default=1, help="number of worker processes (default: 1)"
-    )
-    run.add_argument("--trace", type=Path, metavar="OUT", help="write the trace to this file")
     run.add_argument("--story", type=Path, metavar="OUT", help="write the story to this JSON file")
-    run.add_argument(
-        "--history", type=Path, metavar="OUT", help="write the recorded operations to this file"
-    )
     run.add_argument("--html", type=Path, metavar="OUT", help="write an interactive page")
     run.add_argument(
         "--beside",
@@ -114,7 +100,7 @@ def _add_run(run: argparse.ArgumentParser) -> None:
         dest="functions",
         type=Path,
         metavar="FILE",
-        help="replace protocol rules by the functions in this Python file (see 'exercises')",
+        help="replace protocol rules by the functions in this Python file (see 'list exercises')",
     )
     run.add_argument(
         "--details", action="store_true", help="also print counters, checks and the trace hash"
@@ -123,61 +109,46 @@ def _add_run(run: argparse.ArgumentParser) -> None:
         "--no-causes", action="store_true", help="do not repeat the run to find the causes"
     )
     run.add_argument("--quiet", action="store_true", help="print only failures")
-    run.add_argument("--json", action="store_true", help="print each result as a line of JSON")
-    run.add_argument("--verbose", action="store_true", help="print every event")
+    run.add_argument("--verbose", action="store_true", help="also print every message and log line")
 
 
 def _run(options: argparse.Namespace) -> int:
     """Implement ``run``, with the functions of ``--with`` in place of the built-in rules."""
     if options.functions is None:
         return _run_scenario(options)
-    if options.jobs > 1 or options.trace:
-        raise LabError("--with cannot be combined with --jobs or --trace")
     with own_functions(options.functions, reports_calls=not (options.real or options.quiet)):
         return _run_scenario(options)
 
 
 def _run_scenario(options: argparse.Namespace) -> int:
-    """Run one seed in the simulator or on real processes, or several seeds."""
+    """Run a scenario in the simulator or on real processes, and print the result."""
     if (options.server or options.keep or options.patience is not None) and not options.real:
         raise LabError("--patience, --server and --keep require --real")
     if options.trust and not options.real:
         raise LabError("--trust requires --real")
     if options.real and options.without:
         raise LabError("--without cannot be combined with --real")
-    if options.seeds is not None and (options.real or options.trace or options.verbose):
-        raise LabError("--seeds cannot be combined with --real, --trace or --verbose")
     saves_story = options.story or options.html
-    if saves_story and options.seeds is not None:
-        option = "--story" if options.story else "--html"
-        raise LabError(f"{option} cannot be combined with --seeds")
     if options.beside is not None and not options.html:
         raise LabError("--beside requires --html")
     if options.beside == "" and not options.real:
         raise LabError("--beside requires a saved story, or --real")
     beside = [load_story(Path(options.beside))] if options.beside else []
-    text, scenario = read_scenario(options.file, options.set)
-    if options.history and options.seeds is not None:
-        raise LabError("--history cannot be combined with --seeds")
-    if options.history and not any(load.calls or load.lock_us for load in scenario.loads):
-        raise LabError(f"--history: {NO_HISTORY}")
+    scenario = read_scenario(options.file, options.set)[1]
     runner = make_runner(scenario.kind, options.without)
     programs = _parse_programs(options.server, scenario)
     pyredis_servers = [name for name in scenario.servers if name not in programs]
     check_config(scenario, pyredis_servers, runner.kind)
     if options.functions is not None:
         programs |= dict.fromkeys(pyredis_servers, server_command(options.functions))
-    if options.seeds is not None:
-        return _run_many(options, runner, scenario)
-    trace = Trace(
-        keep=options.trace is not None, on_record=print_record if options.verbose else None
-    )
+    records: list[Record] = []
+    trace = Trace(records.append if options.verbose else None)
     story: Story | None = None
     if options.real:
         outcome, story = _run_real(options, scenario, trace, programs)
         if options.beside == "":
             beside = [_simulated(scenario, options.seed, runner)]
-    elif not saves_story and (options.json or options.quiet):
+    elif not saves_story and options.quiet:
         outcome = runner.run(scenario, options.seed, trace)
     else:
         outcome, story = recording = record(scenario, options.seed, runner, trace)
@@ -188,21 +159,9 @@ def _run_scenario(options: argparse.Namespace) -> int:
         write_file(options.story, dumps(story).encode())
     if story is not None and options.html is not None:
         write_file(options.html, render_page([story, *beside]).encode())
-    if options.history is not None:
-        lines = history_lines(outcome.history.operations)
-        write_file(options.history, "".join(f"{line}\n" for line in lines).encode())
-    if options.trace is not None:
-        data = trace.encode(
-            source=options.file,
-            seed=options.seed,
-            scenario=text,
-            real=options.real,
-            without=options.without or "",
-        )
-        write_file(options.trace, data)
-    if options.json:
-        print(outcome.as_json())
-    elif not (options.quiet and outcome.succeeded):
+    for _, line in readable(records):
+        echo(line)
+    if not (options.quiet and outcome.succeeded):
         echo("\n".join(outcome.lines(options.file)))
         if options.details or story is None:
             echo("\n".join(outcome.details()))
@@ -262,32 +221,17 @@ def _run_real(
             raise LabError(f"--keep {options.keep}: {name} already exists")
     patience_s = _PATIENCE_S if options.patience is None else options.patience
     try:
-        with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
+        with nullcontext() if options.quiet else status_line() as on_progress:
             setup = Setup(
                 programs, options.keep, patience_s, on_progress, options.beside is not None
             )
-            if options.story or options.html or not (options.json or options.quiet):
+            if options.story or options.html or not options.quiet:
                 return record_real(scenario, options.seed, setup, trace)
             return run_real(scenario, options.seed, setup, trace), None
     except (SimulationOnlyError, StartError) as error:
         raise LabError(f"{options.file}: {error}") from error
     except OSError as error:
         raise LabError(f"{error.filename or 'real processes'}: {error.strerror}") from error
-
-
-def _run_many(options: argparse.Namespace, runner: Runner, scenario: Scenario) -> int:
-    """Run a scenario with each of ``--seeds``, print the failures, and return the exit status."""
-    failed = 0
-    outcomes = runner.run_seeds(scenario, options.seeds, options.jobs)
-    for outcome in track(outcomes, len(options.seeds), "seeds"):
-        failed += not outcome.succeeded
-        if options.json:
-            print(outcome.as_json())
-        elif not outcome.succeeded:
-            echo(f"seed {outcome.seed} FAILED at {outcome.violations[0]}")
-    if not (options.quiet or options.json):
-        echo(f"{len(options.seeds)} seeds, {failed} failed")
-    return 1 if failed else 0
 
 
 def _explain(options: argparse.Namespace) -> int:

@@ -1,4 +1,4 @@
-"""``pyredis lab list``, ``new``, ``compare`` and ``shrink``: finding and varying scenarios."""
+"""``pyredis lab list``, ``new`` and ``compare``: finding and varying scenarios."""
 
 from __future__ import annotations
 
@@ -8,14 +8,10 @@ import sys
 from pathlib import Path
 
 from pyredis.lab import compare
-from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.course.library import Kind, installed
 from pyredis.lab.display import echo, print_table, track
-from pyredis.lab.run.shrink import Shrinker
-from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import KINDS
-from pyredis.lab.story.wording import counted, listed
 from pyredis.tools.lab.arguments import (
     Commands,
     LabError,
@@ -23,8 +19,8 @@ from pyredis.tools.lab.arguments import (
     name_and_value,
     positive_int,
     seed_count_or_range,
-    seed_number,
 )
+from pyredis.tools.lab.exercises import reporting_errors
 from pyredis.tools.lab.files import (
     SHIPPED,
     prepare,
@@ -35,8 +31,15 @@ from pyredis.tools.lab.files import (
 
 def add_commands(commands: Commands) -> None:
     """Add the commands of this module to the parser."""
-    listed = commands.add_parser("list", help="list the built-in scenarios and safeguards")
+    listed = commands.add_parser("list", help="list scenarios, lessons, pitfalls or exercises")
     listed.set_defaults(run=_list)
+    listed.add_argument(
+        "what",
+        nargs="?",
+        choices=("scenarios", "lessons", "pitfalls", "exercises"),
+        default="scenarios",
+        help="(default: the built-in scenarios, and the safeguards)",
+    )
 
     new = commands.add_parser("new", help="copy a scenario, to edit it")
     new.set_defaults(run=_new)
@@ -44,16 +47,6 @@ def add_commands(commands: Commands) -> None:
     new.add_argument("--from", dest="file", default="first-failover", metavar="SCENARIO")
 
     _add_compare(commands.add_parser("compare", help="compare outages and losses of settings"))
-
-    shrink = commands.add_parser("shrink", help="minimize a failing scenario")
-    shrink.set_defaults(run=_shrink)
-    shrink.add_argument("file")
-    shrink.add_argument("--seed", type=seed_number, default=1)
-    shrink.add_argument(
-        "--runs", type=positive_int, default=600, help="maximum number of runs (default: 600)"
-    )
-    add_changes(shrink)
-    shrink.add_argument("-o", "--output", type=Path, help="write the scenario to this file")
 
 
 def _add_compare(parser: argparse.ArgumentParser) -> None:
@@ -72,7 +65,33 @@ def _add_compare(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(options: argparse.Namespace) -> int:
-    """Run ``pyredis lab list``: print the built-in scenarios and the rules that can be disabled."""
+    """Implement ``list``."""
+    if options.what == "scenarios":
+        _list_scenarios()
+    elif options.what == "exercises":
+        _list_exercises()
+    else:
+        _list_documents("lesson" if options.what == "lessons" else "pitfall")
+    return 0
+
+
+def _list_documents(kind: Kind) -> None:
+    rows = ((number, each["name"], each["title"]) for number, each in enumerate(installed(kind), 1))
+    print_table(("#", "name", "title"), rows, numeric=("#",))
+    print(f"\nBegin with: pyredis lab lesson {'1' if kind == 'lesson' else 'pitfall/1'}")
+
+
+def _list_exercises() -> None:
+    from pyredis.lab.exercises.library import all_exercises
+
+    with reporting_errors():
+        rows = [(each.name, each.kind, each.lesson or "", each.title) for each in all_exercises()]
+    print_table(("exercise", "kind", "after lesson", "title"), rows, numeric=("after lesson",))
+    print("\nTo begin one: pyredis lab start NAME")
+
+
+def _list_scenarios() -> None:
+    """Print the built-in scenarios, and the rules that can be disabled."""
     paths = [path for each in ("*.txt", "histories/*.txt") for path in sorted(SHIPPED.glob(each))]
     names = (path.relative_to(SHIPPED).with_suffix("").as_posix() for path in paths)
     titles = (parse_scenario(path.read_text("utf-8"), path.name).title for path in paths)
@@ -83,8 +102,7 @@ def _list(options: argparse.Namespace) -> int:
             rows = ((one.name, f"{kind.name}/{one.name}", one.purpose) for one in kind.safeguards)
             print_table(("name", "scenario", "purpose"), rows)
     print("\nSee what one is for: pyredis lab run SCENARIO --without NAME")
-    print("The course has more scenarios: pyredis lab lessons, pyredis lab pitfalls")
-    return 0
+    print("The course has more: pyredis lab list lessons, pitfalls or exercises")
 
 
 def _new(options: argparse.Namespace) -> int:
@@ -118,29 +136,3 @@ def _compare(options: argparse.Namespace) -> int:
     for setting, run in failed:
         echo(f"{setting}, seed {run.seed} FAILED at {run.violation}")
     return 1 if failed else 0
-
-
-def _shrink(options: argparse.Namespace) -> int:
-    """Implement ``shrink``: print or save the smallest scenario that fails in the same way."""
-    scenario, runner = prepare(options)
-
-    def run(smaller: Scenario) -> Outcome:
-        return runner.run(smaller, options.seed)
-
-    try:
-        shrinker = Shrinker(scenario, options.seed, run, options.runs, keeps_cause=True)
-    except ValueError as error:
-        raise LabError(f"{options.file}, seed {options.seed}: {error}") from error
-    found = shrinker.shrink()
-    head = (
-        f"# Shrunk from {options.file}. Run it with --seed {options.seed}.\n"
-        f"# {shrinker.violation}\n"
-    )
-    if options.output is None:
-        echo(head + render(found), end="")
-    else:
-        write_file(options.output, (head + render(found)).encode())
-        sizes = map(len, (found.nodes, found.loads, found.steps))
-        left = listed(map(counted, sizes, ("node", "client", "step")))
-        echo(f"{shrinker.runs} runs: {left} are left in {options.output}")
-    return 0

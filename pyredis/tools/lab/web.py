@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -62,14 +63,14 @@ def _port(text: str) -> int:
     return int(text)
 
 
-def _sandbox(options: argparse.Namespace) -> Sandbox:
-    """Return a sandbox with the scenarios of the command line. Raises LabError, ScenarioError."""
+def _sandbox(files: Sequence[str] = (), seed: int = 1, without: str | None = None) -> Sandbox:
+    """Return a sandbox that offers these scenarios. Raises LabError, ScenarioError."""
     from pyredis.lab.exercises.isolation import Limits, isolated
     from pyredis.lab.web.course import with_course
 
-    read = [read_scenario(name) for name in options.files]
+    read = [read_scenario(name) for name in files]
     text, kind = (read[0][0], read[0][1].kind) if read else (Sandbox().first.scenario, "sentinels")
-    first = Experiment(text, options.seed, make_runner(kind, options.without).disabled)
+    first = Experiment(text, seed, make_runner(kind, without).disabled)
     try:
         first.parse()
     except RequestError as error:
@@ -94,17 +95,28 @@ def _listen(sandbox: Sandbox, port: int | None) -> WebServer:
 
 
 def _serve(options: argparse.Namespace) -> int:
-    """Implement ``serve``: answer the page's requests until the user interrupts."""
+    """Implement ``serve``."""
+    sandbox = _sandbox(options.files, options.seed, options.without)
+    return _answer_requests(sandbox, options.port, not options.no_browser and sys.stdout.isatty())
+
+
+def serve_course(item: str) -> int:
+    """Serve the course, and open an item such as ``lesson/6``. Return the exit status."""
+    return _answer_requests(_sandbox(), None, opens=True, fragment=f"#{item}")
+
+
+def _answer_requests(sandbox: Sandbox, port: int | None, opens: bool, fragment: str = "") -> int:
+    """Answer the page's requests until the user interrupts. ``opens`` starts a browser."""
     import webbrowser
 
-    sandbox = _sandbox(options)
-    with _listen(sandbox, options.port) as server, Worker(sandbox):
+    with _listen(sandbox, port) as server, Worker(sandbox):
         try:
             print(f"The sandbox is at {server.url}")
-            print(f"The course is at  {server.url}#course\nPress Ctrl-C to stop it.", flush=True)
-            if not options.no_browser and sys.stdout.isatty():
+            print(f"The course is at  {server.url}{fragment or '#course'}")
+            print("Press Ctrl-C to stop it.", flush=True)
+            if opens:
                 # The call blocks if the browser runs in the terminal.
-                url = server.single_use_url()
+                url = server.single_use_url() + fragment
                 threading.Thread(target=webbrowser.open, args=(url,), daemon=True).start()
             server.serve_forever()
         except KeyboardInterrupt:
@@ -117,7 +129,7 @@ def _site(options: argparse.Namespace) -> int:
     from pyredis.lab.web.site import PYODIDE, SiteError, site_files
 
     directory: Path = options.directory
-    sandbox = _sandbox(options)
+    sandbox = _sandbox(options.files, options.seed, options.without)
     try:
         if (
             directory.exists()

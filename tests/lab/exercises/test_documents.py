@@ -66,7 +66,7 @@ def test_a_course_folder_adds_exercises_and_start_keeps_an_answer(
     shutil.copy(CATALOG / "predict-lag.toml", "exercises/ours.toml")
     assert main(["start", "ours"]) == 2
     monkeypatch.setenv("PYREDIS_COURSE", str(tmp_path))
-    assert main(["exercises"]) == 0
+    assert main(["list", "exercises"]) == 0
     assert re.search(r"(?m)^ours +predict", capsys.readouterr().out)
     Path("ours.txt").write_text(ANSWERS["predict-lag"].solution)
     assert main(["start", "ours"]) == 0

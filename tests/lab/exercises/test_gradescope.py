@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 
 def install(root: Path, *arguments: str) -> None:
-    assert main(["autograder", *arguments, str(root / "autograder.zip")]) == 0
+    assert main(["grade", *arguments, "--autograder", str(root / "autograder.zip")]) == 0
     assert sys.platform == "win32" or (root / "autograder.zip").stat().st_mode & 0o077 == 0
     with zipfile.ZipFile(root / "autograder.zip") as archive:
         archive.extractall(root / "source")

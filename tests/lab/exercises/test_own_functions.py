@@ -42,7 +42,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_the_function_decides_in_the_simulator(
     folder: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert main(["run", "my.txt", "--json", "--with", "my.py"]) == 0
+    assert main(["run", "my.txt", "--no-causes", "--with", "my.py"]) == 0
     assert re.search(r"Calls to my.py: sort_key [1-9]", capsys.readouterr().err)
     assert main(["run", "my.txt", "--quiet"]) == 1
 
@@ -67,9 +67,9 @@ def test_the_solutions_together_reproduce_the_built_in_trace(
     names = "partial-resync quorum-arithmetic vote-rule replica-choice hash-slots ask-or-moved "
     names += "pfail-to-fail slot-claims"
     Path("my.py").write_text("\n".join(ANSWERS[name].solution for name in names.split()))
-    assert main(["run", scenario, "--json"]) == 0
+    assert main(["run", scenario, "--details", "--no-causes"]) == 0
     built_in = capsys.readouterr().out
-    assert main(["run", scenario, "--json", "--with", "my.py"]) == 0
+    assert main(["run", scenario, "--details", "--no-causes", "--with", "my.py"]) == 0
     assert capsys.readouterr().out == built_in
 
 

@@ -64,5 +64,5 @@ def test_the_table_of_a_variant_is_that_of_its_solution(name: str) -> None:
 def test_an_unusable_table_is_the_fault_of_the_exercise(tmp_path: Path, text: str) -> None:
     (tmp_path / "table.json").write_text(text)
     exercise = replace(find_exercise("vote-rule"), results=str(tmp_path / "table.json"))
-    with pytest.raises(ExerciseError, match="lab specify"):
+    with pytest.raises(ExerciseError, match="--specify"):
         grade(exercise, ANSWERS["vote-rule"].solution)

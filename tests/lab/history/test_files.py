@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import itertools
 import json
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from random import Random
 from typing import Any
 
 import pytest
 
-from pyredis.lab.history.jsonl import history_lines, parse_history
+from pyredis.lab.history.jsonl import parse_history
+from pyredis.lab.history.operations import NEVER, Operation
 from pyredis.tools.lab import main
 from tests.lab.history.orders import FUNCTIONS, random_history
 
@@ -91,6 +94,39 @@ def test_a_history_that_is_too_hard_gets_no_verdict(
     text = "".join(done("add", 2 << n, "info") for n in range(40)) + done("read", 1)
     assert check(tmp_path, text, "--limit", "1") == 2
     assert "linearizable: undecided" in capsys.readouterr().out
+
+
+def history_lines(operations: Iterable[Operation]) -> Iterator[str]:
+    """Yield the lines of a file with these operations, except those that were refused.
+
+    As in Jepsen, a client continues as a new process after a call without a reply.
+    """
+    kept = [op for op in operations if op.status != "refused"]
+    events = [(op.call, op) for op in kept] + [(op.end, op) for op in kept if op.end < NEVER]
+    numbers = itertools.count()
+    idle: dict[str, int] = {}  # the process of each client that is not waiting
+    processes: dict[Operation, int] = {}
+    for at, op in sorted(events, key=lambda event: event[0]):
+        is_call = at == op.call
+        if is_call:
+            processes[op] = idle.pop(op.process) if op.process in idle else next(numbers)
+        elif op.status != "info":
+            idle[op.process] = processes[op]
+        time_us, result = (op.call_us, None) if is_call else (op.end_us, op.result)
+        extras = {
+            "result": None if op.f == "read" else result,
+            "key": op.key or None,
+            "client": op.process,
+            "node": None if is_call else op.node or None,
+            "time": None if time_us is None else time_us * 1000,
+        }
+        event = {
+            "process": processes[op],
+            "type": "invoke" if is_call else op.status,
+            "f": op.f,
+            "value": result if op.f == "read" else op.value,
+        }
+        yield json.dumps(event | {name: each for name, each in extras.items() if each is not None})
 
 
 @pytest.mark.parametrize("kind", FUNCTIONS)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 from pyredis.lab.scenario.model import ScenarioError
@@ -107,14 +105,3 @@ def test_the_options_and_conditions_survive_rendering() -> None:
     again = parse_scenario(render(scenario))
     assert again.loads == scenario.loads
     assert [e.words for e in again.expectations] == [e.words for e in scenario.expectations]
-
-
-def test_a_saved_history_gets_the_verdicts_of_its_run(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    path = str(tmp_path / "h.jsonl")
-    assert main(["run", "histories/replica-read", "--history", path]) == 0
-    of_run = capsys.readouterr().out
-    assert main(["history", path]) == 1
-    assert capsys.readouterr().out.partition("\n")[2] in of_run.replace("History: ", "")
-    assert main(["run", "first-steps", "--history", path]) == 2

@@ -10,7 +10,7 @@ async function unpack(base64) {
   return new Response(stream).json();
 }
 
-/** `pyredis lab draw` takes its pictures from this. */
+/** docs/site/pictures.py exports its pictures from this. */
 export const viewer = new Viewer(document.body, {
   link: (moment) => `${location.href.split("#")[0]}#${moment}`,
 });

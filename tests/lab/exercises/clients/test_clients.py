@@ -238,4 +238,4 @@ def test_a_solution_passes_a_failover_of_real_redis(reference_server: str, tmp_p
     text = (CATALOG / "client-counter.toml").read_text("utf-8")
     patient.write_text(text.replace("outage = 3", "outage = 60").replace("end 9s", "end 60s"))
     real = ["--real", "--server", reference_server]
-    assert main(["try", str(patient), str(path), "--level", "4", *real]) == 0
+    assert main(["grade", str(patient), str(path), "--seeds", "1", "--level", "4", *real]) == 0

@@ -1,8 +1,8 @@
 """Random fault sequences shared by the Sentinel and cluster campaigns.
 
 In a *crisis*, a primary fails or appears to fail, and other faults occur at the same time. This
-module has the faults that apply to any host. ``pyredis/lab/sentinel/campaign.py`` and
-``pyredis/lab/cluster/campaign.py`` add their specific faults and choose among all of them.
+module has the faults that apply to any host. ``tests/lab/campaigns/sentinel.py`` and
+``tests/lab/campaigns/cluster.py`` add their specific faults and choose among all of them.
 """
 
 from __future__ import annotations

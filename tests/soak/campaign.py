@@ -1,19 +1,26 @@
-"""``pyredis lab campaign``: a random scenario for each of many seeds."""
+"""Run simulated groups under random faults: one random scenario for each seed.
+
+The report says in what share of the seeds each check had something to compare, and each cause of a
+loss arose. A campaign of 100 seeds or more fails if a check applied in less than 5 % of them.
+
+To shrink the scenario of a seed that fails, with the same --without if there was one:
+
+    python -m tests.soak campaign --sentinels --seeds 7..7 --show > drawn.txt
+    pyredis lab hunt drawn.txt --seeds 7..7
+"""
 
 from __future__ import annotations
 
 import argparse
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.display import print_table, track
-from pyredis.lab.run.report import CampaignReport
 from pyredis.lab.scenario.render import render
-from pyredis.lab.simulator import Runner
+from pyredis.lab.simulator import Runner, reduced_gc
 from pyredis.tools.lab.arguments import (
-    Commands,
     LabError,
     add_without,
     positive_int,
@@ -22,12 +29,14 @@ from pyredis.tools.lab.arguments import (
 from pyredis.tools.lab.files import (
     make_runner,
 )
+from tests.lab.campaigns import GENERATORS, run_campaign
+from tests.lab.campaigns.report import CampaignReport
 
 
-def add_commands(commands: Commands) -> None:
-    """Add the commands of this module to the parser."""
-    campaign = commands.add_parser("campaign", help="run random scenarios")
-    campaign.set_defaults(run=_campaign)
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command, and return its exit status."""
+    campaign = argparse.ArgumentParser("python -m tests.soak campaign", description=__doc__)
+    campaign.formatter_class = argparse.RawDescriptionHelpFormatter
     campaign.add_argument("--seeds", type=seed_range, default=range(1, 101), metavar="A..B")
     campaign.add_argument(
         "--jobs", type=positive_int, default=1, help="number of worker processes (default: 1)"
@@ -47,19 +56,22 @@ def add_commands(commands: Commands) -> None:
     campaign.add_argument(
         "--show", action="store_true", help="print the scenarios without running them"
     )
+    options = campaign.parse_args(arguments)
+    try:
+        with reduced_gc():
+            return _campaign(options)
+    except LabError as error:
+        print(error, file=sys.stderr)
+        return 2
 
 
 def _campaign(options: argparse.Namespace) -> int:
-    """Run ``pyredis lab campaign``: one random scenario for each of many seeds.
-
-    It fails if a seed fails, or if a check hardly ever applies.
-    """
     if options.without_each:
         return _campaign_without_each(options)
     runner = make_runner(options.kind, options.without)
     if options.show:
         for seed in options.seeds:
-            print(render(runner.draw(seed)))
+            print(render(GENERATORS[options.kind](seed)))
         return 0
     report, start_s = CampaignReport(), time.perf_counter()
     for outcome in _run_campaign(runner, options, "campaign"):
@@ -81,7 +93,7 @@ def _campaign(options: argparse.Namespace) -> int:
 
 
 def _run_campaign(runner: Runner, options: argparse.Namespace, title: str) -> Iterator[Outcome]:
-    return track(runner.run_campaign(options.seeds, options.jobs), len(options.seeds), title)
+    return track(run_campaign(runner, options.seeds, options.jobs), len(options.seeds), title)
 
 
 def _campaign_without_each(options: argparse.Namespace) -> int:
@@ -103,3 +115,7 @@ def _campaign_without_each(options: argparse.Namespace) -> int:
             rows.append((each.name, "-", f"none in {len(options.seeds)} seeds"))
     print_table(("safeguard", "seed", "violation"), rows, numeric=("seed",))
     return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,4 +1,4 @@
-"""Random operator routines for ``campaign.py``: slot migrations and maintenance.
+"""Random operator routines for ``cluster.py``: slot migrations and maintenance.
 
 Each public method that takes a time yields the scenario steps of one routine that begins then.
 Migrations target the slots that the clients write to. A routine does not know whether the earlier
@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from pyredis.lab.cluster.faults import ClusterFaults
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from tests.lab.campaigns.cluster_faults import ClusterFaults
 
 _NEW_ADDRESSES_MAX: Final = 2  # nodes that have moved find each other through the others
 

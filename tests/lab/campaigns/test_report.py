@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.run.report import MIN_SEEDS, CampaignReport
 from pyredis.lab.scenario.model import Scenario
+from tests.lab.campaigns.report import MIN_SEEDS, CampaignReport
 
 
 def report_of(seeds: int, applied: int) -> CampaignReport:

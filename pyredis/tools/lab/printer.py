@@ -1,4 +1,4 @@
-"""The presentation of a lesson or pitfall in a terminal: prose, prompts and results."""
+"""A lesson or pitfall as text, with the results of its runs and the answers to its questions."""
 
 from __future__ import annotations
 
@@ -15,9 +15,8 @@ from rich.table import Table
 from rich.text import Text
 from rich.theme import Theme
 
-from pyredis.base.system.console import line_editor
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.course.experiments import Result, attempt, judge, parse_answer, run_experiment
+from pyredis.lab.course.experiments import Result, judge, run_experiment
 from pyredis.lab.course.library import find_code
 from pyredis.lab.display import echo, escaped
 
@@ -39,28 +38,21 @@ _LISTING_INDENT: Final = 4
 _THEME: Final = Theme({"markdown.code": "cyan", "markdown.item.number": "none"})
 _CHANGE_STYLES: Final = {"+": "green", "-": "red"}
 _RESULT_LINES: Final = ("Outage", "Lost", "Cache")
-_TASK_HELP: Final = (
-    "Type a line to add to the scenario '{}', or several with ';' between them. Each try starts "
-    "afresh. 'show' prints the scenario, 'hint' gives a hint, 'solution' gives up, and 'quit' "
-    "leaves the lesson."
-)
 
 
-class Presenter:
-    """One pass through a document. Without interaction, it prints the answers instead of asking."""
+class Printer:
+    """One pass through a document."""
 
-    def __init__(self, document: Document, address: str, seed: int, is_interactive: bool) -> None:
+    def __init__(self, document: Document, address: str, seed: int) -> None:
         """``address`` is the prefix with which ``lab run`` finds the document's scenarios."""
         self._document = document
         self._address = address
         self._seed = seed
-        self._is_interactive = is_interactive
         self._console = Console(theme=_THEME, highlight=False, markup=False, emoji=False)
         terminal_width = self._console.width if self._console.is_terminal else _WIDTH_MAX
         self._console.width = min(terminal_width, _WIDTH_MAX)
         self._results: dict[str, Result] = {}
-        self._open: list[tuple[Prediction, float | None]] = []  # to be judged after the next run
-        self._scores: list[bool] = []
+        self._open: list[Prediction] = []  # to be answered after the next run
 
     def result(self, name: str) -> Result:
         """Return the result of an experiment, which is run at the first call."""
@@ -70,20 +62,10 @@ class Presenter:
             )
         return self._results[name]
 
-    def present(self) -> None:
-        """Go through the document. Ctrl-C or the end of the input ends it early."""
-        if self._is_interactive:
-            line_editor()  # loading it gives input() line editing and a history
+    def print_document(self) -> None:
+        """Print the title and all blocks."""
         self._print(Text(self._document["title"], "bold underline"))
         self._print(self._markdown(self._document["summary"]))
-        try:
-            self._present_blocks()
-        except (KeyboardInterrupt, EOFError):
-            print()
-        if self._scores:
-            self._print(f"{sum(self._scores)} of your {len(self._scores)} predictions were right.")
-
-    def _present_blocks(self) -> None:
         for block in self._document["blocks"]:
             if block["type"] == "text":
                 self._text(block["markdown"])
@@ -101,7 +83,7 @@ class Presenter:
                 self._reading(block)
         self._reveal()
 
-    # Output and input
+    # Output
 
     def _print(self, *parts: RenderableType, indent: int = 0, end: str = "\n") -> None:
         """Print the parts, one below the other, and by default an empty line."""
@@ -119,12 +101,6 @@ class Presenter:
             text = re.sub(r"(?<!`)`[^`]+`(?!`)", r"`` \g<0> ``", text)
         return Markdown(text, hyperlinks=False)
 
-    def _pause(self, prompt: str = "Enter continues, Ctrl-C quits") -> None:
-        if self._is_interactive:
-            input(f"[{prompt}] ")
-            if self._console.is_terminal and not self._console.legacy_windows:
-                print("\x1b[A\x1b[2K", end="")  # erase the prompt
-
     def _command(self, name: str, options: str) -> str:
         """Return the command that runs an experiment on its own."""
         without = ",".join(self._document["experiments"][name]["without"])
@@ -137,7 +113,6 @@ class Presenter:
     def _text(self, markdown: str) -> None:
         if markdown.startswith("## "):
             heading, _, markdown = markdown[3:].partition("\n")
-            self._pause()
             self._print(Text(heading, "bold"), "-" * len(heading))
         if markdown:
             self._print(self._markdown(markdown))
@@ -169,16 +144,7 @@ class Presenter:
             self._markdown(f"**Predict.** {block['question']}"),
             *(f"  {letter}) {choice['text']}" for letter, choice in choices),
         )
-        answer = None
-        wanted = f"a letter from a to {letters[-1]}" if letters else "a number"
-        while self._is_interactive and answer is None:
-            typed = input(f"Your answer ({wanted}; Enter skips): ")
-            answer = parse_answer(block, typed)
-            if answer is not None or not typed.strip():
-                print()
-                break
-            print(f"That is not {wanted}.")
-        self._open.append((block, answer))
+        self._open.append(block)
 
     def _watch(self, block: Watch) -> None:
         result = self.result(block["experiment"])
@@ -193,7 +159,6 @@ class Presenter:
             if scene["caption"]:
                 row.add_row("", self._markdown(scene["caption"]))
             self._print(row)
-            self._pause("Enter")
         for pattern in result["unmatched"]:
             self._print(f"With this seed, no event matches '{pattern}'.", indent=2)
         picture = Text(
@@ -203,49 +168,18 @@ class Presenter:
         self._reveal()
 
     def _reveal(self) -> None:
-        """Judge the open predictions."""
-        for block, answer in self._open:
-            verdict = judge(block, self.result(block["experiment"]), answer)
-            line = Text.assemble(("Answer", "bold"), f": {verdict['answer']}")
-            if answer is not None:
-                self._scores.append(verdict["is_right"])
-                mark = ("Right.", "bold green") if verdict["is_right"] else ("Wrong.", "bold red")
-                line = Text.assemble(mark, f" The run shows: {verdict['answer']}")
+        """Print the answers to the open predictions."""
+        for block in self._open:
+            answer = judge(block, self.result(block["experiment"]), None)["answer"]
+            line = Text.assemble(("Answer", "bold"), f": {answer}")
             self._print(Text(block["question"].replace("*", ""), "dim"), line, indent=2)
         self._open.clear()
 
     def _task(self, block: Task) -> None:
         self._print(self._markdown(f"**Your turn.** {block['question']}"))
-        if self._is_interactive:
-            self._print(Text(_TASK_HELP.format(block["base"]), "dim"))
-            while (typed := input("> ").strip()) != "solution" and not self._try(block, typed):
-                pass
         self._print(
             Text("One solution:", "bold"), *(f"  {line}" for line in block["solution"]), indent=2
         )
-
-    def _try(self, block: Task, typed: str) -> bool:
-        """Handle one line of input for a task. Return whether it solves the task."""
-        if typed in ("quit", "exit"):
-            raise EOFError
-        if typed in ("help", "?"):
-            self._print(_TASK_HELP.format(block["base"]), indent=2)
-        elif typed == "show":
-            self._print(self._document["experiments"][block["base"]]["text"], indent=2)
-        elif typed == "hint":
-            self._print(self._markdown(block["hint"] or "This task has no hint."), indent=2)
-        elif typed:
-            tried = attempt(
-                self._document, block, [*filter(str.strip, typed.split(";"))], self._seed
-            )
-            lines = _result_lines(tried["story"]) if tried["story"] else []
-            if tried["is_solved"]:
-                self._print(*lines, Text("Solved.", "bold green"), indent=2)
-                return True
-            self._print(
-                *lines, Text.assemble(("Not yet: ", "bold red"), tried["problem"]), indent=2
-            )
-        return False
 
     def _compare(self, block: Comparison) -> None:
         results = [self.result(name) for name in block["experiments"]]

@@ -2,8 +2,8 @@
 
 A run has up to four phases:
 
-1. **Maintenance** of the healthy deployment (``deployment.py``): SENTINEL RESET, REMOVE and
-   MONITOR, erased disks, new names and addresses, rolling restarts, resolver faults.
+1. **Maintenance** of the healthy deployment (``sentinel_deployment.py``): SENTINEL RESET, REMOVE
+   and MONITOR, erased disks, new names and addresses, rolling restarts, resolver faults.
 2. **Crises.** In each, a primary fails or appears to, or an operator requests a failover. Other
    faults coincide: a Sentinel crashes during the election, the network is partitioned, a replica
    has missed the last writes. Some faults are timed for the instant after a vote, or for a PING in
@@ -14,9 +14,9 @@ A run has up to four phases:
 Every fifth seed has another course, **a poor choice**: a healthy group loses its primary, and what
 is left to promote is empty, diverged or stale, or the Sentinels cannot save their votes.
 
-The run lasts until the liveness checks (``liveness.py``) have a verdict. The scenario does not help
-the group recover: it never sends REPLICAOF after the start, and never restarts a primary after the
-final loss.
+The run lasts until the liveness checks (``pyredis/lab/sentinel/liveness.py``) have a verdict. The
+scenario does not help the group recover: it never sends REPLICAOF after the start, and never
+restarts a primary after the final loss.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from random import Random
 from typing import Final
 
 from pyredis.config import ha_extensions
-from pyredis.lab.scenario.fault_generator import Extensions
 from pyredis.lab.scenario.model import Expectation, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
-from pyredis.lab.sentinel.deployment import NAMED, Deployment, command
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from tests.lab.campaigns.faults import Extensions
+from tests.lab.campaigns.sentinel_deployment import NAMED, Deployment, command
 
 _START_US: Final = 3 * US_PER_S  # discovery is complete by then
 _DISCOVERED_US: Final = 10 * US_PER_S  # the second INFO also shows the replicas that came late

@@ -1,8 +1,8 @@
 """Random cluster scenarios: each seed gives a different cluster, workload, operator and faults.
 
-A run is a sequence of episodes: crises, which are combinations of faults (``faults.py``), and
-operator routines (``maintenance.py``). Most checks apply only when little else has gone wrong, so
-the last digit of the seed selects what the episodes are drawn from:
+A run is a sequence of episodes: crises, which are combinations of faults (``cluster_faults.py``),
+and operator routines (``cluster_maintenance.py``). Most checks apply only when little else has gone
+wrong, so the last digit of the seed selects what the episodes are drawn from:
 
     0, 5        one primary is lost in a healthy cluster: the failover is checked
     1, 4, 7     slots move; links may be slow, but every node keeps running
@@ -10,8 +10,9 @@ the last digit of the seed selects what the episodes are drawn from:
     3, 6        crises, mixed with all of the above
     9           a primary is lost for long, and its replicas are empty or have diverged
 
-Then all faults end. The cluster has to recover by itself (``liveness.py``), and only after that
-does the operator repair what is left: open slots, stale IDs, shards without a primary.
+Then all faults end. The cluster has to recover by itself (``pyredis/lab/cluster/liveness.py``), and
+only after that does the operator repair what is left: open slots, stale IDs, shards without a
+primary.
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ from pyredis.cluster.model.slots import tag_of
 from pyredis.config import ha_extensions
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import CLUSTER_MIX
-from pyredis.lab.cluster.maintenance import Maintenance
-from pyredis.lab.scenario.fault_generator import Extensions
 from pyredis.lab.scenario.model import Expectation, NodeDirective, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.nodes import divide_slots
+from tests.lab.campaigns.cluster_maintenance import Maintenance
+from tests.lab.campaigns.faults import Extensions
 
 Episode = Callable[[int], Iterator[Step]]
 

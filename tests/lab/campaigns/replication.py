@@ -6,12 +6,12 @@ a few long ones. Each server has its own persistence settings. A run has three p
 1. Faults and, in most runs, operator actions: manual failovers (FAILOVER) that may fail, rolling
    restarts, erased disks.
 2. The faults are over. Within a bound that follows from the settings, each replica must have the
-   data of its primary again (``checks/recovery.py``), without any repair by the operator.
+   data of its primary again (``lab/checks/recovery.py``), without any repair by the operator.
 3. The operator gives every server a new role. Then all data must become equal, and be saved.
 
 In one seed of twenty (17, 37, ...) the clients also use the types of ``pyredis.commands.modules``.
 
-``pyredis lab campaign --seeds 1..1000`` runs them; ``--show`` prints the scenario of a seed.
+``python -m tests.soak campaign`` runs them; ``--show`` prints the scenario of a seed.
 """
 
 from __future__ import annotations

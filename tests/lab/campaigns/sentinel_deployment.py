@@ -1,6 +1,6 @@
 """Random deployments: groups, Sentinels, names, persistence, the network and the clients.
 
-``campaign.py`` adds the faults. Most deployments have one group. The others have several small
+``sentinel.py`` adds the faults. Most deployments have one group. The others have several small
 ones under the same Sentinels, which share an epoch counter and the links between the Sentinels.
 """
 
@@ -11,9 +11,9 @@ from random import Random
 from typing import Final
 
 from pyredis.lab.clients.client import Load
-from pyredis.lab.scenario.fault_generator import FaultGenerator
 from pyredis.lab.scenario.model import NodeDirective, Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from tests.lab.campaigns.faults import FaultGenerator
 
 NAME: Final = "mymaster"
 _SPELLINGS: Final = {

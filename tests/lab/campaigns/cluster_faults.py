@@ -1,4 +1,4 @@
-"""Random faults of a cluster's hosts and network, for ``campaign.py``.
+"""Random faults of a cluster's hosts and network, for ``cluster.py``.
 
 Each public method that takes a time yields the scenario steps of one crisis that begins then.
 Targets are chosen by the nodes' initial roles.
@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import permutations
 
-from pyredis.lab.scenario.fault_generator import FaultGenerator
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from tests.lab.campaigns.faults import FaultGenerator
 
 
 class ClusterFaults(FaultGenerator):
