@@ -101,7 +101,7 @@ class Sentinel:
                 connection.link.connected(now_ms, connection, event.address)
             elif type(event) is Lost:
                 del self.shared.outbox.connections[event.link]
-                connection.link.lost(now_ms, connection, event.is_refused)
+                connection.link.lost(now_ms, connection, event.is_refused, event.reason)
         elif type(event) is Resolved:
             self.shared.names.resolved(now_ms, event.name, event.addresses)
         elif type(event) is ScriptEnded:

@@ -1,12 +1,12 @@
 """``best-copy``: elect the replica that provably holds the most, and wait a while for a better.
 
-**In Redis** a replica that has restarted, or lost its primary long ago, is never elected, so its
-shard stays down. With ``cluster-replica-validity-factor 0`` it is elected at once, even if it is
-empty. The primary returns with all its keys on disk, becomes a replica, and is emptied. Scenario:
-``cluster-extensions/best-copy``.
+**In Redis** with ``cluster-replica-validity-factor 0``, a replica that has restarted is elected at
+once, even if it is empty. The primary returns with all its keys on disk, becomes a replica, and is
+emptied. Scenario: ``cluster-extensions/best-copy``.
 
 **Here** such a replica waits for its primary for ``ha-data-wait``, and then stands for election,
-unless a sibling with more data can. The rule is that of Sentinel: ``replication/copies.py``.
+unless a sibling with more data can. The rule is that of Sentinel: ``replication/copies.py``. With
+any other factor Redis never elects a restarted replica, and neither does this extension.
 
 Siblings see only each other's offsets, and both an empty replica and one that has loaded an AOF
 have the offset 0. So while the primary is away, the second announces 1: less than any known part of
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class BestCopy(Extension):
-    """Postpones the election of a replica that has not been following its primary."""
+    """Postpones the election of a replica that has not synchronized since it started."""
 
     def revise_offset(self, offset: int) -> int:
         """Show whether a restarted replica has keys of its shard, while its primary is away."""
@@ -41,10 +41,6 @@ class BestCopy(Extension):
         # The snapshot of a first full sync has an offset, and often no keys.
         return max(1, offset) if server.holding() < Holding.EMPTY else 0
 
-    def waives_data_age(self) -> bool:
-        """Old data is a reason to wait, not to stay down for ever."""
-        return True
-
     def why_postponed(self) -> str:
         """Return the wait, if there is one, with the time left and the command that ends it."""
         cluster, server, primary = self.cluster, self.cluster.server, self.cluster.myself.shard
@@ -54,19 +50,21 @@ class BestCopy(Extension):
             is_following = not has_restarted and server.is_linked()
             is_forced = failover.offset is None
             return "" if is_following or is_forced else "its link to the primary is down"
-        if not has_restarted and not election.is_data_too_old(cluster):
+        if not has_restarted:
             return ""
-        own = Copy("it", server.holding(), 0, has_restarted=has_restarted, is_outdated=True)
-        # Its wait may have begun later than ours, and our election would replace its data.
-        if (best := self._best_sibling()) is not None:
+        own = Copy("it", server.holding(), 0, has_restarted=True)
+        failed_ms = primary.health_since_ms
+        limit_ms = copies.wait_limit_ms(cluster.settings.ha_data_wait, cluster.node_timeout_ms)
+        # A sibling's wait may have begun as ours ended, and our election would replace its data.
+        # So it gets the time for that wait and for an election, but it may never stand.
+        turn_ms = failed_ms + 2 * limit_ms + 2 * election.timeout_ms(cluster)
+        if cluster.now_ms < turn_ms and (best := self._best_sibling()) is not None:
             return (
                 f"it {own.defect}, and {best.host}:{best.port} has more data, so it goes first. "
                 "CLUSTER FAILOVER FORCE on that node promotes it now."
             )
         # A restart forgets the offsets of the others, so the primary is assumed to have had data.
-        failed_ms = primary.health_since_ms
         holders = {f"{primary.host}:{primary.port}": failed_ms}
-        limit_ms = copies.wait_limit_ms(cluster.settings.ha_data_wait, cluster.node_timeout_ms)
         wait = copies.wait_for(own, holders, failed_ms, limit_ms, cluster.now_ms)
         return "" if wait is None else wait.describe(cluster.now_ms, "CLUSTER FAILOVER FORCE")
 

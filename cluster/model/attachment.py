@@ -56,10 +56,6 @@ class Extension:
         """Return the replication offset that this node announces, and is ranked by."""
         return offset
 
-    def waives_data_age(self) -> bool:
-        """Return whether this replica may be elected although its data is too old."""
-        return False
-
     def why_postponed(self) -> str:
         """Return why this replica should not request votes yet; empty if it may."""
         return ""

@@ -81,8 +81,7 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         if cluster.settings.cluster_replica_no_failover:
             return Ineligibility.NO_FAILOVER
         # Every write since the last contact would be lost. The operator prefers an outage to that.
-        is_waived = any(each.waives_data_age() for each in cluster.extensions)
-        if is_data_too_old(cluster) and not is_waived:
+        if is_data_too_old(cluster):
             return Ineligibility.DATA_TOO_OLD
     if any(each.why_postponed() for each in cluster.extensions):
         return Ineligibility.POSTPONED

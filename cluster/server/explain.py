@@ -1,11 +1,8 @@
-"""CLUSTER WHY: what blocks a failover, and which failures the cluster would survive.
+"""CLUSTER WHY: what blocks a failover.
 
 Each answer checks the conditions in the same order as the rules, and stops at the first that is not
 met, so it names the one thing that has to change. Nothing is decided here: reasons, deadlines and
 counts come from the functions that the rules use.
-
-``outage_without`` applies the same arithmetic to a hypothetical loss of one node, or of all nodes
-on a host.
 """
 
 from __future__ import annotations
@@ -21,13 +18,7 @@ from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import availability, election, health
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
     from pyredis.cluster.model.view import Cluster
-
-ELECTION_MS: Final = 50  # an estimate, for a round trip of 1 ms and an fsync of 10 ms
-PLAIN_DELAY_MS: Final = election.FIXED_DELAY_MS + election.RANDOM_DELAY_MS // 2
-
 
 _INELIGIBLE: Final = {
     Ineligibility.NOT_A_REPLICA: "it is a primary",
@@ -53,12 +44,10 @@ def why(cluster: Cluster) -> dict[bytes, object]:
     answers: dict[str, str | list[str]] = {
         "state": _state(cluster),
         "failover": first_unmet(cluster)[1],
-        "expected-time": _expected(cluster),
         "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),
         "votes": list(cluster.vote_history),
         "last-attempt": [cluster.last_win] if cluster.last_win else [],
-        "losses": _losses(cluster),
     }
     return {
         topic.encode(): answer.encode()
@@ -76,9 +65,6 @@ def name(node: KnownNode) -> str:
 def seconds(duration_ms: int) -> str:
     """Format a duration for display, such as ``1.5 s``."""
     return f"{duration_ms / 1000:.1f} s"
-
-
-# What is wrong now
 
 
 def _state(cluster: Cluster) -> str:
@@ -143,16 +129,6 @@ def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
     return Wait.VOTES, f"{text}. It may try again in {wait}. {_TAKEOVER}"
 
 
-def _expected(cluster: Cluster) -> str:
-    """Describe how long a shard would be without a primary after a crash."""
-    names, timeout_ms = cluster.settings.ha_extensions, cluster.node_timeout_ms
-    total_ms = timeout_ms + ELECTION_MS
-    # On average, the first ping and the failure reports each wait a quarter of the timeout.
-    total_ms += 0 if "fast-detection" in names else timeout_ms // 2
-    total_ms += 0 if "fast-election" in names else PLAIN_DELAY_MS
-    return f"about {seconds(total_ms)} after a crash, mostly cluster-node-timeout ({timeout_ms} ms)"
-
-
 def _pfail(cluster: Cluster, node: KnownNode) -> str:
     count, voters = health.count_agreeing_voters(cluster, node), cluster.voters()
     silence = seconds(cluster.now_ms - (node.ping_pending_since_ms or cluster.now_ms))
@@ -174,48 +150,3 @@ def _replicas(cluster: Cluster) -> list[str]:
         f"{rank}. {name(node)}: offset {offsets[node]}, id {node.id}"
         for rank, node in enumerate(nodes, 1)
     ]
-
-
-# What would happen
-
-
-def outage_without(cluster: Cluster, lost: Collection[KnownNode]) -> str | None:
-    """Describe what would be unavailable without the nodes ``lost``; None if nothing would."""
-    voters = cluster.voters()
-    healthy = [node for node in voters if node.health is Health.OK and node not in lost]
-    orphans = [node for node in voters if node not in healthy]
-    if not orphans:
-        return None
-    if len(healthy) < majority(len(voters)):
-        return f"all slots are down: only {len(healthy)} of {len(voters)} voters are left"
-    gone = 0
-    for primary in orphans:
-        successors = [
-            node
-            for node in cluster.replicas(primary)
-            if node.health is Health.OK and node not in lost and not node.no_failover
-        ]
-        gone |= 0 if successors else primary.slots
-    if not gone:
-        return None
-    if cluster.settings.cluster_require_full_coverage:
-        return f"all slots are down: slots {slots.describe(gone)} have no replica to fail over to"
-    return f"slots {slots.describe(gone)} are down"
-
-
-def _losses(cluster: Cluster) -> list[str]:
-    """List the single nodes and hosts whose loss would cause an outage."""
-    if not cluster.table.owned:
-        return []
-    groups = {name(node): [node] for node in cluster.nodes.values()}
-    hosts: dict[str, list[KnownNode]] = {}
-    for node in cluster.nodes.values():
-        hosts.setdefault(node.host, []).append(node)
-    if len(hosts) > 1:
-        groups |= {f"host {host}": nodes for host, nodes in hosts.items()}
-    lines = []
-    for what, nodes in groups.items():
-        outage = outage_without(cluster, nodes)
-        if outage is not None:
-            lines.append(f"without {what}: {outage}")
-    return lines or ["the cluster survives the loss of any single node or host"]

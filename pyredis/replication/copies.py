@@ -6,13 +6,14 @@ primary returns a moment later, with all its data on disk, it is emptied too.
 
 The extension ``best-copy``, of Sentinel and of the cluster, applies one rule instead:
 
-1. Rank the servers that answer by what they provably hold (``rank``).
+1. Rank the replicas that Redis could promote by what they provably hold (``rank``).
 2. If the best is empty, foreign or from before a restart, and a server that is known to have the
    data may come back, wait for that server, but no longer than ``ha-data-wait`` (``wait_for``).
 3. Promote the best.
 
-An ordinary failover never waits, because its best copy has followed the primary. An operator's
-command skips step 2. Times are monotonic, in milliseconds.
+No replica that Redis excludes is admitted: promoting it would erase writes that Redis keeps by
+staying down. An ordinary failover never waits, because its best copy has followed the primary. An
+operator's command skips step 2. Times are monotonic, in milliseconds.
 """
 
 from __future__ import annotations
@@ -39,10 +40,8 @@ class Copy(NamedTuple):
     name: str
     holding: Holding
     offset: int  # in the group's history; it means nothing for any other holding
-    priority: int = 100  # the operator's preference; smaller is better
     was_in_sync: bool = True  # it received the stream until the primary failed
     has_restarted: bool = False  # and has not synchronized since: its files may lack writes
-    is_outdated: bool = False  # it lost its primary so long ago that Redis would not promote it
 
     @property
     def defect(self) -> str:
@@ -51,9 +50,8 @@ class Copy(NamedTuple):
             return "is empty"
         if self.holding is Holding.FOREIGN:
             return "has the data of another group"
-        if self.holding is Holding.OLD_DATA or self.has_restarted:
-            return "has data from before a restart"
-        return "lost its primary long before the failure" if self.is_outdated else ""
+        is_old = self.holding is Holding.OLD_DATA or self.has_restarted
+        return "has data from before a restart" if is_old else ""
 
 
 class Wait(NamedTuple):
@@ -73,18 +71,17 @@ class Wait(NamedTuple):
 
 
 def rank(copies: Iterable[Copy]) -> list[Copy]:
-    """Return the copies, the best first. Equal ones keep their order.
+    """Return the copies, the best first. They are given in the order in which Redis prefers them.
 
-    Priority decides among replicas that were in sync, as in Redis. It does not favor one that had
-    stopped earlier, whatever the cause, while another has more of the stream.
+    That order stands among replicas that were in sync, so the operator's priority counts. It does
+    not favor one that had stopped earlier, for any cause, while another has more of the stream.
     """
     copies = list(copies)
     most = max((each.offset for each in copies if each.holding is Holding.HISTORY), default=0)
 
-    def key(copy: Copy) -> tuple[int, ...]:
-        offset = copy.offset if copy.holding is Holding.HISTORY else most
-        known_lag = 0 if copy.was_in_sync else most - offset
-        return copy.holding, known_lag, copy.priority, -offset
+    def key(copy: Copy) -> tuple[Holding, int]:
+        has_stopped = copy.holding is Holding.HISTORY and not copy.was_in_sync
+        return copy.holding, most - copy.offset if has_stopped else 0
 
     return sorted(copies, key=key)
 

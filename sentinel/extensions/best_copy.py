@@ -2,12 +2,12 @@
 
 **In Redis** a replica that has just restarted empty is promoted if it is the only one that answers,
 or has the best priority. The primary returns a moment later with its data on disk, and is emptied
-too. And a replica that lost its primary long ago is never promoted, so the group stays down.
-Scenario: ``best-copy.txt``.
+too. Scenario: ``best-copy.txt``.
 
 **Here** the rule of ``pyredis/replication/copies.py`` decides; this module tells it what each
 server holds, as far as INFO shows. A primary that has restarted empty under ``startup-guard`` is
-down at once, before the replicas copy it.
+down at once, before the replicas copy it. The choice is among the replicas that the plain rules
+would promote: if these exclude all, the group stays down, as in Redis.
 
 **The price:** an outage of up to ``ha-data-wait`` if the server with the data does not come back.
 If all servers were down, it counts from the start of the first; further restarts do not renew it.
@@ -21,7 +21,7 @@ from pyredis.replication import copies
 from pyredis.replication.copies import Copy, Holding
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Delay, Extension
-from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReason
+from pyredis.sentinel.model.events import AbortReason, SdownReason
 from pyredis.sentinel.model.failover import Mode, Selection, State
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.histories import follows_external, has_latest_history, shares_history
@@ -70,15 +70,8 @@ class BestCopy(Extension):
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         group = self.group
-        for node, reason in list(selection.excluded.items()):
-            # Old data is a reason to wait, not to stay down for ever.
-            if reason is Ineligibility.LINK_DOWN_TOO_LONG and group.primary.is_down:
-                del selection.excluded[node]
-                selection.eligible.append(node)
         nodes = {node.name: node for node in selection.eligible}
-        # Among copies that are equally good, the order of the plain rules stands.
-        places = enumerate(selection.eligible)
-        ranked = copies.rank(copy_of(group, node)._replace(priority=at) for at, node in places)
+        ranked = copies.rank(copy_of(group, node) for node in selection.eligible)
         selection.remarks |= {nodes[c.name]: f"it {c.defect}" for c in ranked if c.defect}
         # Clients may already have written to a server that has taken over.
         order = (nodes[each.name] for each in ranked)
@@ -146,7 +139,7 @@ def copy_of(group: Group, node: Node) -> Copy:
     """Describe a server's data for the rule of the best copy."""
     report, held = node.report, holding(group, node)
     if node is group.primary or has_taken_over(group, node):
-        return Copy(node.name, Holding.HISTORY, report.offset, report.priority)
+        return Copy(node.name, Holding.HISTORY, report.offset)
     if held is Holding.HISTORY and _is_superseded(group, node):
         held = Holding.OLD_DATA
     seen_ms = node.info_ms or 0
@@ -159,16 +152,8 @@ def copy_of(group: Group, node: Node) -> Copy:
     is_cut_off = not report.is_synced and lost_ms < silent_ms
     has_stopped = is_cut_off or report.has_diverged or not group.primary.is_at(*report.primary)
     was_in_sync = not (has_stopped or _is_unconnected(node))
-    is_outdated = lost_ms < _failed_ms(group) - 10 * group.settings.down_after_ms
-    return Copy(
-        node.name,
-        held,
-        useful_offset(group, node),
-        report.priority,
-        was_in_sync=was_in_sync,
-        has_restarted=has_restarted,
-        is_outdated=is_outdated and report.link_down_ms > 0,
-    )
+    offset = useful_offset(group, node)
+    return Copy(node.name, held, offset, was_in_sync=was_in_sync, has_restarted=has_restarted)
 
 
 def holding(group: Group, node: Node) -> Holding:

@@ -158,6 +158,7 @@ class Link:
         self.pong_ms = now_ms  # the last PONG
         self.is_refused = False  # the last connection attempt found the port closed
         self.ping_error = ""  # the last reply to PING, if it was not valid
+        self._connection_error = ""  # why the last connection ended, or the last attempt failed
         self.is_pyredis = False  # the other end is a pyredis Sentinel, according to its INFO
         self._sentinel_id = sentinel_id
         self._has_name = canonical_ip(host) is None
@@ -190,6 +191,11 @@ class Link:
     def is_overloaded(self) -> bool:
         """Whether so many requests are unanswered that periodic ones should be skipped."""
         return len(self.commands.pending) >= PENDING_MAX * (len(self.users) or 1)
+
+    @property
+    def last_error(self) -> str:
+        """What was last observed of a server that is silent, for SENTINEL WHY."""
+        return self.ping_error or self._connection_error or "no reply"
 
     def silence_ms(self, now_ms: int) -> int:
         """Return how long a valid reply to PING has been outstanding, or 0 if none is."""
@@ -281,7 +287,7 @@ class Link:
             if now_ms < at_ms:
                 return at_ms
             commands.close()
-            self.is_refused = False
+            self.is_refused, self._connection_error = False, "the connection attempt timed out"
         period_ms = self._periods.ping_ms
         at_ms = self._tried_ms + period_ms
         if is_eager:
@@ -350,14 +356,17 @@ class Link:
         try:
             connection.receive(now_ms, data)
         except ValueError:
-            self.lost(now_ms, connection)
+            self.lost(now_ms, connection, reason="its reply is not RESP")
 
-    def lost(self, now_ms: int, connection: Connection, is_refused: bool = False) -> None:
+    def lost(
+        self, now_ms: int, connection: Connection, is_refused: bool = False, reason: str = ""
+    ) -> None:
         """Handle a closed connection or a failed attempt. ``is_refused``: the port is closed."""
         was_stable = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
         connection.close()
         if connection is self.commands:
             self.is_refused = is_refused
+            self._connection_error = reason[:ERROR_MAX] or "the connection was closed"
             if was_stable:  # a short-lived connection does not reset the backoff
                 self._lost_ms = now_ms
             self._start_silence(now_ms)
@@ -386,7 +395,7 @@ class Link:
             self.ping_error = self._login_error  # the reply to AUTH is more specific
         if is_valid:
             silent_ms, self.ping_pending_since_ms = self.silence_ms(now_ms), None
-            self.valid_reply_ms = now_ms
+            self.valid_reply_ms, self._connection_error = now_ms, ""
             if silent_ms < self._down_after_ms // 2:
                 return  # too short a silence to have affected any rule
         self._schedule_rules()
@@ -405,7 +414,7 @@ class Link:
         # An error proves nothing: Redis before 6.2 lacks the command, and an ACL may deny it.
         self.reported_id = decode(reply[:ERROR_MAX]) if isinstance(reply, bytes) else ""
         if self.reported_id not in ("", self._sentinel_id):
-            self.lost(now_ms, self.commands)
+            self.lost(now_ms, self.commands, reason="another Sentinel has answered")
 
     def _on_info_reply(self, now_ms: int, reply: Reply) -> None:
         self.is_pyredis = isinstance(reply, bytes) and b"\r\npyredis_version:" in reply

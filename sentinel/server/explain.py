@@ -12,7 +12,7 @@ from pyredis.config.config import encode
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.extensions.best_copy import has_lost_data
 from pyredis.sentinel.extensions.failed_handover import has_no_successor
-from pyredis.sentinel.model.events import TiltReason
+from pyredis.sentinel.model.events import Ineligibility, TiltReason
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.votes import Refusal, VoteRecord
@@ -40,10 +40,10 @@ class Requirement(Enum):
 def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
     """Return the reply to SENTINEL WHY: a map from each topic to a text or a list of texts."""
     _, reason = first_unmet(group, tilt, now_ms)
+    clauses = _failure_cause(group), _obstacle(group, now_ms), _save_problem(group)
     answers: dict[str, str | list[str]] = {
-        "failover": reason + _failure_cause(group) + _save_problem(group),
-        "expected-time": _expected(group),
-        "replicas": select(group, now_ms, Mode.AUTOMATIC).describe(),
+        "failover": reason + "".join(clauses),
+        "replicas": _replicas(group, now_ms),
         "last-attempt": group.failover.outcome,
         "rejected-commands": [
             f"{each.name}: {each.command_error}" for each in group.nodes() if each.command_error
@@ -110,6 +110,25 @@ def _failure_cause(group: Group) -> str:
     return ""
 
 
+def _obstacle(group: Group, now_ms: int) -> str:
+    """Return a clause with what would prevent the failover of a primary that is still up, or ""."""
+    if group.primary.is_down or group.failover.is_active:
+        return ""
+    voters = 1 + sum(not peer.is_down for peer in group.peers.values())
+    if voters < (needed := election.votes_needed(group)):
+        lack = f"this Sentinel can get {voters} of the {needed} votes that it needs (see sentinels)"
+    elif not select(group, now_ms, Mode.AUTOMATIC).eligible:
+        lack = _no_replica(group)
+    else:
+        return ""
+    return f"; if the primary failed now, {lack}"
+
+
+def _no_replica(group: Group) -> str:
+    where = " (see replicas)" if group.replicas else ": none is known"
+    return f"no replica can be promoted{where}"
+
+
 def _save_problem(group: Group) -> str:
     error = group.shared.save_error
     return (
@@ -122,10 +141,7 @@ def _save_problem(group: Group) -> str:
 def _start(group: Group, now_ms: int) -> tuple[Requirement, str]:
     """Explain why this Sentinel has not started a failover although the primary is ODOWN."""
     has_replica = bool(select(group, now_ms, Mode.AUTOMATIC).eligible)
-    lack = "no replica can be promoted" + (
-        " (see replicas)" if group.replicas else ": none is known"
-    )
-    way_out = f"SENTINEL FAILOVER {group.name} does not wait" if has_replica else lack
+    way_out = f"SENTINEL FAILOVER {group.name} does not wait" if has_replica else _no_replica(group)
     if (wait_ms := election.next_attempt_ms(group) - now_ms) > 0:
         is_own = group.vote.leader == group.my_id
         cause = group.failover.outcome if is_own else f"it has voted for {group.vote.leader}"
@@ -159,13 +175,18 @@ def _progress(group: Group, now_ms: int) -> tuple[Requirement, str]:
     return Requirement.PROMOTION, f"{state}: {failover.target.name} is being promoted"
 
 
-def _expected(group: Group) -> str:
-    """Describe how long clients would be without a primary if it crashed now."""
-    detect_ms = group.settings.down_after_ms
-    setting = f"down-after-milliseconds {detect_ms}"
-    # A few round trips, or a few ticks and the wait for the target's next INFO.
-    failover_ms = 30 if "fast-failover" in group.shared.settings.ha_extensions else 1200
-    return f"about {seconds(detect_ms + failover_ms)} after a crash, mostly due to {setting}"
+def _replicas(group: Group, now_ms: int) -> list[str]:
+    """Describe the replicas in the order of promotion, and then those that are excluded."""
+    selection = select(group, now_ms, Mode.AUTOMATIC)
+    for node, reason in selection.excluded.items():
+        if reason is Ineligibility.DOWN:
+            selection.remarks[node] = f"last error: {node.link.last_error}"
+        elif reason is Ineligibility.LINK_DOWN_TOO_LONG and group.primary.is_down:
+            selection.remarks[node] = (
+                "start the primary again or, to give up the writes that this replica lacks, send "
+                f"it REPLICAOF NO ONE and then this Sentinel SENTINEL FAILOVER {group.name}"
+            )
+    return selection.describe()
 
 
 def _sentinels(group: Group, now_ms: int) -> list[str]:
@@ -175,7 +196,7 @@ def _sentinels(group: Group, now_ms: int) -> list[str]:
         age = seconds(now_ms - peer.last_hello_ms)
         line = f"{peer.name} at {peer.host}:{peer.port}: last hello {age} ago"
         if peer.is_down:
-            line += "; it is down, and counts as a voter until SENTINEL RESET"
+            line += f"; it is down, but counts as a voter; last error: {peer.link.last_error}"
         if peer.link.reported_id not in ("", peer.run_id):
             line += f"; the Sentinel at that address has the ID {peer.link.reported_id}"
         lines.append(line)

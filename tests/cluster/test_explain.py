@@ -22,8 +22,6 @@ def test_why_on_a_healthy_cluster() -> None:
     assert why(primary)["state"] == "ok: this node serves clients"
     assert why(primary)["failover"] == "this node is not a candidate: it is a primary"
     assert why(replica)["failover"].endswith(": its primary is not flagged FAIL")
-    assert why(replica)["expected-time"].startswith("about 2.0 s after a crash")
-    assert why(replica)["losses"] == "the cluster survives the loss of any single node or host"
 
 
 def test_the_missing_majority_is_named() -> None:
@@ -66,22 +64,6 @@ def test_why_lists_the_votes() -> None:
     successor = world.members[3]
     assert why(successor)["votes"].count("voted for this node in epoch") == 2
     assert f"Failover auth granted to {successor.id}" in why(world.members[1])["votes"]
-
-
-def test_why_lists_the_losses_that_cause_an_outage() -> None:
-    world = formed()
-    world.kill(world.members[3])
-    world.run(5000)
-    losses = why(world.members[1])["losses"]
-    assert losses == (
-        "without 10.0.0.1:7000: all slots are down: slots 0-5460 have no replica to fail over to"
-    )
-    cluster = world.members[1].cluster
-    cluster.settings.cluster_require_full_coverage = False
-    assert "7000: slots 0-5460 are down" in why(world.members[1])["losses"]
-    for number, node in enumerate(cluster.nodes.values()):
-        node.host = f"10.0.0.{number % 2}"
-    assert "without host 10.0.0." in why(world.members[1])["losses"]
 
 
 def test_the_winner_says_how_long_the_failover_took() -> None:

@@ -33,7 +33,6 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import availability, cron, election, manual_failover
 from pyredis.cluster.server import explain
 from pyredis.config import ha_extensions
-from pyredis.replication.copies import Holding
 from tests.cluster.rig import A, Rig, candidate, fail
 from tests.cluster.scenes import run
 from tests.cluster.world import formed
@@ -170,11 +169,11 @@ def test_a_candidate_that_asks_again_gets_another_vote(
 
 
 @pytest.mark.parametrize(("setting", "wait_ms"), [(-1, 20_000), (500, 500), (0, 0)])
-@pytest.mark.parametrize(("keys", "factor"), [(0, 0), (0, 10), (1, 0), (1, 10)])
+@pytest.mark.parametrize("keys", [0, 1])
 def test_a_restarted_replica_waits_for_a_limited_time(
-    setting: int, wait_ms: int, keys: int, factor: int
+    setting: int, wait_ms: int, keys: int
 ) -> None:
-    rig = candidate("best-copy", cluster_replica_validity_factor=factor, ha_data_wait=setting)
+    rig = candidate("best-copy", cluster_replica_validity_factor=0, ha_data_wait=setting)
     assert election.why_ineligible(rig.cluster) is None, "an ordinary failover does not wait"
     rig.server.has_synced, rig.server.keys = False, keys
     if wait_ms:
@@ -188,21 +187,30 @@ def test_a_restarted_replica_waits_for_a_limited_time(
     assert election.why_ineligible(rig.cluster) is None
 
 
-def test_an_outdated_replica_waits_for_a_limited_time() -> None:
-    rig = candidate("best-copy", ha_data_wait=500)
-    rig.server.holding = lambda: Holding.HISTORY  # type: ignore[method-assign]
-    rig.server.last_contact_ms = rig.now - 32_000
-    assert election.why_ineligible(rig.cluster) is None
-    rig.server.last_contact_ms -= 1
-    rig.wait(499)
-    assert "lost its primary long before" in explain.first_unmet(rig.cluster)[1]
+@pytest.mark.parametrize("has_restarted", [False, True])
+def test_a_replica_that_redis_bars_is_never_elected(has_restarted: bool) -> None:
+    rig = candidate("all", ha_data_wait=500)
+    rig.server.has_synced = not has_restarted
+    rig.server.last_contact_ms = rig.now - 32_001
+    for _ in range(3):
+        reason, text = explain.first_unmet(rig.cluster)
+        assert reason is Ineligibility.DATA_TOO_OLD
+        assert text.endswith("CLUSTER FAILOVER FORCE promotes it anyway.")
+        rig.wait(60_000)
+
+
+def test_a_poor_copy_yields_to_a_better_one_for_a_limited_time() -> None:
+    rig = candidate("best-copy", cluster_replica_validity_factor=0, ha_data_wait=500)
+    rig.server.has_synced, rig.server.keys, rig.s.offset = False, 1, 11
+    rig.wait(2 * 500 + 4 * rig.cluster.node_timeout_ms - 1)
+    assert "has more data" in explain.first_unmet(rig.cluster)[1]
     rig.wait(1)
     assert election.why_ineligible(rig.cluster) is None
 
 
 @pytest.mark.parametrize("change", ["equal", "PFAIL", "reported", "no-failover", "in sync"])
 def test_a_poor_copy_yields_to_a_better_one_that_can_be_elected(change: str) -> None:
-    rig = candidate("best-copy", ha_data_wait=0)
+    rig = candidate("best-copy", cluster_replica_validity_factor=0, ha_data_wait=0)
     rig.server.has_synced, rig.server.keys, rig.s.offset = False, 1, 11
     rig.s.failure_reports[rig.b.id] = rig.now
     assert "10.0.0.9:115 has more" in explain.first_unmet(rig.cluster)[1]
@@ -228,13 +236,13 @@ def test_without_its_primary_a_restarted_replica_has_an_offset_if_it_has_keys(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("best", "empty", "factor"), [("a2", "a3", 0), ("a3", "a2", 10)])
+@pytest.mark.parametrize(("best", "empty"), [("a2", "a3"), ("a3", "a2")])
 def test_a_replica_with_files_beats_an_empty_one_that_returned_earlier(
-    best: str, empty: str, factor: int
+    best: str, empty: str
 ) -> None:
     text = f"""
         config *: cluster-node-timeout 1000
-        config *: cluster-replica-validity-factor {factor}
+        config *: cluster-replica-validity-factor 0
         config *: ha-data-wait 3000
         config *: save ""
         config {best}: appendonly yes

@@ -255,7 +255,7 @@ def test_a_loading_replica_is_not_elected() -> None:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("extensions", [frozenset(), frozenset({"best-copy"})])
-def test_a_replica_with_stale_data_is_elected_only_after_the_wait_of_best_copy(
+def test_a_replica_with_stale_data_is_not_elected(
     extensions: frozenset[str],
 ) -> None:
     world = formed(cluster_replica_validity_factor=1, ha_extensions=extensions)
@@ -263,8 +263,7 @@ def test_a_replica_with_stale_data_is_elected_only_after_the_wait_of_best_copy(
     (replica,) = shard(world, primary)
     replica.server.last_contact_ms = world.now_ms - 60_000
     world.kill(primary)
-    assert not world.run(22_000, world.is_served)
-    assert world.run(4000, world.is_served) == bool(extensions)
+    assert not world.run(26_000, world.is_served)
 
 
 def test_a_vote_that_cannot_be_saved_is_not_sent() -> None:

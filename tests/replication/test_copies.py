@@ -10,28 +10,30 @@ REPLICA = Copy("b", Holding.HISTORY, 100)
 EMPTY = Copy("e", Holding.EMPTY, 0, was_in_sync=False, has_restarted=True)
 
 
+def stopped(offset: int) -> Copy:
+    return Copy(f"stopped at {offset}", Holding.HISTORY, offset, was_in_sync=False)
+
+
 @pytest.mark.parametrize(
     "order",
     [
-        [REPLICA, Copy("behind", Holding.HISTORY, 99)],
-        [Copy("preferred", Holding.HISTORY, 99, priority=1), REPLICA],
-        [REPLICA, Copy("cut off", Holding.HISTORY, 99, priority=1, was_in_sync=False)],
-        [Copy("cut off late", Holding.HISTORY, 100, priority=1, was_in_sync=False), REPLICA],
+        [REPLICA, stopped(99)],
+        [stopped(100), stopped(50), stopped(40)],
         [
-            Copy("stopped at a failed command", Holding.HISTORY, 100, was_in_sync=False),
-            Copy("cut off", Holding.HISTORY, 50, was_in_sync=False),
-            Copy("cut off earlier", Holding.HISTORY, 40, priority=1, was_in_sync=False),
-        ],
-        [
-            Copy("cut off", Holding.HISTORY, 1, was_in_sync=False),
-            Copy("from an AOF", Holding.OLD_DATA, 500, priority=3),
-            Copy("empty", Holding.EMPTY, 600, priority=2),
-            Copy("foreign", Holding.FOREIGN, 700, priority=1),
+            stopped(1),
+            Copy("from an AOF", Holding.OLD_DATA, 500),
+            Copy("empty", Holding.EMPTY, 600),
+            Copy("foreign", Holding.FOREIGN, 700),
         ],
     ],
 )
 def test_copies_are_ranked_by_what_they_hold(order: list[Copy]) -> None:
     assert all(rank(each) == order for each in permutations(order))
+
+
+@pytest.mark.parametrize("other", [Copy("in sync, but behind", Holding.HISTORY, 99), stopped(100)])
+def test_the_order_of_redis_stands_unless_a_copy_is_known_to_lack_writes(other: Copy) -> None:
+    assert all(rank(each) == list(each) for each in permutations([REPLICA, other]))
 
 
 def test_offsets_of_unknown_histories_are_not_compared() -> None:

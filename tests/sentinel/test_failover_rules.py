@@ -136,17 +136,14 @@ def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> 
     assert not best_copy.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
 
 
-def test_an_outdated_replica_is_promoted_only_after_the_wait_for_the_primary(rig: Rig) -> None:
+def test_an_outdated_replica_is_never_promoted(rig: Rig) -> None:
     rig.report(rig.b, link_down_ms=15_000, is_synced=False)
     rig.c.down_since_ms = rig.now - 60_000
     assert candidates(rig, Mode.FORCED) == []
     rig.fail_primary()
     rig.a.link.close()
     assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.LINK_DOWN_TOO_LONG
-    assert candidates(rig) == [rig.b]
-    delay = rig.group.extensions.delay(rig.now)
-    assert delay is not None
-    assert (delay.end_ms, "may come back" in delay.reason) == (rig.now + 10_000, True)
+    assert candidates(rig) == candidates(rig, Mode.FORCED) == []
 
 
 def test_offsets_are_awaited_from_each_replica_that_can_answer(rig: Rig) -> None:

@@ -335,7 +335,6 @@ def test_why_reports_the_votes_and_the_ranking_of_the_last_failover() -> None:
         b"-. 10.0.0.1:7001: its priority is 0",
     ]
     assert {line.endswith(b"and granted its vote") for line in answer[b"votes"]} == {True}
-    assert answer[b"expected-time"].startswith(b"about 1.0 s after a crash")
 
 
 def test_an_event_is_logged_and_published() -> None:

@@ -113,6 +113,22 @@ end 11500ms
 
 
 @pytest.mark.slow
+def test_why_names_the_commands_that_promote_an_outdated_replica() -> None:
+    steps = """
+at 2s b: CONFIG SET masterauth wrong
+at 2s b: CLIENT KILL TYPE master
+at 10s kill a
+expect at 20s primary m == a
+expect at 20s s: SENTINEL WHY m contains "REPLICAOF NO ONE and then this Sentinel SENTINEL FAILOVER"
+at 20100ms b: REPLICAOF NO ONE
+at 21500ms s: SENTINEL FAILOVER m
+expect at 23s primary m == b
+end 23s
+"""
+    play(steps, nodes="a b", replicas="b")
+
+
+@pytest.mark.slow
 def test_an_operator_can_promote_an_empty_replica_while_the_others_are_silent() -> None:
     play("""
 at 3s kill c
@@ -213,36 +229,6 @@ end 10s
 
 
 @pytest.mark.slow
-def test_an_operator_can_promote_a_replica_that_lost_its_primary_long_ago() -> None:
-    steps = """
-at 2s kill s
-at 2s kill a
-at 9s start s
-expect at 11s s: SENTINEL WHY m contains "SENTINEL FAILOVER m promotes now"
-at 11100ms s: SENTINEL FAILOVER m
-expect at 12s primary m in "b|c"
-end 12s
-"""
-    play(steps, sentinels="s")
-
-
-@pytest.mark.slow
-def test_the_time_that_a_primary_loads_is_not_held_against_its_replicas() -> None:
-    steps = """
-config sentinels: sentinel master-reboot-down-after-period m 5000
-config a: appendonly yes
-config a: key-load-delay 400000
-load w to a rate 20 until 3s mix strings
-at 4s kill a
-at 4050ms start a
-expect at 8s primary m == a
-expect at 10s primary m in "b|c"
-end 10s
-"""
-    play(steps, down_after="300ms")
-
-
-@pytest.mark.slow
 def test_a_promotion_is_void_once_the_primary_has_returned() -> None:
     play(f"""
 at 2s kill t
@@ -332,41 +318,6 @@ end 9s
         nodes="a b",
         replicas="b",
     )
-
-
-@pytest.mark.slow
-def test_the_time_in_tilt_is_not_held_against_a_replica() -> None:
-    steps = """
-at 2s clock s +100s
-at 3s kill a
-expect at 34s primary m == b
-end 34s
-"""
-    play(steps, nodes="a b", replicas="b", sentinels="s")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("files", ["config c: appendonly yes", "at 2800ms c: SAVE"])
-@pytest.mark.parametrize("role", ["at 10ms c: REPLICAOF a", "config c: replicaof {a}"])
-def test_a_replica_that_lost_its_primary_long_ago_beats_one_that_lost_it_earlier(
-    files: str, role: str
-) -> None:
-    steps = f"""
-{role}
-at 1500ms a: SET k old
-{files}
-at 3s kill c
-at 3s partition a from c
-at 3100ms start c
-at 5s a: SET k new
-at 6s kill s
-at 6s kill a
-at 11s start s
-expect at 15s primary m == b
-expect at 15s b: GET k == new
-end 15s
-"""
-    play(steps, replicas="b", sentinels="s", down_after="300ms")
 
 
 @pytest.mark.sample(1)

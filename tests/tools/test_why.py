@@ -62,4 +62,4 @@ def test_why_finds_the_sentinels_of_a_server_and_asks_them_at_once(
 
         monkeypatch.setattr(why, "Client", connect)
         assert why.show(question)
-        assert "expected-time\n  all:\n" in capsys.readouterr().out
+        assert "failover\n  all:\n" in capsys.readouterr().out

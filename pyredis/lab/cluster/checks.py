@@ -9,8 +9,7 @@
     false-alarm    No node that a majority of the voters reaches is flagged FAIL, and no replica of
                    a healthy primary requests votes.
     choice         No replica with ``cluster-replica-no-failover`` is elected, and none requests
-                   votes with data older than ``cluster-replica-validity-factor`` allows; with
-                   ``best-copy``, not until its primary has been FAIL for ``ha-data-wait``.
+                   votes with data older than ``cluster-replica-validity-factor`` allows.
     failover-time  A primary that dies in a healthy cluster is replaced right after
                    cluster-node-timeout; without the extensions, after Redis' further delays.
     agreement      Two primaries that reach each other soon have different config epochs.
@@ -34,7 +33,7 @@ from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import ledgers, seconds
 from pyredis.lab.clients.client import ReplyPosition
 from pyredis.lab.cluster.client import SimClusterClient
-from pyredis.lab.cluster.liveness import ClusterLiveness, data_wait_ms, is_fresh
+from pyredis.lab.cluster.liveness import ClusterLiveness, is_fresh
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.model import CLUSTER_CHECKS
@@ -207,9 +206,7 @@ class ClusterChecks:
             )
         if not node.cluster.myself.is_replica:
             return  # it has ended in the same batch: the age of the data is not known any more
-        failed_ms = node.cluster.now_ms - node.cluster.myself.shard.health_since_ms
-        has_waited = _uses("best-copy", node) and failed_ms >= data_wait_ms(node)
-        if not is_fresh(node) and not has_waited:
+        if not is_fresh(node):
             self._fail("choice", f"{node.name} requests votes, but its data is too old")
 
     def _is_healthy(self, node: SimClusterNode, observer: SimClusterNode) -> bool:

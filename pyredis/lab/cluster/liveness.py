@@ -23,8 +23,8 @@ all routes work, and the operator sends nothing. ``repair`` waits until the firs
 At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Three cases add to a bound:
 
 - A primary is lost permanently, so an election is needed: 1.5 T to detect it, 2 T for which voters
-  refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T). If the data of
-  a replica of it is too old for Redis, ``best-copy`` adds ``ha-data-wait``.
+  refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T). If a replica
+  of it has restarted, ``best-copy`` adds ``ha-data-wait``.
 - Without ``fast-detection``, FAIL stays until the next regular PONG: T/2.
 - Writes are paused for a planned failover: the limit of that pause.
 
@@ -265,7 +265,8 @@ class _Survey:
             for node in members.values()
             if node.cluster.myself.shard.id not in members
             and _is_electable(node)
-            and not is_fresh(node)
+            and "best-copy" in node.engine.config.ha_extensions
+            and node.cluster.server.silence_ms() is None
         )
         return max(waits_ms, default=0) + max(
             bounds_ms(node.engine.config, needs_election)[kind]
@@ -345,15 +346,13 @@ def is_fresh(node: SimClusterNode) -> bool:
 
 
 def data_wait_ms(node: SimClusterNode) -> int:
-    """Return how long ``best-copy`` makes a replica with old data wait."""
+    """Return how long ``best-copy`` makes a restarted replica wait."""
     return wait_limit_ms(node.engine.config.ha_data_wait, node.engine.config.cluster_node_timeout)
 
 
 def _is_electable(node: SimClusterNode) -> bool:
     """Return whether a replica's settings and data age allow it to replace its primary."""
-    config = node.engine.config
-    is_valid = is_fresh(node) or "best-copy" in config.ha_extensions
-    return is_valid and not config.cluster_replica_no_failover
+    return is_fresh(node) and not node.engine.config.cluster_replica_no_failover
 
 
 def _pause_ms(node: SimClusterNode) -> int:

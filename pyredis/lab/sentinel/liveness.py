@@ -298,12 +298,10 @@ class GroupLiveness:
         ]
         if primary in view.nodes:
             return primary.engine.role == "master" or bool(replicas)
-        if all("best-copy" in extensions_of(each) for each in view.groups.values()):
-            return bool(replicas)
-        # The plain rules promote no replica that lost its primary long before the Sentinel did.
+        # No replica is promoted that lost its primary long before the Sentinel did.
         lost_us = min(view.record.watched_us[node.name] for node in view.groups)
         lost_us = max(lost_us, since_us if primary is None else primary.fault_free_us)
-        # They count from SDOWN, as Redis does, and TILT postpones that by up to 30 seconds.
+        # The rules count from SDOWN, as Redis does, and TILT postpones that by up to 30 seconds.
         lost_us = max(lost_us, view.record.blind_us)
         oldest_us = lost_us - _LINK_DOWN_FACTOR * view.down_after_us
         current_us = [self._was_current_us(each) for each in replicas]

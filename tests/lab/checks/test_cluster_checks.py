@@ -138,7 +138,6 @@ def test_a_healthy_node_is_not_flagged(changes: Changes, expected: str) -> None:
 NEEDLESS = "false-alarm: d requests votes against the healthy a"
 TOO_OLD = "choice: d requests votes, but its data is too old"
 FAILED = {"a.state": DOWN}
-WAITED = FAILED | {"d.cluster.data_age_ms": None, "d.cluster.now_ms": 20_000}
 
 
 @table(
@@ -160,11 +159,7 @@ WAITED = FAILED | {"d.cluster.data_age_ms": None, "d.cluster.now_ms": 20_000}
     (FAILED | {"d.cluster.data_age_ms": 32_000}, PASSED),
     (FAILED | {"d.cluster.data_age_ms": 32_001}, TOO_OLD),
     (FAILED | {"d.cluster.data_age_ms": None}, TOO_OLD),
-    # With best-copy it may be older, after ten node timeouts.
-    (WAITED, PASSED),
-    (WAITED | {"d.sees.a.health_since_ms": 1}, TOO_OLD),
-    (WAITED | {"d.config.ha_data_wait": 20_001}, TOO_OLD),
-    (WAITED | {"d.config.ha_extensions": ()}, TOO_OLD),
+    (FAILED | {"d.cluster.data_age_ms": None, "d.cluster.now_ms": 20_000}, TOO_OLD),
     (FAILED | {"d.cluster.data_age_ms": None, "d.me.is_replica": False}, PASSED),
     (
         FAILED | {"d.cluster.data_age_ms": None, "d.config.cluster_replica_validity_factor": 0},

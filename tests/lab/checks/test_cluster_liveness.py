@@ -149,13 +149,13 @@ UNKNOWN_E = {f"{name}.sees.e.health": Health.FAIL for name in SLOTS}
     (ERASED | RESET_B, None),
     (ERASED | {"d.config.cluster_replica_no_failover": True}, None),
     (ERASED | {"d.cluster.data_age_ms": 32_000}, TO_ELECT),
-    (ERASED | {"d.cluster.data_age_ms": 32_001}, unclaimed(SLOT, ELECTION_MS + 20_000)),
-    (ERASED | {"d.cluster.data_age_ms": None}, unclaimed(SLOT, ELECTION_MS + 20_000)),
+    (ERASED | {"d.cluster.data_age_ms": 32_001}, None),
+    (ERASED | {"d.cluster.data_age_ms": None}, None),
     (ERASED | {"d.cluster.data_age_ms": None, "d.config.ha_extensions": ("addresses",)}, None),
     (ERASED | {"e.cluster.data_age_ms": None}, TO_ELECT),
     (
         ERASED | {"d.cluster.data_age_ms": None, "d.config.cluster_replica_validity_factor": 0},
-        TO_ELECT,
+        unclaimed(SLOT, ELECTION_MS + 20_000),
     ),
     # Nodes that are no members
     (UNKNOWN_E | {"commands": ["a CLUSTER FORGET E"]}, None),
