@@ -36,7 +36,10 @@ from compat.environments import ROOT
 from pyredis.tools.console import exit_on_signals
 
 PART_S: Final = 400
-_DOCTOR: Final = "pyredis doctor ${SENTINEL:-$NODE} $CLIENT_OPTIONS"
+_DOCTOR: Final = (
+    'report=$(pyredis doctor ${SENTINEL:-$NODE} $CLIENT_OPTIONS); echo "$report"; '
+    'echo "$report" | grep -q ": no findings"'
+)
 _LOG_LINES: Final = 12
 _FULL_STOPS: Final = "full-stops-from-"
 _ROUNDS: Final = 5  # of full stops in one group

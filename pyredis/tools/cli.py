@@ -52,7 +52,7 @@ COMMANDS: Final = {
         "pyredis.tools.cluster.command", "create, check, repair and reshard a cluster"
     ),
     "doctor": Command(
-        "pyredis.tools.doctor.command", "check a running node, group or cluster for common mistakes"
+        "pyredis.tools.doctor.command", "check that a group would survive the loss of its primary"
     ),
     "service": Command(
         "pyredis.tools.service", "start, probe and stop a server for Docker or Kubernetes"

@@ -222,7 +222,8 @@ def has_taken_over(group: Group, node: Node) -> bool:
         return False
     if node is group.followed_primary:
         return True
-    # A server that restarts in the primary role was not promoted, and may have lost its data.
+    # A server that restarts in the primary role was not promoted, and may have lost its data. One
+    # that was detached before the failure lacks writes, however late we have noticed that.
     down_since_ms = group.primary.down_since_ms or NEVER
     if (node.promoted_ms or 0) >= down_since_ms and node.report.replica_offset > 1:
         return shares_history(group, node) or not group.replids

@@ -274,11 +274,11 @@ class Group:
 
     def record_info(self, now_ms: int, node: Node, text: bytes) -> None:
         """Record a reply to INFO, and the restart or change of role that it shows."""
-        old, new = node.report, read(text, node.report)
+        old, new, seen_ms = node.report, read(text, node.report), node.info_ms or 0
         node.report, node.info, node.info_ms = new, text, now_ms
         if new.is_primary != old.is_primary:
             node.role_since_ms = node.follows_since_ms = now_ms
-            node.promoted_ms = now_ms if new.is_primary and not node.awaits_demotion else None
+            node.promoted_ms = seen_ms if new.is_primary and not node.awaits_demotion else None
         if new.run_id != node.run_id:
             if node.run_id:
                 self.notify("notice", "+reboot", node)

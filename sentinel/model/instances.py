@@ -103,7 +103,7 @@ class Node(Instance):
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
-        self.promoted_ms: int | None = None  # when this process turned from replica to primary
+        self.promoted_ms: int | None = None  # the last INFO before this process was promoted
         self.has_shared_history = False  # this process has had a replication ID of the group
         self.was_primary = False  # it is a former primary of the group
         self.awaits_demotion = False  # a former primary that has not reported the replica role

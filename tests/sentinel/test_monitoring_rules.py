@@ -99,10 +99,11 @@ def test_a_new_run_id_is_a_reboot(rig: Rig, period_ms: int) -> None:
     assert (rig.a.is_rebooting, rig.b.is_rebooting) == (bool(period_ms), False)
 
 
-@pytest.mark.parametrize("doubt", ["", "primary is up", "restart", "empty"])
+@pytest.mark.parametrize("doubt", ["", "primary is up", "unobserved", "restart", "empty"])
 def test_a_change_of_role_is_a_promotion_only_during_an_outage(rig: Rig, doubt: str) -> None:
     rig.a.down_since_ms = None if doubt == "primary is up" else rig.now
     rig.report(rig.b, offset=1 if doubt == "empty" else 9)
+    rig.b.info_ms = rig.now - (doubt == "unobserved")  # it may have been detached earlier
     for _ in range(2):
         reply_to_info(rig, rig.b, None, "new" if doubt == "restart" else "")
         assert has_taken_over(rig.group, rig.b) == (not doubt)

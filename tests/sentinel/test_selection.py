@@ -113,6 +113,16 @@ end 11500ms
 
 
 @pytest.mark.slow
+def test_a_replica_that_was_detached_before_the_failure_has_not_taken_over() -> None:
+    play(f"""
+at 2s a: SET k old
+at 3s c: REPLICAOF NO ONE
+at 3500ms a: SET k new
+at 4s kill a
+{B_WINS}""")
+
+
+@pytest.mark.slow
 def test_why_names_the_commands_that_promote_an_outdated_replica() -> None:
     steps = """
 at 2s b: CONFIG SET masterauth wrong

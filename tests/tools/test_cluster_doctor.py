@@ -15,8 +15,7 @@ from pyredis.tools.cli import main
 from pyredis.tools.cluster.inspector import Inspector, repair
 from pyredis.tools.cluster.open_slots import Diagnosis, diagnose
 from pyredis.tools.cluster.views import View, disputed, read_view, uncovered
-from pyredis.tools.doctor.checks import present_faults
-from pyredis.tools.doctor.facts import Deployment
+from pyredis.tools.doctor.cluster import view_faults
 from tests.cluster.groups import cli, is_agreed, nodes, settle
 from tests.sentinel.groups import OURS, REDIS, Process, until
 
@@ -128,7 +127,7 @@ def test_cluster_nodes_output_is_parsed() -> None:
 
 def test_faults_of_ownership_and_disagreements_are_found() -> None:
     def seen() -> list[str]:
-        return [each.seen for each in present_faults(Deployment(views=[one, other]))]
+        return [each.seen for each in view_faults([one, other])]
 
     one, other = view(A, ALL - 1), view(B, 1)
     assert seen() == ["h:7097 is not known to h:7098.", "h:7098 is not known to h:7097."]

@@ -16,7 +16,7 @@ from pyredis.local import free_port, wait_until, waiting
 from pyredis.tools.cluster import reshard
 from pyredis.tools.console import ToolError
 from pyredis.tools.doctor import command as doctor
-from pyredis.tools.doctor import discovery
+from pyredis.tools.doctor import survey
 from pyredis.tools.up import clients, command, control, layout, options, terminal
 from tests.tools.helpers import HEALTHY, SOUND
 from tests.tools.peers import encode, info
@@ -79,19 +79,19 @@ def test_doctor(shell: Shell, names: dict[str, Any]) -> None:
         fields = HEALTHY | {"run_id": address, "redis_mode": mode, "role": "master"} | changes
         replies = {f"CONFIG GET {name}": [name, value] for name, value in config.items()}
         replies |= {"CONFIG GET": [], "INFO": info(**fields), "PUBSUB": ["channel", 0]}
+        replies |= {"PING": "+PONG", "ACL DRYRUN": "+OK", "SENTINEL CONFIG GET": []}
+        replies |= {"CLIENT LIST": "id=1 name=sentinel-1-cmd age=1 user=sentinel"}
         replies |= {"INFO server": "-NOPERM", "DBSIZE": 0 if anonymous else "-NOAUTH"}
         with suppress(KeyError):
             shell.peers.script(address, {})
         for request, reply in replies.items():
             shell.peers.script(f"{address} {request} -> reply", {"reply": reply})
 
-    def brief(deployment: Any, findings: list[Any], notes: list[str]) -> None:
-        for group in deployment.groups:
-            members = [each.name for each in (*group.nodes, *group.sentinels)]
-            print(f"{group.name} = {' '.join(members)}; {group.known_sentinels} Sentinels")
-        print(*(each.seen for each in findings), *notes[:-1], sep="\n", end="")
+    def brief(report: doctor.Report, notes: list[str]) -> None:
+        print(f"{report.verdict}: {' '.join([*report.nodes, *report.sentinels])}")
+        print(*(f"{each.level}: {each.seen}" for each in report.findings), sep="\n", end="")
 
-    shell.patch(discovery, "_source_address", lambda ip: "10.0.0.9")
+    shell.patch(survey, "_source_address", lambda ip: "10.0.0.9")
     whole = doctor._print_report
     shell.play("doctor", **names, server=server, command=doctor, brief=brief, whole=whole)
 

@@ -1,4 +1,4 @@
-"""``pyredis doctor`` finds each pitfall, on pyredis and on Redis, and nothing in a sound group."""
+"""``pyredis doctor`` finds each pitfall, and its verdict is what a crash of the primary shows."""
 
 from __future__ import annotations
 
@@ -14,35 +14,29 @@ import pytest
 from pyredis import local
 from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools.cli import main
-from pyredis.tools.doctor import discovery
-from pyredis.tools.doctor.checks import examine
-from pyredis.tools.doctor.facts import Deployment, Group, Server
+from pyredis.tools.doctor import copies, pitfalls, survey
+from pyredis.tools.doctor.facts import Finding, Server
+from tests.soak import verdicts
 from tests.support import ROOT
 from tests.tools.helpers import GB, HEALTHY, SOUND
 
 
-def node(host: int, role: str) -> Server:
-    info = {name: str(value) for name, value in HEALTHY.items()} | {"role": role}
-    return Server(f"h{host}:{role}", f"h{host}", info, dict(SOUND))
+def group() -> list[Server]:
+    """Return a sound primary and its two replicas, each on its own machine."""
+    info = {name: str(value) for name, value in HEALTHY.items()}
+    info |= {"master_link_status": "up", "connected_slaves": "2"}
+    return [
+        Server(f"h{host}:{role}", f"h{host}", info | {"role": role}, dict(SOUND))
+        for host, role in enumerate(("master", "slave", "slave"), 1)
+    ]
 
 
-def sentinel_group() -> Deployment:
-    nodes = [node(1, "master"), node(2, "slave"), node(3, "slave")]
-    sentinels = [Server(f"h{n}:26379", f"h{n}", {}) for n in (1, 2, 3)]
-    return Deployment([Group("g", nodes, sentinels, 3, 2)])
+def warnings(nodes: list[Server]) -> list[Finding]:
+    return [*copies.examine("g", nodes[0], nodes), *pitfalls.examine(nodes, [])]
 
 
-def cluster() -> Deployment:
-    groups = [Group(f"s{n}", [node(n, "master"), node(n + 3, "slave")]) for n in range(3)]
-    return Deployment(groups, is_cluster=True)
-
-
-def pitfalls(deployment: Deployment) -> set[str]:
-    return {each.pitfall for each in examine(deployment)}
-
-
-def test_sound_deployments_have_no_findings() -> None:
-    assert examine(sentinel_group()) == examine(cluster()) == []
+def test_a_sound_group_gets_no_warning() -> None:
+    assert warnings(group()) == []
 
 
 @pytest.mark.parametrize(
@@ -51,18 +45,13 @@ def test_sound_deployments_have_no_findings() -> None:
         ({"appendonly": "no"}, "empty-restart"),
         ({"appendonly": "no", "save": "60 1"}, ""),
         ({"appendonly": "no", "startup-guard": "yes"}, ""),
-        ({"min-replicas-max-lag": "0"}, "split-brain"),
         ({"role": "master"}, "split-brain"),
-        ({"min-replicas-to-write": "2"}, "split-brain"),
         ({"rdb_last_bgsave_status": "err"}, "empty-restart"),
-        ({"master_link_status": "down", "master_sync_in_progress": "0"}, "wrong-address"),
-        ({"master_link_status": "down", "master_sync_in_progress": "1"}, ""),
-        ({"slave_priority": "0"}, ""),
+        ({"master_link_status": "down"}, "wrong-address"),
+        ({"master_replid": "of another primary"}, "wrong-address"),
         ({"tcp-keepalive": "0"}, "client-timeouts"),
         ({"tcp-keepalive": "0", "timeout": "300"}, ""),
         ({"maxmemory": 4 * GB}, "maxmemory"),
-        ({"used_memory_rss": GB // 2}, "maxmemory"),
-        ({"used_memory_rss": 3 * GB}, "maxmemory"),
         ({"maxmemory": GB}, "maxmemory"),
         ({"maxmemory": GB, "maxmemory_policy": "allkeys-lru"}, ""),
         ({"connected_clients": 801}, "maxclients"),
@@ -71,23 +60,10 @@ def test_sound_deployments_have_no_findings() -> None:
     ],
 )
 def test_setting_of_one_replica(changes: dict[str, object], expected: str) -> None:
-    deployment = sentinel_group()
+    nodes = group()
     for name, value in changes.items():
-        deployment.nodes[1].config[name] = deployment.nodes[1].info[name] = str(value)
-    assert pitfalls(deployment) == set(expected.split())
-
-
-@pytest.mark.parametrize(
-    ("known", "alive", "quorum", "is_sound"),
-    [(0, 0, 0, False), (1, 1, 1, False), (2, 2, 1, False), (3, 3, 3, False), (3, 2, 2, False),
-     (4, 4, 2, False), (5, 4, 3, True), (5, 5, 2, True)],
-)  # fmt: skip
-def test_number_of_sentinels(known: int, alive: int, quorum: int, is_sound: bool) -> None:
-    deployment = sentinel_group()
-    group = deployment.groups[0]
-    group.sentinels = [Server(f"s{n}", f"s{n}", {}) for n in range(alive)]
-    group.known_sentinels, group.quorum = known, quorum
-    assert pitfalls(deployment) == (set() if is_sound else {"too-few-sentinels"})
+        nodes[1].config[name] = nodes[1].info[name] = str(value)
+    assert {each.pitfall for each in warnings(nodes)} == set(expected.split())
 
 
 @pytest.mark.parametrize(
@@ -95,102 +71,70 @@ def test_number_of_sentinels(known: int, alive: int, quorum: int, is_sound: bool
     [
         ("maxmemory", 760, {"total_system_memory": 1000, "used_memory": 0, "used_memory_rss": 0}),
         ("used_memory", 900, {"maxmemory": 1000}),
-        ("used_memory", 1500 + (100 << 20), {"used_memory_rss": 1000}),
-        ("used_memory_rss", 2 * GB, {}),
         ("connected_clients", 800, {}),
         ("rejected_connections", 0, {}),
         ("total_connections_received", 500, {}),
         ("total_connections_received", 600, {"uptime_in_seconds": 60}),
         ("total_connections_received", 600, {"total_commands_processed": 3000}),
-        ("min-replicas-to-write", 1, {}),
+        ("master_last_io_seconds_ago", 12, {}),
     ],
 )
 def test_limit_of_one_number(name: str, last_sound: int, others: dict[str, int]) -> None:
-    deployment = sentinel_group()
-    replica, counts = deployment.nodes[1], []
+    nodes = group()
+    replica, counts = nodes[1], []
     for value in (last_sound, last_sound + 1):
         changes = {field: str(each) for field, each in (others | {name: value}).items()}
         replica.info |= changes
         replica.config |= changes
-        counts.append(len(examine(deployment)))
+        counts.append(len(warnings(nodes)))
     assert counts == [0, 1]
 
 
 def test_numbers_that_a_server_does_not_report_cause_no_finding() -> None:
-    deployment = sentinel_group()
-    for each in deployment.nodes:
+    nodes = group()
+    for each in nodes:
         each.info |= {"total_system_memory": "", "maxclients": ""}
-    deployment.nodes[0].info["unexpected_error_replies"] = "1"  # they matter only on replicas
-    assert examine(deployment) == []
-    for each in deployment.nodes:
+    nodes[0].info["unexpected_error_replies"] = "1"  # they matter only on replicas
+    assert warnings(nodes) == []
+    for each in nodes:
         each.config["maxclients"] = "150"
-    assert examine(deployment) == []
-    deployment.nodes[0].config["maxclients"] = "149"
-    [finding] = examine(deployment)
+    assert warnings(nodes) == []
+    nodes[0].config["maxclients"] = "149"
+    [finding] = warnings(nodes)
     assert finding.seen == "g has 300 clients; without one node it can take 299."
 
 
-def test_advice_depends_on_how_many_sentinels_are_left() -> None:
-    def advice(known: int, alive: int, quorum: int) -> list[str]:
-        deployment = sentinel_group()
-        group = deployment.groups[0]
-        group.sentinels = [Server(f"s{n}", f"s{n}", {}) for n in range(alive)]
-        group.known_sentinels, group.quorum = known, quorum
-        return [f"{each.risk} {each.cure.split()[0]}" for each in examine(deployment)]
-
-    assert [advice(*each) for each in [(3, 3, 3), (3, 1, 2), (4, 4, 2), (3, 0, 2)]] == [
-        ["If one fails together with the primary, there is no failover. Run"],
-        ["If the primary fails, there is no failover. Restart"],
-        ["They survive no more failures than 3, and two halves have no majority. Run"],
-        [],
+def test_copies_and_voters_need_several_machines() -> None:
+    nodes = group()
+    assert not [*copies.shared_voters(nodes, 2, "voters")]
+    nodes[1].machine = "h1"
+    [finding] = copies.shared_voters(nodes, 2, "voters")
+    assert finding.seen == "2 of the 3 voters are on h1."
+    assert [each.seen for each in warnings(nodes[:2])] == [
+        "All copies of g are on h1.",
+        "maxmemory on h1 adds up to 6.0G of 4.0G RAM.",
     ]
-
-
-def test_full_coverage_matters_in_a_cluster_and_copies_need_two_machines() -> None:
-    group, shards = sentinel_group(), cluster()
-    for each in (group, shards):
-        each.nodes[0].config["cluster-require-full-coverage"] = "no"
-    assert (pitfalls(group), pitfalls(shards)) == (set(), {"lost-majority"})
-    shards = cluster()
-    shards.nodes[1].machine = "h0"
-    assert [each.seen for each in examine(shards)] == [
-        "All copies of s0 are on h0.",
-        "maxmemory on h0 adds up to 6.0G of 4.0G RAM.",
-    ]
-
-
-def test_voters_on_one_machine_and_missing_capacity() -> None:
-    group, shards = sentinel_group(), cluster()
-    group.sentinels[1].machine = "h1"
-    for each in (shards.nodes[0], shards.nodes[2]):
-        each.machine, each.info["maxmemory"] = "h0", str(GB + GB // 4)
-    assert pitfalls(group) == pitfalls(shards) == {"shared-host"}
-    busy = sentinel_group()
-    for each in busy.nodes:
-        each.info["connected_clients"] = "700"
-    assert pitfalls(busy) == {"maxclients"}
-
-
-def test_sentinels_without_a_replica_to_promote() -> None:
-    alone, excluded = sentinel_group(), sentinel_group()
-    del alone.groups[0].nodes[1:]
-    for each in excluded.nodes:
-        each.info["slave_priority"] = "0"
-    assert pitfalls(alone) == pitfalls(excluded) == {"wrong-address"}
 
 
 def test_replica_that_has_skipped_commands() -> None:
-    deployment = sentinel_group()
-    deployment.nodes[1].info["unexpected_error_replies"] = "1"
-    [finding] = examine(deployment)
+    nodes = group()
+    nodes[1].info["unexpected_error_replies"] = "1"
+    [finding] = warnings(nodes)
     assert finding.seen == "Replicated commands have failed on h2:slave."
+
+
+def test_a_lag_of_0_turns_the_required_replicas_off() -> None:
+    node = group()[0]
+    assert copies.required_replicas(node) == 1
+    node.config["min-replicas-max-lag"] = "0"
+    assert copies.required_replicas(node) == 0
 
 
 def test_addresses_are_read_from_the_place_of_the_node() -> None:
     replicas = {"slave0": "ip=127.0.0.1,port=2,state=online", "slave1": "ip=h,port=0,state=online"}
-    assert discovery._neighbors(Server("h:1", "10.0.0.1", replicas)) == [("10.0.0.1", 2)]
-    outward = discovery._source_address("198.51.100.1") or "::1"
-    assert discovery._machine(outward) == discovery._machine("127.0.0.1")
+    assert survey.neighbors(Server("h:1", "10.0.0.1", replicas)) == [("10.0.0.1", 2)]
+    outward = survey._source_address("198.51.100.1") or "::1"
+    assert survey._machine(outward) == survey._machine("127.0.0.1")
 
 
 Doctor = Callable[..., set[str]]
@@ -210,8 +154,11 @@ def doctor(capsys: pytest.CaptureFixture[str]) -> Doctor:
         status = main(["doctor", server.target.name, "--json", *options])
         report = json.loads(capsys.readouterr().out)
         assert len(report["nodes"] + report["sentinels"]) == servers
-        assert status == bool(report["findings"])
-        return {each["pitfall"] for each in report["findings"]}
+        assert status == (report["verdict"] != "yes")
+        return {
+            each["pitfall"] if each["level"] == "warning" else each["level"]
+            for each in report["findings"]
+        }
 
     return run
 
@@ -223,7 +170,7 @@ def test_single_server(programs: tuple[local.Program, ...], doctor: Doctor) -> N
         ExitStack() as stack,
     ):
         before = server.call("CONFIG", "GET", "*"), server.info()["rdb_changes_since_last_save"]
-        assert doctor(server) == set()
+        assert doctor(server) == {"error"}  # nothing would replace it
         assert (server.call("CONFIG", "GET", "*"), "0") == before
         for settings, expected in (
             ({"save": ""}, {"cold-cache"}),
@@ -235,13 +182,13 @@ def test_single_server(programs: tuple[local.Program, ...], doctor: Doctor) -> N
         ):
             old = [server.call("CONFIG", "GET", name) for name in settings]
             server.call("CONFIG", "SET", *(word for pair in settings.items() for word in pair))
-            assert doctor(server) == expected
+            assert doctor(server) == {"error", *expected}
             server.call("CONFIG", "SET", *(word for pair in old for word in pair))
         server.call("ACL", "SETUSER", "admin", "on", ">secret", "+@all", "&*")
         server.call("CONFIG", "SET", "protected-mode", "no", "bind", "*")
         with Client(server.target._replace(user="admin", password="secret")) as admin:
             admin.call("ACL", "SETUSER", "default", "-@dangerous")  # it can still read and write
-            assert doctor(server, "--user", "admin", "--pass", "secret") == {"open-server"}
+            assert "open-server" in doctor(server, "--user", "admin", "--pass", "secret")
             admin.call("ACL", "SETUSER", "default", "+@all")
             admin.call("CONFIG", "SET", "bind", local.HOST)
         for _ in range(700):
@@ -250,7 +197,7 @@ def test_single_server(programs: tuple[local.Program, ...], doctor: Doctor) -> N
         server.call("CONFIG", "SET", "maxclients", 20)
         for _ in range(16):
             stack.enter_context(server.connect()).call("PING")
-        assert doctor(server) == {"eager-retries", "maxclients"}
+        assert doctor(server) == {"error", "eager-retries", "maxclients"}
 
 
 @pytest.mark.slow
@@ -283,7 +230,8 @@ def test_sentinel_group_is_found_from_any_member(
             for each in group.servers:
                 each.call("ACL", "SETUSER", "doctor", "on", ">one", *words)
             found = doctor(group.servers[1], *login, "--user", "doctor", servers=servers)
-            assert ("too-few-sentinels" in found) == (servers == 4)
+            assert "error" not in found
+            assert ("not checked" in found) == (servers == 2)
 
         options = "--masterauth", "one", "--repl-diskless-sync-delay", "0", "--replicaof"
         with local.RealServer(
@@ -292,7 +240,7 @@ def test_sentinel_group_is_found_from_any_member(
             assert doctor(chained, *login, servers=5) >= expected
 
         group.sentinels[1].kill()
-        assert doctor(group.sentinels[0], *login, servers=3) >= {"wrong-address"}
+        local.wait_until(lambda: "error" in doctor(group.sentinels[0], *login, servers=3))
 
 
 @pytest.mark.slow
@@ -307,7 +255,9 @@ def test_sentinel_that_cannot_log_in(
         with local.Member(local.Node(programs[1], local.free_port(), directives=lines)) as sentinel:
             local.wait_until(lambda: "down" in sentinel.info()["master0"])
             assert main(["doctor", sentinel.target.name, "--pass", "one"]) == 1
-            assert f"Sentinel reports {server.target.name} as down" in capsys.readouterr().out
+            assert (
+                f"{server.target.name} answers the doctor, but is down" in capsys.readouterr().out
+            )
 
 
 @pytest.mark.slow
@@ -316,9 +266,24 @@ def test_cluster(programs: tuple[local.Program, ...], doctor: Doctor) -> None:
         [programs[:1]] * 2, directives=["maxmemory 50mb", "save 60 1"]
     ) as cluster:
         first, second = cluster.members
-        assert doctor(first, servers=2) == {"lost-majority", "shared-host"}
+        assert doctor(first, servers=2) == {"error", "shared-host"}
         first.call("CLUSTER", "SETSLOT", 0, "MIGRATING", second.node.run_id)
         assert "cut-migration" in doctor(second, servers=2)
+
+
+def test_the_experiment_tries_every_mistake_and_sound_groups() -> None:
+    cases = [verdicts.draw(seed) for seed in range(1, 65)]
+    tried = {(case.kind, mistake) for case in cases for mistake in case.mistakes}
+    assert tried == {(kind, each) for each in verdicts.MISTAKES for kind in each.kinds}
+    assert {case.kind for case in cases if case.is_sound} == {"sentinel", "cluster"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [2, 4, 13, 25])
+def test_the_verdict_is_what_a_crash_shows(seed: int) -> None:
+    result = verdicts.run(verdicts.draw(seed))
+    assert result.report.verdict == ("no" if result.failure else "yes"), result
+    assert not result.why_is_wrong
 
 
 @pytest.mark.slow
@@ -327,7 +292,8 @@ def test_report_and_errors(capsys: pytest.CaptureFixture[str]) -> None:
         assert main(["doctor", server.target.name]) == 1
         out = capsys.readouterr().out
         assert "See:  pyredis lab lesson pitfall/maxmemory\n" in out
-        assert "Examined 1 node: 1 finding.\nCONFIG GET was refused" in out
+        assert f"2. Not checked: The settings of {server.target.name}. CONFIG GET was" in out
+        assert "Examined 1 node: 3 findings.\nNo, it would not survive" in out
         server.call("ACL", "SETUSER", "default", ">secret")
         for login, message in (([], "NOAUTH"), (["--pass", "wrong"], "WRONGPASS")):
             assert main(["doctor", server.target.name, *login]) == 1

@@ -46,8 +46,8 @@ def test_a_malformed_reply_gets_one_line(
     monkeypatch.setattr(Client, "__init__", connect)
     monkeypatch.setattr(Client, "close", lambda self: None)
     monkeypatch.setattr(Client, "call", call)
-    monkeypatch.setattr("pyredis.tools.doctor.discovery._is_open", lambda *each: False)
+    monkeypatch.setattr("pyredis.tools.doctor.survey._is_open", lambda *each: False)
     assert main([*tool.split(), "127.0.0.1:1"]) == 1
     (line,) = capsys.readouterr().err.splitlines()
     assert line.isprintable()
-    assert "unexpected reply" in line or "]0;title" in line
+    assert any(part in line for part in ("unexpected reply", "]0;title", "not a node of a cluster"))

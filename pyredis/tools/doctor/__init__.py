@@ -1,9 +1,13 @@
-"""``pyredis doctor``: checks a running node, group or cluster for the common pitfalls.
+"""``pyredis doctor``: would this group survive the loss of its primary, and with its data?
 
-It works on pyredis and on Redis, and sends only commands that read.
+It works on pyredis and on Redis, and changes nothing. ``tests/soak/verdicts.py`` compares its
+answer with what happens when the primary is killed.
 
-    facts.py      what is known about a deployment
-    discovery.py  finds all its servers from one address, and asks each
-    checks.py     the pitfalls, as functions of the facts
-    command.py    the options and the report
+    facts.py      a server that has answered, and a finding
+    survey.py     the connections to the servers
+    cluster.py    a kind of group: finds its members, and checks that it could elect a new primary
+    sentinel.py   another kind, whose members ``sentinel_views.py`` finds
+    copies.py     for every kind: checks that the other nodes could follow that primary
+    pitfalls.py   warnings about single servers, for the pitfalls of the course
+    command.py    the list of the kinds, the options and the report
 """

@@ -6,29 +6,63 @@ import argparse
 import json
 import shutil
 import textwrap
+from collections.abc import Callable, Iterable
 from contextlib import closing
-from typing import Final
+from typing import Final, NamedTuple, Protocol
 
 from pyredis.lab.display import escaped
 from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import Arguments, ToolError, reading_replies
-from pyredis.tools.doctor.checks import Finding, examine, present_faults
-from pyredis.tools.doctor.discovery import Discovery
-from pyredis.tools.doctor.facts import Deployment
+from pyredis.tools.doctor import cluster, pitfalls, sentinel
+from pyredis.tools.doctor.facts import Finding, Level, Server
+from pyredis.tools.doctor.survey import Survey
 from pyredis.tools.login import add_sentinel_login, add_server, locate
 
-_DESCRIPTION: Final = """\
-Check a running node, Sentinel group or cluster, of pyredis or Redis, for common mistakes. The other
-servers are found from the one that you name. Nothing is changed.
 
-The exit status is 0 without findings, and otherwise 1.
+class Kind(Protocol):
+    """A module that examines one kind of group."""
+
+    def recognizes(self, entry: Server) -> bool:
+        """Return whether a server is a member of such a group."""
+
+    def examine(self, survey: Survey, entry: Server) -> Iterable[Finding]:
+        """Find the other members through ``survey``, and yield the findings about the group."""
+
+
+KINDS: Final[tuple[Kind, ...]] = (cluster, sentinel)
+"""The first that recognizes the named server examines it."""
+
+_DESCRIPTION: Final = """\
+Would this Sentinel group or cluster, of pyredis or Redis, survive the loss of a primary, and with
+its data? All nodes and Sentinels are found from the one that you name. Nothing is changed.
+
+The exit status is 0 for yes, also with warnings. It is 1 for no, or if something was not checked.
 """
+_VERDICTS: Final = {
+    "yes": "Yes, it would survive the loss of a primary, with all replicated writes.",
+    "no": "No, it would not survive the loss of a primary with its data and its other nodes.",
+    "unknown": "Whether it would survive the loss of a primary is unknown.",
+}
 _ONE_MACHINE: Final = (
     "Placement was not checked: pyredis up runs all nodes on this machine, and they fail with it."
 )
 _INVISIBLE: Final = (
-    "Servers cannot show their clients' timeouts, or which containers share a machine."
+    "Servers cannot show their files, their clients' timeouts, or which containers share a machine."
 )
+
+
+class Report(NamedTuple):
+    """The servers that have answered, and the findings, the most serious first."""
+
+    nodes: list[str]
+    sentinels: list[str]
+    findings: list[Finding]
+
+    @property
+    def verdict(self) -> str:
+        """Whether the group would survive the loss of a primary: "yes", "no" or "unknown"."""
+        levels = {each.level for each in self.findings}
+        return "no" if Level.ERROR in levels else "unknown" if Level.UNCHECKED in levels else "yes"
 
 
 def main(arguments: list[str], program: str = "pyredis doctor") -> int:
@@ -43,43 +77,61 @@ def main(arguments: list[str], program: str = "pyredis doctor") -> int:
     entry, group = locate(options, options.server)
     if group and not entry.password:  # its Sentinels may need none, although its servers do
         entry = entry._replace(password=Target(*group["targets"][group["primary"]]).password)
-    deployment = _explore(entry, options.sentinel_pass)
-    findings = examine(deployment, checks_placement=not group)
+    report, notes = diagnose(entry, options.sentinel_pass), [_INVISIBLE]
     if group:
-        deployment.not_checked.append(_ONE_MACHINE)
+        report.findings[:] = [each for each in report.findings if each.pitfall != "shared-host"]
+        notes.insert(0, _ONE_MACHINE)
     if options.json:
-        report = {
-            "nodes": [each.name for each in deployment.nodes],
-            "sentinels": [each.name for each in deployment.sentinels],
-            "not_checked": deployment.not_checked,
-            "findings": [each._asdict() for each in findings],
-        }
-        print(json.dumps(report, indent=2))
+        findings = [each._asdict() for each in report.findings]
+        fields = report._asdict() | {"findings": findings, "verdict": report.verdict}
+        print(json.dumps(fields, indent=2))
     else:
-        _print_report(deployment, findings, [*deployment.not_checked, _INVISIBLE])
-    return int(bool(findings))
+        _print_report(report, [_VERDICTS[report.verdict], *notes])
+    return int(report.verdict != "yes")
+
+
+def diagnose(entry: Target, sentinel_password: str = "") -> Report:
+    """Examine the group that a server belongs to. Raises ToolError and ClientError."""
+
+    def examine(survey: Survey, server: Server) -> Iterable[Finding]:
+        kind = next(kind for kind in KINDS if kind.recognizes(server))
+        yield from kind.examine(survey, server)
+        yield from survey.unread_settings()
+        yield from pitfalls.examine(survey.nodes, survey.sentinels)
+
+    return _report(entry, sentinel_password, examine)
 
 
 def check_cluster(entry: Target) -> int:
-    """Run ``pyredis cluster check``, which reports only the present faults, as ``main`` does."""
-    deployment = _explore(entry)
-    if not deployment.is_cluster:
-        raise ToolError(f"{entry.name} is not a node of a cluster; try pyredis doctor.")
-    findings = list(present_faults(deployment))
-    _print_report(deployment, findings, ["pyredis doctor also checks settings and placement."])
-    return int(bool(findings))
+    """Run ``pyredis cluster check``, which reports only the present faults. Return 1 for any."""
+
+    def examine(survey: Survey, server: Server) -> Iterable[Finding]:
+        if not cluster.recognizes(server):
+            raise ToolError(f"{entry.name} is not a node of a cluster; try pyredis doctor.")
+        return cluster.examine(survey, server, checks_failover=False)
+
+    report = _report(entry, "", examine)
+    _print_report(report, ["pyredis doctor also checks whether a failover would succeed."])
+    return int(bool(report.findings))
 
 
-def _explore(entry: Target, sentinel_password: str = "") -> Deployment:
-    with closing(Discovery(entry, sentinel_password)) as discovery, reading_replies(entry.name):
-        return discovery.explore((entry.host, entry.port))
+def _report(
+    entry: Target, sentinel_password: str, examine: Callable[[Survey, Server], Iterable[Finding]]
+) -> Report:
+    with closing(Survey(entry, sentinel_password)) as survey, reading_replies(entry.name):
+        findings = dict.fromkeys(examine(survey, survey.visit((entry.host, entry.port))))
+    return Report(
+        [each.name for each in survey.nodes],
+        [each.name for each in survey.sentinels],
+        sorted(findings, key=lambda finding: [*Level].index(finding.level)),
+    )
 
 
 def _count(number: int, noun: str) -> str:
     return f"{number or 'no'} {noun}{'' if number == 1 else 's'}"
 
 
-def _print_report(deployment: Deployment, findings: list[Finding], notes: list[str]) -> None:
+def _print_report(report: Report, notes: list[str]) -> None:
     width = min(100, shutil.get_terminal_size().columns)
 
     def show(label: str, text: str) -> None:
@@ -93,19 +145,21 @@ def _print_report(deployment: Deployment, findings: list[Finding], notes: list[s
             )
         )
 
-    for number, finding in enumerate(findings, 1):
-        show(f"{number}. ", finding.seen)
-        show("   Risk: ", finding.risk)
-        cure, *steps = finding.cure.splitlines()
-        show("   Cure: ", cure)
-        for step in steps:
-            print(" " * len("   Cure: "), escaped(step))
+    for number, finding in enumerate(report.findings, 1):
+        show(f"{number}. ", f"{finding.level.capitalize()}: {finding.seen}")
+        if finding.risk:
+            show("   Risk: ", finding.risk)
+        if finding.cure:
+            cure, *steps = finding.cure.splitlines()
+            show("   Cure: ", cure)
+            for step in steps:
+                print(" " * len("   Cure: "), escaped(step))
         if finding.pitfall:
-            show("   See:  ", f"pyredis lab lesson pitfall/{finding.pitfall}")
+            print(f"   See:  pyredis lab lesson pitfall/{finding.pitfall}")
         print()
-    servers = _count(len(deployment.nodes), "node")
-    if deployment.sentinels:
-        servers += f" and {_count(len(deployment.sentinels), 'Sentinel')}"
-    show("", f"Examined {servers}: {_count(len(findings), 'finding')}.")
+    servers = _count(len(report.nodes), "node")
+    if report.sentinels:
+        servers += f" and {_count(len(report.sentinels), 'Sentinel')}"
+    show("", f"Examined {servers}: {_count(len(report.findings), 'finding')}.")
     for text in notes:
         show("", text)

@@ -1,12 +1,11 @@
-"""What the doctor knows about a deployment."""
+"""What the doctor knows about a server, and what it reports."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import NamedTuple
-
-from pyredis.tools.cluster.open_slots import Diagnosis
-from pyredis.tools.cluster.views import View
 
 
 @dataclass(eq=False)
@@ -35,43 +34,45 @@ class Server:
         return int(text) if text.isdecimal() else 0
 
 
-@dataclass
-class Group:
-    """The servers that hold the same data: a replication group, or one shard of a cluster."""
+class Level(StrEnum):
+    """What a finding means for the verdict, the most serious first."""
 
-    name: str
-    nodes: list[Server] = field(default_factory=list)
-    sentinels: list[Server] = field(default_factory=list)
-    known_sentinels: int | None = 0  # including unreachable ones; None if the nodes do not say
-    quorum: int = 0
-    misjudged: list[Server] = field(default_factory=list)  # they answer, but are flagged SDOWN
+    ERROR = "error"  # the loss of a primary would end the service, lose data or strand a node
+    UNCHECKED = "not checked"  # it may be so
+    WARNING = "warning"  # harm would take another fault, or is of another kind
 
 
-class OpenSlot(NamedTuple):
-    """A slot that some primary is importing or migrating."""
+class Finding(NamedTuple):
+    """What was seen, what can happen, and the cure."""
 
-    diagnosis: Diagnosis
-    keys: dict[str, int]  # their number, by the address of each primary that has some
+    level: Level
+    seen: str
+    risk: str = ""
+    cure: str = ""  # further lines are steps, which must not be wrapped
+    pitfall: str = ""  # the name under which the course shows the harm, if it does
 
 
-@dataclass
-class Deployment:
-    """Everything that was found from one address."""
+def error(seen: str, risk: str, cure: str, pitfall: str = "") -> Finding:
+    """Return a finding that makes the verdict "no"."""
+    return Finding(Level.ERROR, seen, risk, cure, pitfall)
 
-    groups: list[Group] = field(default_factory=list)
-    is_cluster: bool = False
-    views: list[View] = field(default_factory=list)  # of the cluster's nodes that have answered
-    open_slots: list[OpenSlot] = field(default_factory=list)
-    uncounted_slots: dict[int, str] = field(default_factory=dict)  # the error, by open slot
-    unreachable: dict[str, str] = field(default_factory=dict)  # the error, by address
-    not_checked: list[str] = field(default_factory=list)  # a sentence for each refused query
 
-    @property
-    def nodes(self) -> list[Server]:
-        """All data nodes."""
-        return list(dict.fromkeys(node for group in self.groups for node in group.nodes))
+def warning(seen: str, risk: str, cure: str, pitfall: str = "") -> Finding:
+    """Return a finding that does not change the verdict."""
+    return Finding(Level.WARNING, seen, risk, cure, pitfall)
 
-    @property
-    def sentinels(self) -> list[Server]:
-        """All Sentinels."""
-        return list(dict.fromkeys(each for group in self.groups for each in group.sentinels))
+
+def unchecked(what: str, why: object, cure: str = "") -> Finding:
+    """Return a finding that leaves the verdict open: ``what`` could not be checked."""
+    return Finding(Level.UNCHECKED, f"{what}. {str(why).rstrip('.')}.", cure=cure)
+
+
+def names(servers: Iterable[Server]) -> str:
+    """Return the addresses of servers, for a sentence."""
+    return ", ".join(each.name for each in servers)
+
+
+def for_all(servers: Iterable[Server], finding: Finding) -> Iterator[Finding]:
+    """Yield one finding for these servers, if there are any. Their names replace its ``{}``."""
+    if listed := names(servers):
+        yield finding._replace(seen=finding.seen.replace("{}", listed))
