@@ -1,0 +1,37 @@
+"""The search for harm finds an extension that loses keys, and excuses one that is only faster."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.sentinel.extensions import best_copy
+from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.instances import Node
+from tests.soak import harm
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(("kind", "seed"), [("sentinel", 59), ("cluster", 43), ("cluster", 89)])
+def test_a_replica_that_lacks_keys_is_not_promoted(kind: str, seed: int) -> None:
+    """The replica is detached, or has restarted, when its primary fails for a long time."""
+    case = harm.draw(kind, seed)
+    assert harm.run(case, "all").acknowledged
+    assert not harm.harmed_keys(case)
+
+
+def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    def has_taken_over(group: Group, node: Node) -> bool:
+        return node.report.is_primary and node is not group.primary
+
+    monkeypatch.setattr(best_copy, "has_taken_over", has_taken_over)
+    assert harm.harmed_keys(harm.draw("sentinel", 59)) == {5000, 5500, 6000, 6500}
+
+
+def test_a_failover_that_redis_makes_a_second_later_is_excused() -> None:
+    case, harmed, excuse = verdict = harm.judge(harm.draw("sentinel", 46))
+    assert harmed
+    assert excuse is not None
+    assert sum(one != other for one, other in zip(case.faults, excuse.faults, strict=True)) == 1
+    assert "'none' loses them too with 'pause a'" in "\n".join(harm.describe(verdict, False))
