@@ -389,6 +389,7 @@ class Engine(Hooks):
 
     def push(self, session: Session, wire: bytes) -> None:
         """Send an out-of-band message. The current client receives it after its reply."""
+        session.sees_data = True
         if session is self.running:
             self.deferred.append((session, wire))
             self.ks.work_pending = True

@@ -222,6 +222,8 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
     """Return the checks that a session's commands must pass in its current mode, in order."""
     found: list[Any] = []
     if session.trusted:
+        if session.restricted is not None:  # a Raft peer, which may send only its own commands
+            found.append(session.restricted)
         if session.from_primary and (
             GateOrder.SNAPSHOT in engine.gates or GateOrder.AOF in engine.gates
         ):

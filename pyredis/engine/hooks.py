@@ -51,7 +51,7 @@ class BeforeReplyOrder(IntEnum):
     ACKS = 0  # ask replicas for their offsets
     MEMORY = 1  # evict keys
     TRACKING = 2  # send invalidation messages
-    AOF = 3  # write the AOF before the replies are sent; no data may change after this
+    AOF = 3  # write the AOF or Raft's log before replies are sent; no data may change after this
     CONFIG = 4  # write the configuration file, once for the batch
 
 

@@ -62,7 +62,7 @@ def check_output(engine: Engine, session: Session) -> None:
         # A partial resynchronization can send the whole backlog at once.
         hard = max(hard, engine.config.repl_backlog_size)
     left = session.unsent_bytes  # of earlier batches
-    held = left + session.output_bytes()
+    held = left + session.held_bytes + session.output_bytes()
     if (replica := session.replica) is not None and replica.is_buffering:
         # As in Redis, the snapshot does not count: one large value would prevent every full sync.
         held = left = replica.buffered_bytes

@@ -213,6 +213,7 @@ class Unblocker:
             return False
         engine.waiters.release(session)
         session.calls += 1
+        session.sees_data = True  # a timeout says that there was no data
         state.entry.latency[0] += 1
         if error:
             problem = Error(error)

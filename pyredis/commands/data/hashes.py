@@ -159,7 +159,7 @@ def hgetall(ctx: Context, key: bytes) -> Reply:
     """Returns all fields with their values."""
     value = ctx.db.read_as(key, Hash)
     # A copy: inside MULTI the reply is encoded after later commands have run.
-    return {} if value is None else unexpired(ctx.db, value).copy()
+    return {} if value is None else unexpired(ctx.db, key, value).copy()
 
 
 @command(
@@ -245,7 +245,7 @@ def hexists(ctx: Context, key: bytes, field: bytes) -> Reply:
 def hkeys(ctx: Context, key: bytes) -> Reply:
     """Returns all fields of a hash."""
     value = ctx.db.read_as(key, Hash)
-    return [] if value is None else list(unexpired(ctx.db, value))
+    return [] if value is None else list(unexpired(ctx.db, key, value))
 
 
 @command(
@@ -261,7 +261,7 @@ def hkeys(ctx: Context, key: bytes) -> Reply:
 def hvals(ctx: Context, key: bytes) -> Reply:
     """Returns all values of a hash."""
     value = ctx.db.read_as(key, Hash)
-    return [] if value is None else list(unexpired(ctx.db, value).values())
+    return [] if value is None else list(unexpired(ctx.db, key, value).values())
 
 
 @command(
@@ -401,7 +401,7 @@ def hscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
         return scan_reply(0, [])
     options = parse_scan(args, allow_type=False, no_values=b"NOVALUES")
     after, page = value.scan(start, options.count)
-    alive = unexpired(ctx.db, value)
+    alive = unexpired(ctx.db, key, value)
     if alive is not value.fields:
         page = [field for field in page if field in alive]
     page = options.pick(page)

@@ -332,7 +332,15 @@ class Database:
 
     def is_expired(self, key: bytes) -> bool:
         """Return whether a key's expiry time has passed, without deleting the key."""
-        return key in self.expires and self.expires[key] < self.ks.now_ms
+        if key not in self.expires or self.expires[key] >= self.ks.now_ms:
+            return False
+        self.note_hidden(key)
+        return True
+
+    def note_hidden(self, key: bytes) -> None:
+        """Record that a key, or a field of it, was treated as expired but was not deleted."""
+        if self.ks.hidden is not None:
+            self.ks.hidden[self, key] = None
 
     def _expire_if_needed(self, key: bytes) -> bool:
         """Return whether a key with a TTL counts as expired, and delete it if this server may.
@@ -344,6 +352,8 @@ class Database:
             return False
         if ks.may_expire:
             self.delete_expired(key)
+        else:
+            self.note_hidden(key)
         return True
 
     def delete_expired(self, key: bytes) -> None:

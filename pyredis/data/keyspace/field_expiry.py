@@ -52,10 +52,12 @@ def remove_expired(
         return NO_FIELDS
     if ks.may_expire:
         delete_expired(db, key, value, list(past))
+    else:
+        db.note_hidden(key)
     return frozenset(past)
 
 
-def unexpired(db: Database, value: Hash) -> dict[bytes, bytes]:
+def unexpired(db: Database, key: bytes, value: Hash) -> dict[bytes, bytes]:
     """Return the unexpired fields, leaving the hash as is. O(n) if any has expired, else O(1)."""
     deadlines = value.deadlines
     if deadlines is None or db.ks.ignore_expiry or db.ks.shows_expired:
@@ -63,6 +65,7 @@ def unexpired(db: Database, value: Hash) -> dict[bytes, bytes]:
     next_ms, now_ms = deadlines.next_ms(), db.ks.now_ms
     if next_ms is None or next_ms >= now_ms:
         return value.fields
+    db.note_hidden(key)
     when = deadlines.when
     return {
         field: content
@@ -76,7 +79,7 @@ def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
 
     A primary deletes the expired fields; a server that may not expire data returns a filtered copy.
     """
-    alive = unexpired(db, value)
+    alive = unexpired(db, key, value)
     if alive is value.fields:
         return value
     if db.ks.may_expire:
@@ -97,6 +100,15 @@ def delete_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes
         ks.propagate(db.index, (b"HDEL", key, field), implied=True)
     ks.expired_fields += len(fields)
     notify_expired(db, key, value, fields)
+
+
+def delete_all_expired(db: Database, key: bytes) -> None:
+    """Delete the expired fields of a key, if it is a hash that has any."""
+    value = db.data.get(key)
+    if type(value) is Hash and value.deadlines is not None:
+        fields = value.deadlines.due(db.ks.now_ms - 1, len(value.fields))
+        if fields:
+            delete_expired(db, key, value, fields)
 
 
 def notify_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:

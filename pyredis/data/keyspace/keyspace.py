@@ -33,6 +33,7 @@ class Keyspace:
         "free",
         "has_feeds",
         "headroom_bytes",
+        "hidden",
         "hits",
         "ignore_expiry",
         "ignored",
@@ -80,6 +81,9 @@ class Keyspace:
         self.ignore_expiry = False  # True while the primary's stream or the AOF is run
         self.shows_expired = False  # DEBUG SET-ALLOW-ACCESS-EXPIRED
         self.lazy_expire_unlink = False  # the directive lazyfree-lazy-expire
+        # If this is a dict, it collects the keys of which a command has hidden something expired
+        # without deleting it. A Raft leader deletes that, or a slower clock could bring it back.
+        self.hidden: dict[tuple[Database, bytes], None] | None = None
         # Set only on a writable replica, and called for each TTL that one of its clients sets.
         self.on_expiry: Callable[[Database, bytes, int], None] | None = None
 

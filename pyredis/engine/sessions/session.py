@@ -119,6 +119,7 @@ class Session:
         "from_primary",
         "gates",
         "has_input",
+        "held_bytes",
         "id",
         "inputs",
         "is_import_source",
@@ -152,6 +153,7 @@ class Session:
         "requests",
         "resp3",
         "restricted",
+        "sees_data",
         "sent_bytes",
         "shard_channels",
         "tracker",
@@ -193,6 +195,8 @@ class Session:
         self.measured_pieces = 0
         self.unsent_bytes = 0  # output that the socket has not accepted yet
         self.unsent_pieces = 0
+        self.sees_data = False  # ``out`` may depend on the dataset: see held_output.py
+        self.held_bytes = 0  # output that must not be sent yet
         self.obuf_soft_since_ms: int | None = None
         self.closing = ""  # "", "reply" (close once the output is sent) or "now"
         self.gates: tuple[Gate, ...] = ()
@@ -265,6 +269,7 @@ class Session:
         Per-object overhead is included, since it far exceeds the content of small objects.
         """
         total = _STATE_BYTES + self.names_bytes + self.reader.memory_bytes(OBJECT_BYTES)
+        total += self.held_bytes
         if self.name or self.lib_name or self.lib_ver:
             total += len(self.name) + len(self.lib_name) + len(self.lib_ver)
         if self.out:

@@ -52,6 +52,7 @@ class EngineProgram:
         self._sim_node = node
         self._local: dict[str, Session] = {}
         self._unsent: dict[Endpoint, None] = {}  # endpoints with unsent bytes
+        self._drained: list[Session] = []  # in this batch
         self._timer_ms: int | None = None
         self._exits = False
         self._exit_reason = ""  # if the exit status does not say enough
@@ -182,13 +183,15 @@ class EngineProgram:
         session = endpoint.state
         if type(session) is Session:
             session.unsent_bytes = 0
-            self._send(session)
+            self._drained.append(session)  # No output may leave before the end of the batch.
 
     # Batches
 
     def emit(self) -> None:
         """Send all output, close the sessions that are to be closed, and set the timer."""
         engine, node = self.engine, self._sim_node
+        while self._drained:
+            self._send(self._drained.pop(0))
         for session in engine.take_output() if engine.with_output else ():
             if session.closing != "now":  # its output may have been cleared in the middle
                 self._send(session)
@@ -247,7 +250,7 @@ class EngineProgram:
     def _close_when_sent(self, session: Session) -> None:
         """Close a connection, once its output is sent or if the output is to be dropped."""
         wire = session.wire
-        if wire is None:
+        if wire is None or (session.closing != "now" and session.held_bytes):
             return
         if type(wire) is Endpoint:
             if session.closing != "now" and wire.unsent_bytes:

@@ -146,7 +146,7 @@ class DataProgram(EngineProgram):
         self.engine.end(1)
 
     def _ready(self) -> None:
-        self.parts.replication.start()
+        self.parts.start()
         self.log("notice", "Ready to accept connections tcp")
         node = self._node
         if node.on_ready is not None:

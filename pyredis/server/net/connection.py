@@ -127,7 +127,7 @@ class Connection:
     @property
     def drained(self) -> bool:
         """Whether all output has been written to the socket."""
-        return not self.unsent and not self.session.out
+        return not (self.unsent or self.session.out or self.session.held_bytes)
 
     def close(self) -> None:
         """Close the socket; output not sent is lost."""

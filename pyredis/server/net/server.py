@@ -410,7 +410,7 @@ class Server:
     def _on_eof(self, connection: Connection) -> None:
         """Handle EOF from a client: close the connection, after sending any queued replies."""
         error = getattr(connection, "error", "")
-        if connection.session.queued and not error:
+        if (connection.session.queued or connection.session.held_bytes) and not error:
             self.engine.close(connection.session)
             return
         if error:
