@@ -106,7 +106,8 @@ NOT_IN_REDIS: Final = {
     """,
     "pyredis": """
         announced-version aof-position-enabled auto-failover-on-shutdown cluster-secret ha-data-wait
-        ha-extensions metrics-bind metrics-port rdb-version startup-guard
+        ha-extensions metrics-bind metrics-port raft-election-timeout raft-log-max-size raft-nodes
+        rdb-version startup-guard
     """,
 }
 """The directives that Redis 8.8 does not have, by where they come from."""

@@ -1,7 +1,7 @@
 """The entry point of ``pyredis-server`` and ``python -m pyredis``.
 
 As in Redis, ``--sentinel`` or the program name redis-sentinel starts a Sentinel, and
-``cluster-enabled`` starts a cluster node.
+``cluster-enabled`` starts a cluster node. ``raft-nodes`` starts a member of a Raft group.
 
 This module imports almost nothing at the top. Startup time is mostly imports, and Ctrl-C during
 them should end the process immediately and without a traceback, as it would a C program.
@@ -43,12 +43,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _program(config: Config) -> type[Program]:
-    """Return the server class that the configuration selects: cluster node or standalone."""
+    """Return the server class that the configuration selects."""
     if config.cluster_enabled:
         with importing(freeze=True):
             from pyredis.cluster.server.process import ClusterServer
 
         return ClusterServer
+    if config.raft_nodes:
+        with importing(freeze=True):
+            from pyredis.raft.server.process import RaftServer
+
+        return RaftServer
     from pyredis.server.data_node import DataServer
 
     return DataServer

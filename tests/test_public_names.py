@@ -25,7 +25,11 @@ def public_names() -> dict[str, Iterable[str]]:
     return {
         "Python names": [*testing._MODULE_OF, "aioredis"],
         "programs": project["scripts"].keys() - {"pyredis"},  # the tools are provisional
-        "directives of pyredis": BY_NAME.keys() & NOT_IN_REDIS["pyredis"].split(),
+        "directives of pyredis": [
+            name
+            for name in BY_NAME.keys() & NOT_IN_REDIS["pyredis"].split()
+            if not name.startswith("raft-")  # Raft groups are provisional.
+        ],
         "fixtures of pytest": [name for name in vars(plugin) if name.startswith("pyredis_")],
         "markers of pytest": re.findall(r'"markers",\s*"(\w+)', source),
         "options of pytest": re.findall(r'\.add(?:option|ini)\(\s*"([\w-]+)', source),

@@ -46,6 +46,7 @@ SHELL = {
     "pyredis/server/program.py",
     "cluster/server/process.py",
     "sentinel/server/process.py",
+    "pyredis/raft/server/process.py",
 }
 SHELL_FOLDERS = tuple(
     f"pyredis/{folder}/"

@@ -13,6 +13,7 @@ from pyredis import local
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.tools.lab.files import read_scenario
+from tests.raft.simulation import TIMEOUT_US, Group
 from tests.support import ROOT, EngineClient, Listener, calls
 
 pytestmark = [pytest.mark.slow, pytest.mark.gate]
@@ -64,6 +65,16 @@ def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -
     with calls.tracing(tour, called.append):
         assert Runner().run(parse_scenario(scenario), 1).succeeded
     assert first_calls(called, tour[0], event) == tour
+
+
+def test_a_write_in_a_raft_group_takes_the_tour() -> None:
+    tour, called = stops(TOURS["One write that cannot be lost"]), list[str]()
+    group = Group(seed=1)
+    group.run(3 * TIMEOUT_US)
+    with calls.tracing(tour, called.append):
+        group.leaders()[0].ask([b"SET", b"greeting", b"hello"], lambda reply: None)
+        group.run(TIMEOUT_US)
+    assert first_calls(called, tour[0], "Raft.on_command") == tour
 
 
 def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:

@@ -84,6 +84,7 @@ nav:
       - Inside replication: repository/pyredis/replication/README.md
       - Inside Sentinel: repository/sentinel/README.md
       - Inside the cluster: repository/cluster/README.md
+      - Inside Raft: repository/pyredis/raft/README.md
       - Security and the threat model: repository/SECURITY.md
   - Reference:
       - features.md

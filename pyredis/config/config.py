@@ -50,6 +50,15 @@ Callback = Callable[[], None]
 
 _DEFAULTS = {row.attribute: row.default for row in TABLE}
 
+_NOT_WITH_RAFT = {
+    "cluster-enabled": "the group is not sharded",
+    "replicaof": "the members elect their leader",
+    "appendonly": "Raft's log takes the place of the AOF",
+    "min-replicas-to-write": "every write waits for a majority",
+    "replica-read-only": "only the leader may change the data",
+    "replica-ignore-maxmemory": "only the leader may change the data",
+}
+
 
 class ConfigLoadingError(ConfigError):
     """The directive cannot be set while the data set is being loaded (reply -LOADING)."""
@@ -155,9 +164,13 @@ class Config(Settings):
         self.__dict__[row.attribute] = self._settled(row, value)
 
     def check_mode(self) -> None:
-        """Raise ConfigError if a setting would have no effect, because it needs cluster mode."""
+        """Raise ConfigError if a setting does not fit this kind of server."""
         if self.auto_failover_on_shutdown and not self.cluster_enabled:
             raise ConfigError("auto-failover-on-shutdown is only supported in cluster mode")
+        for name, reason in _NOT_WITH_RAFT.items() if self.raft_nodes else ():
+            row = BY_NAME[name]
+            if getattr(self, row.attribute) != row.default:
+                raise ConfigError(f"{name} cannot be changed in a Raft group: {reason}")
 
     def _settled(self, row: Directive, value: Any) -> Any:
         return self.resolve_dir(self.dir, value) if row.name == "dir" else value

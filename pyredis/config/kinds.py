@@ -501,6 +501,25 @@ class Addresses(Kind[tuple[str, ...]]):
         return [(as_words(name, *value or [""]), True)]
 
 
+class Members(Addresses):
+    """The members of a Raft group (raft-nodes), each as ``host:port``, sorted."""
+
+    def parse(self, words: Sequence[str], current: tuple[str, ...]) -> tuple[str, ...]:
+        if list(words) == [""]:
+            return ()
+        members = set()
+        for word in words:
+            found = re.fullmatch(r"([\w.-]+|\[[\da-f:.]+\]):(\d{1,5})", word.lower(), re.ASCII)
+            if found is None or not 0 < int(found[2]) <= 65535:
+                raise ConfigError(f"'{word}' is not an address such as 127.0.0.1:7001")
+            members.add(f"{found[1]}:{int(found[2])}")
+        if len(members) < len(words):
+            raise ConfigError("a member is listed twice")
+        if len(members) not in (1, 3, 5, 7):
+            raise ConfigError("a Raft group has 1, 3, 5 or 7 members, including this one")
+        return tuple(sorted(members))
+
+
 class PrimaryAddress(NamedTuple):
     """The host and port of the primary that this server replicates (replicaof)."""
 

@@ -32,6 +32,7 @@ from pyredis.config.kinds import (
     Integer,
     KeyEvents,
     Kind,
+    Members,
     Memory,
     MemoryOrPercent,
     Octal,
@@ -427,6 +428,27 @@ class Settings:
     )
     startup_guard: bool = yes_no(  # see replication/guard.py
         False, note="A primary that has started empty does not empty its replicas."
+    )
+
+    # Raft (pyredis only: see raft/README.md)
+    raft_nodes: tuple[str, ...] = special(
+        Members(),
+        (),
+        change=AT_START,
+        note="Makes this server a member of a Raft group. Lists all members, as HOST:PORT.",
+    )
+    raft_election_timeout: int = number(
+        1000,
+        50,
+        3_600_000,
+        change=AT_START,
+        note="A Raft follower that hears no leader waits between once and twice this many "
+        "milliseconds before it stands for election.",
+    )
+    raft_log_max_size: int = size(
+        32 * _MB,
+        _KB,
+        note="Beyond this size, a Raft member takes a snapshot, and drops the log before it.",
     )
     auto_failover_on_shutdown: bool = yes_no(  # see cluster/server/shutdown_failover.py
         False,

@@ -20,12 +20,12 @@ and removes their files. Any server can be pyredis, Redis or another compatible 
     waiting.py    polling with a timeout
     process.py    one process: start, call, pause, kill, restart
     layout.py     the configuration files of a deployment
-    groups.py     running deployments: replication and Sentinel
+    groups.py     running deployments: replication, Sentinel and Raft
     cluster.py    running clusters
 """
 
 from pyredis.local.cluster import RealCluster, Shard
-from pyredis.local.groups import Group, RealReplicationGroup, RealSentinelGroup
+from pyredis.local.groups import Group, RealRaftGroup, RealReplicationGroup, RealSentinelGroup
 from pyredis.local.layout import (
     GROUP_NAME,
     PYREDIS,
@@ -52,6 +52,7 @@ __all__ = [
     "Process",
     "Program",
     "RealCluster",
+    "RealRaftGroup",
     "RealReplicationGroup",
     "RealSentinelGroup",
     "RealServer",

@@ -1,4 +1,4 @@
-"""Running deployments: a primary with replicas, with or without Sentinels.
+"""Running deployments: a primary with replicas, with or without Sentinels, or a Raft group.
 
 A group is a context manager. It starts all processes, waits until the deployment is stable, and at
 the end kills them and removes their files. An exception that leaves the block gets the ends of all
@@ -183,6 +183,39 @@ class RealSentinelGroup(Group):
             and [each["master-link-status"] for each in replicas] == ["ok"] * replica_count
             and len(peers) == len(self.live_sentinels()) - 1
         )
+
+
+class RealRaftGroup(Group):
+    """The members of a Raft group."""
+
+    def __init__(
+        self,
+        members: Sequence[Program | Node] = (PYREDIS,) * 3,
+        *,
+        election_timeout_ms: int = 1000,
+        directives: Iterable[str] = (),
+        folder: Path | None = None,
+    ) -> None:
+        """Prepare one server per program. ``directives`` are as in ``RealReplicationGroup``."""
+        nodes = layout.raft_group(_placed(members), election_timeout_ms, directives)
+        super().__init__(nodes, folder)
+
+    def is_stable(self) -> bool:
+        """Return whether all running members follow one leader, may vote, and have its data."""
+        states = [each.info("raft") for each in self.servers if each.can_answer]
+        views = {(s["raft_leader"], s["raft_may_vote"], s["raft_applied_index"]) for s in states}
+        return any(views == {(s["raft_id"], "1", s["raft_last_index"])} for s in states)
+
+    def primary(self, timeout_s: float = STABLE_S) -> Member:
+        """Wait until a running member leads, and return it."""
+        leaders: list[Member] = []
+
+        def has_leader() -> bool:
+            leaders[:] = [each for each in self.servers if each.can_answer and _is_primary(each)]
+            return len(leaders) == 1
+
+        wait_until(has_leader, timeout_s, "the group has one leader")
+        return leaders[0]
 
 
 def follows(replica: Member, primary: Member) -> bool:

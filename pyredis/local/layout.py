@@ -141,6 +141,22 @@ def clustered(
     ]
 
 
+def raft_group(
+    members: Sequence[Node], election_timeout_ms: int, directives: Iterable[str] = ()
+) -> list[Node]:
+    """Return the layout of a Raft group."""
+    common = (
+        'save ""',
+        f"raft-nodes {' '.join(node.endpoint for node in members)}",
+        f"raft-election-timeout {election_timeout_ms}",
+        *directives,
+    )
+    return [
+        node._replace(name=f"node-{index + 1}", directives=(*common, *node.directives))
+        for index, node in enumerate(members)
+    ]
+
+
 def _run_id(node: Node) -> str:
     """Derive an ID from the address, so that the files of an earlier run stay valid."""
     return hashlib.sha1(node.endpoint.encode()).hexdigest()

@@ -12,7 +12,7 @@ their context (``context.py``).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from pyredis.engine.acl.enforcer import AclEnforcer
 from pyredis.engine.acl.users import Acl
@@ -115,6 +115,8 @@ class Node:
 class DataNode(Node):
     """A server that stores data, as a primary or a replica."""
 
+    saver_class: ClassVar[type[Saver]] = Saver
+
     def __init__(self, engine: Engine) -> None:
         """Build the components. Their cron jobs run in the order of construction."""
         super().__init__(engine)
@@ -122,7 +124,7 @@ class DataNode(Node):
         self.memory = MemoryMeter(engine, self.account)
         self.evictor = Evictor(engine, self.account, self.memory)
         self.child = ChildManager(engine)
-        self.saver = Saver(
+        self.saver = self.saver_class(
             engine, self.child, lambda: self.scripting.libraries, self.memory.used_bytes
         )
         self.aof = self.saver.aof

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 CHILD_TITLE: Final = "redis-rdb-bgsave"
 ALL: Final = frozenset(("data", "functions"))
 RETRY_DELAY_MS: Final = 5000
+RAFT_FOLDER: Final = "raft"
 _IN_PROGRESS: Final = "ERR Background save already in progress"
 _OTHER_CHILD: Final = (
     "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in "
@@ -468,6 +469,12 @@ class Saver:
         calls ``load_slice`` until it returns None. Meanwhile, clients receive -LOADING.
         """
         disk = self._need_disk()
+        if disk.sub(RAFT_FOLDER).exists("log"):
+            raise LoadError(
+                f"{disk.folder} belongs to a member of a Raft group. Start it with raft-nodes, or "
+                "use another dir. To leave the group with its data, run SAVE on it and copy the "
+                "RDB file."
+            )
         aof = self.aof
         aof.prepare()
         if self.engine.config.appendonly:

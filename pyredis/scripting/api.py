@@ -45,10 +45,14 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
     def setresp(resp3: bool) -> None:
         scripting.session.resp3 = resp3
 
-    def set_repl(targets: int) -> None:
+    def set_repl(targets: int) -> bytes | None:
+        """Choose where the script's writes are propagated. Return an error text, or None."""
+        if engine.config.raft_nodes:
+            return b"ERR redis.set_repl() is not allowed in a Raft group: it logs every write"
         if scripting.run is not None:
             scripting.run.replicate = targets
             scripting.fast_calls = False
+        return None
 
     def count_error(text: bytes, counted: bool) -> None:
         """Count an error nested in a script's reply, unless its command has ``counted``

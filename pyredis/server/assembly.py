@@ -12,8 +12,8 @@ Nothing here touches the process: no signals, working directory, garbage collect
 engine (see ``engine/engine.py``).
 
 A ``NodeKind`` says which commands and components a server has. ``DataKind`` is defined here;
-``sentinel/server/kind.py`` and ``cluster/server/kind.py`` have the other two, so a data node
-imports neither package.
+``sentinel/server/kind.py``, ``cluster/server/kind.py`` and ``raft/server/node.py`` have the others,
+so a data node imports none of these packages.
 """
 
 from __future__ import annotations

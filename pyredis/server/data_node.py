@@ -52,8 +52,11 @@ class DataServer(Program):
         """Remove the temporary file of a snapshot that is being written."""
         self.node.saver.drop_temporary()
 
+    def _is_primary(self) -> bool:
+        return self.engine.role == "master"
+
     def _on_role(self) -> None:
-        is_primary = self.engine.role == "master"
+        is_primary = self._is_primary()
         self.log.role = "M" if is_primary else "S"
         self.oom_score.apply(OomScore.PRIMARY if is_primary else OomScore.REPLICA)
 

@@ -27,8 +27,9 @@ def _disabled() -> NoReturn:
 
 
 def _set_readonly(ctx: Context, wanted: bool) -> Reply:
-    """Run READONLY or READWRITE, which outside a cluster matter only after CLIENT CAPA redirect."""
-    if not ctx.session.follows_redirects and ctx.engine.release.product != "valkey":
+    """Run READONLY or READWRITE, which matter in a cluster, with Raft, or after CLIENT CAPA."""
+    is_useful = ctx.session.follows_redirects or ctx.config.raft_nodes
+    if not is_useful and ctx.engine.release.product != "valkey":
         _disabled()
     ctx.session.readonly = wanted
     return OK

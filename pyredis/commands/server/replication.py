@@ -7,7 +7,8 @@ replicas, and ``failover`` implements FAILOVER.
 from __future__ import annotations
 
 import re
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, Protocol
 
 from pyredis.commands.args import INT64_MAX, canonical_integer, integer, integer_in, syntax_error
 from pyredis.engine.context import Context
@@ -96,6 +97,21 @@ def failover(ctx: DataContext, *options: bytes) -> Reply:
         raise Error(
             "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead."
         )
+    return run_failover(ctx.node.replication.failover, options)
+
+
+class Handover(Protocol):
+    """What FAILOVER controls. Both methods raise Error."""
+
+    def start(self, target: tuple[str, int] | None, force: bool, timeout_ms: int | None, /) -> None:
+        """Begin to hand over to the server at ``target``, or to any."""
+
+    def abort(self) -> None:
+        """Give up."""
+
+
+def run_failover(handover: Handover, options: Sequence[bytes]) -> Reply:
+    """Parse the options of FAILOVER, and start or abort a handover."""
     words = list(options)
     target: tuple[str, int] | None = None
     timeout_ms: int | None = None
@@ -114,13 +130,12 @@ def failover(ctx: DataContext, *options: bytes) -> Reply:
             timeout_ms = integer(words.pop(0))
             if timeout_ms <= 0:
                 raise Error("ERR FAILOVER timeout must be greater than 0")
-    node = ctx.node.replication
     if b"ABORT" in given:
         if len(options) > 1:
             syntax_error()
-        node.failover.abort()
+        handover.abort()
     else:
-        node.failover.start(target, b"FORCE" in given, timeout_ms)
+        handover.start(target, b"FORCE" in given, timeout_ms)
     return OK
 
 

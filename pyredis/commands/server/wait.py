@@ -42,7 +42,7 @@ def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply | Block:
             "replicas are just local and are not propagated."
         )
     wanted = integer(numreplicas)
-    deadline_ms = _deadline_ms(ctx, timeout)
+    deadline_ms = wait_deadline_ms(ctx, timeout)
     offset = _write_offset(ctx)
     confirmed = node.primary.count_acked(offset)
     if confirmed >= wanted:
@@ -66,7 +66,7 @@ def waitaof(ctx: DataContext, numlocal: bytes, numreplicas: bytes, timeout: byte
     node = ctx.node.replication
     local = integer_in(numlocal, 0, 1)
     replicas = positive(numreplicas)
-    deadline_ms = _deadline_ms(ctx, timeout)
+    deadline_ms = wait_deadline_ms(ctx, timeout)
     if node.address is not None:
         raise Error(
             "ERR WAITAOF cannot be used with replica instances. Please also note that writes to "
@@ -101,7 +101,7 @@ def _write_offset(ctx: DataContext) -> int:
     return ctx.session.write_offset
 
 
-def _deadline_ms(ctx: Context, arg: bytes) -> int:
+def wait_deadline_ms(ctx: Context, arg: bytes) -> int:
     """Convert a timeout in ms to a deadline on the monotonic clock; 0 means no deadline."""
     timeout_ms = integer(arg, "ERR timeout is not an integer or out of range")
     if not timeout_ms:

@@ -150,7 +150,8 @@ function redis.set_repl(...)
   if not (flags >= 0 and flags <= 3) then
     complain("ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
   end
-  host.set_repl(floor(flags))
+  local problem = host.set_repl(floor(flags))
+  if problem then complain(problem) end
 end
 
 function redis.acl_check_cmd(...)

@@ -1,0 +1,1 @@
+"""Raft in the simulator: its nodes, checks, safeguards and picture."""

@@ -1,0 +1,192 @@
+"""What the rules ask of their driver, and what they report to it.
+
+The driver completes every ``Save`` of a step before it sends any request or reply of that step. A
+decision has no effect. It exists so that the server's log, ``pyredis why`` and the lab can say what
+a rule has done and why, and ``str`` turns it into a sentence about the member that made it.
+"""
+
+from dataclasses import dataclass
+from enum import Enum
+from typing import NamedTuple
+
+from pyredis.base.interfaces.machine import Decision
+from pyredis.raft.messages import Entry, Request
+
+
+class Send(NamedTuple):
+    """Action: send a request to a peer."""
+
+    peer: str
+    request: Request
+
+
+class Save(NamedTuple):
+    """Action: write the term and the vote to the disk, and replace the log from an index on."""
+
+    current_term: int
+    voted_for: str | None
+    first_index: int
+    entries: tuple[Entry, ...]
+
+
+Action = Send | Save | Decision
+
+
+class Refusal(Enum):
+    """Why a member refuses a request."""
+
+    STALE_TERM = "the sender's term is over"
+    ALREADY_VOTED = "its vote in this term is taken"
+    LOG_BEHIND = "its own log is more up to date"
+    HAS_LEADER = "it still hears from a leader"
+    RECOVERING = "it has started without its files"
+    LOG_MISMATCH = "it lacks the entry that precedes them"
+
+
+class StepDown(Enum):
+    """Why a leader gives up its office."""
+
+    NEWER_TERM = "it has learned of a later term"
+    NO_MAJORITY = "no majority has answered it for an election timeout"
+    DISK_FAILED = "it cannot write to its disk"
+
+
+@dataclass(frozen=True, slots=True)
+class PreVoteStarted(Decision):
+    """The election timer has run out, and the member asks whether it could win."""
+
+    term: int  # that it would start
+
+    def __str__(self) -> str:
+        return f"hears no leader, and asks whether it could win term {self.term}"
+
+
+@dataclass(frozen=True, slots=True)
+class PreVoteRefused(Decision):
+    """The member would not vote for ``candidate``."""
+
+    candidate: str
+    reason: Refusal
+
+    def __str__(self) -> str:
+        return f"would not vote for {self.candidate}: {self.reason.value}"
+
+
+@dataclass(frozen=True, slots=True)
+class ElectionStarted(Decision):
+    """The member has become a candidate."""
+
+    term: int
+
+    def __str__(self) -> str:
+        return f"becomes a candidate in term {self.term}"
+
+
+@dataclass(frozen=True, slots=True)
+class VoteGranted(Decision):
+    """The member has voted for another."""
+
+    term: int
+    candidate: str
+
+    def __str__(self) -> str:
+        return f"votes for {self.candidate} in term {self.term}"
+
+
+@dataclass(frozen=True, slots=True)
+class VoteRefused(Decision):
+    """The member has refused a vote."""
+
+    term: int  # of the request
+    candidate: str
+    reason: Refusal
+
+    def __str__(self) -> str:
+        return f"refuses to vote for {self.candidate} in term {self.term}: {self.reason.value}"
+
+
+@dataclass(frozen=True, slots=True)
+class Elected(Decision):
+    """The member has won an election."""
+
+    term: int
+    voters: tuple[str, ...]  # including itself
+
+    def __str__(self) -> str:
+        return f"leads term {self.term}, with the votes of {', '.join(self.voters)}"
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderAccepted(Decision):
+    """The member has heard from the leader of its term."""
+
+    term: int
+    leader: str
+
+    def __str__(self) -> str:
+        return f"follows {self.leader} in term {self.term}"
+
+
+@dataclass(frozen=True, slots=True)
+class SteppedDown(Decision):
+    """The leader of ``term`` has become a follower."""
+
+    term: int
+    reason: StepDown
+
+    def __str__(self) -> str:
+        return f"stops leading term {self.term}: {self.reason.value}"
+
+
+@dataclass(frozen=True, slots=True)
+class EntriesRefused(Decision):
+    """The member has refused an ``AppendEntries``."""
+
+    leader: str
+    first_index: int
+    reason: Refusal
+
+    def __str__(self) -> str:
+        entries = f"the entries of {self.leader} from {self.first_index} on"
+        return f"refuses {entries}: {self.reason.value}"
+
+
+@dataclass(frozen=True, slots=True)
+class EntriesDiscarded(Decision):
+    """The member has deleted the end of its log, which differs from the leader's."""
+
+    first_index: int
+    last_index: int
+
+    def __str__(self) -> str:
+        return f"discards its entries {self.first_index} to {self.last_index}"
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotInstalled(Decision):
+    """The member has replaced its data with the leader's snapshot."""
+
+    index: int
+
+    def __str__(self) -> str:
+        return f"installs the leader's snapshot of the entries up to {self.index}"
+
+
+@dataclass(frozen=True, slots=True)
+class TransferAbandoned(Decision):
+    """The leader has given up handing over its office."""
+
+    def __str__(self) -> str:
+        return "stays the leader: no follower has taken over in time"
+
+
+@dataclass(frozen=True, slots=True)
+class Recovered(Decision):
+    """A member that has started without files may vote from now on."""
+
+    is_new_group: bool
+
+    def __str__(self) -> str:
+        if self.is_new_group:
+            return "may vote: all members have answered, and the group is new"
+        return "may vote again: its log has caught up with the leader's"

@@ -1,0 +1,128 @@
+"""Snapshots between members: for a follower that needs entries that the leader has dropped (7).
+
+Each member replaces the start of its log with a snapshot from time to time. The rules do not know
+that. When they send entries that no longer exist, this module sends the snapshot in their place, a
+part at a time. When the follower has installed it, the rules are told that those entries arrived.
+"""
+
+from typing import Final, Protocol
+
+from pyredis.base.interfaces.system import Input
+from pyredis.raft.actions import SnapshotInstalled
+from pyredis.raft.messages import (
+    AppendEntries,
+    AppendEntriesReply,
+    InstallSnapshot,
+    InstallSnapshotReply,
+)
+from pyredis.raft.rules import Raft
+
+PART_BYTES: Final = 256 << 10
+
+
+class SnapshotFiles(Protocol):
+    """The snapshots on a member's disk. Every method may raise OSError."""
+
+    def open_snapshot(self) -> Input:
+        """Open the snapshot with which the log begins."""
+        ...
+
+    def receive(self, part: InstallSnapshot) -> int:
+        """Store a part if it is the next one, and return the offset of the part after those stored.
+
+        After the last part, the file is durable.
+        """
+        ...
+
+    def adopt(self, index: int, term: int) -> None:
+        """Let the log begin with the complete snapshot whose last entry has this index and term."""
+        ...
+
+
+class Snapshots:
+    """The sender of snapshots on a leader, and their receiver on a follower."""
+
+    def __init__(self, raft: Raft, files: SnapshotFiles) -> None:
+        self._raft = raft
+        self._files = files
+        self.sending: dict[str, tuple[Input, InstallSnapshot]] = {}  # by peer, with the last part
+
+    # On the leader
+
+    def part_for(self, peer: str) -> InstallSnapshot:
+        """Return the part of the snapshot that a peer needs next. Raises OSError."""
+        raft, log = self._raft, self._raft.log
+        if peer in self.sending:
+            part = self.sending[peer][1]
+            # A transfer that has not got anywhere yet may as well use the latest snapshot.
+            if part.offset or part.last_included_index == log.snapshot_index:
+                return part
+            self.stop(peer)
+        start = InstallSnapshot(
+            raft.current_term, raft.me, log.snapshot_index, log.snapshot_term, 0, b"", done=False
+        )
+        return self._read_on(peer, self._files.open_snapshot(), start)
+
+    def _read_on(self, peer: str, file: Input, previous: InstallSnapshot) -> InstallSnapshot:
+        self.sending[peer] = file, previous  # so that the file is closed even if reading fails
+        offset, data = previous.offset + len(previous.data), file.read(PART_BYTES)
+        part = previous._replace(offset=offset, data=data, done=offset + len(data) >= file.size)
+        self.sending[peer] = file, part
+        return part
+
+    def on_reply(self, peer: str, request: InstallSnapshot, reply: InstallSnapshotReply) -> None:
+        """Send the next part, or resume with entries. Raises OSError."""
+        raft = self._raft
+        raft.observe_term(reply.term)
+        if reply.term != request.term or self.sending.get(peer, (None, None))[1] is not request:
+            return
+        if reply.is_installed:
+            self.stop(peer)
+            index, term = request.last_included_index, request.last_included_term
+            arrived = AppendEntries(request.term, raft.me, index, term, (), raft.commit_index)
+            raft.on_append_entries_reply(peer, arrived, AppendEntriesReply(reply.term, True))
+        elif reply.next_offset == request.offset + len(request.data):
+            raft.send(peer, self._read_on(peer, self.sending[peer][0], request))
+        else:
+            self.stop(peer)  # The follower has restarted. The next heartbeat begins again.
+
+    def stop(self, peer: str) -> None:
+        """End the transfer to a peer."""
+        self.sending.pop(peer)[0].close()
+
+    # On a follower
+
+    def on_install_snapshot(self, request: InstallSnapshot) -> InstallSnapshotReply:
+        """Store a part of the leader's snapshot, and install it after the last. Raises OSError."""
+        raft = self._raft
+        index, term = request.last_included_index, request.last_included_term
+        # To the rules, each part is a heartbeat.
+        heartbeat = AppendEntries(request.term, request.leader_id, 0, 0, (), 0)
+        reply = raft.on_append_entries(self.without_dropped(heartbeat))
+        if reply.term != request.term:
+            return InstallSnapshotReply(reply.term, is_installed=False)
+        if index <= raft.log.snapshot_index or raft.log.term_at(index) == term:
+            return InstallSnapshotReply(reply.term, is_installed=True)  # We lack nothing of it.
+        next_offset = self._files.receive(request)
+        if not request.done or next_offset != request.offset + len(request.data):
+            return InstallSnapshotReply(reply.term, False, next_offset)
+        self._files.adopt(index, term)
+        raft.commit_index = index
+        raft.actions.append(SnapshotInstalled(index))
+        return InstallSnapshotReply(reply.term, is_installed=True)
+
+    def without_dropped(self, request: AppendEntries) -> AppendEntries:
+        """Return a request without the entries that this member's snapshot has replaced.
+
+        The rules could not compare these with the log. They need not: the entries are committed,
+        so the leader has the same.
+        """
+        log = self._raft.log
+        dropped = log.snapshot_index - request.prev_log_index
+        if dropped <= 0:
+            return request
+        return request._replace(
+            prev_log_index=log.snapshot_index,
+            prev_log_term=log.snapshot_term,
+            entries=request.entries[dropped:],
+        )

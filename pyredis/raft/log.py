@@ -1,0 +1,103 @@
+"""The log in memory: entries numbered from 1, of which a snapshot may have replaced the first."""
+
+from bisect import bisect_right
+from collections.abc import Iterable
+from typing import Final
+
+from pyredis.raft.messages import Entry
+
+MESSAGE_MAX_BYTES: Final = 256 << 10
+_ENTRY_BYTES: Final = 64  # what an entry counts beside its command, so that tiny ones count too
+
+
+class Log:
+    """A list of entries. All methods take O(1) time for each entry that they add or return.
+
+    The entries up to ``snapshot_index`` are committed, and exist only as the snapshot.
+    """
+
+    def __init__(self, snapshot_index: int = 0, snapshot_term: int = 0) -> None:
+        self.snapshot_index = snapshot_index
+        self.snapshot_term = snapshot_term
+        self.last_index = snapshot_index  # 0 if there has never been an entry
+        self._entries: list[Entry] = []
+        self._total_bytes = [0]  # the running total before the first entry, and after each
+        self._changed_index = snapshot_index + 1  # the first change that is not saved
+
+    def __getitem__(self, index: int) -> Entry:
+        """Return the entry at an index. Raises IndexError if the log does not hold it."""
+        if not self.snapshot_index < index <= self.last_index:
+            raise IndexError(f"the log has no entry {index}")
+        return self._entries[index - self.snapshot_index - 1]
+
+    @property
+    def last_term(self) -> int:
+        """The term of the last entry, or 0 if there has never been one."""
+        return self.term_at(self.last_index)
+
+    def term_at(self, index: int) -> int:
+        """Return the term of the entry at an index, or 0 if the log has no such entry."""
+        if self.snapshot_index < index <= self.last_index:
+            return self._entries[index - self.snapshot_index - 1].term
+        return self.snapshot_term if index == self.snapshot_index else 0
+
+    def entries_from(self, index: int, max_bytes: int = MESSAGE_MAX_BYTES) -> tuple[Entry, ...]:
+        """Return the entries from an index on: as many as fit into one message, but at least one.
+
+        The result is empty if the log does not hold the entry at ``index``.
+        """
+        if not self.snapshot_index < index <= self.last_index:
+            return ()
+        start = index - self.snapshot_index - 1
+        end = bisect_right(self._total_bytes, self._total_bytes[start] + max_bytes, start) - 1
+        return tuple(self._entries[start : max(end, start + 1)])
+
+    def append(self, entry: Entry) -> None:
+        """Add an entry at the end."""
+        self._entries.append(entry)
+        self._total_bytes.append(self._total_bytes[-1] + len(entry.command) + _ENTRY_BYTES)
+        self.last_index += 1
+
+    def delete_from(self, index: int) -> None:
+        """Delete the entry at an index, if there is one, and all that follow it.
+
+        Raises IndexError for an entry of the snapshot.
+        """
+        if index <= self.snapshot_index:
+            raise IndexError(f"entry {index} is committed, and cannot be deleted")
+        kept = index - self.snapshot_index - 1
+        del self._entries[kept:]
+        del self._total_bytes[kept + 1 :]
+        self.last_index = self.snapshot_index + len(self._entries)
+        self._changed_index = min(self._changed_index, index)
+
+    # For storage and snapshots. The rules need none of the following but ``take_changes``.
+
+    def take_changes(self) -> tuple[int, tuple[Entry, ...]]:
+        """Return the first index that has changed since the last call, and the entries from it."""
+        index, self._changed_index = self._changed_index, self.last_index + 1
+        return index, tuple(self._entries[index - self.snapshot_index - 1 :])
+
+    def repeat_changes(self, index: int, entries: Iterable[Entry]) -> None:
+        """Repeat the changes that ``take_changes`` has returned."""
+        self.delete_from(index)
+        for entry in entries:
+            self.append(entry)
+        self._changed_index = self.last_index + 1
+
+    def bytes_after(self, index: int) -> int:
+        """Return the size of the entries after an index, which must not precede the snapshot."""
+        return self._total_bytes[-1] - self._total_bytes[index - self.snapshot_index]
+
+    def compact(self, index: int, term: int) -> None:
+        """Drop the entries that a snapshot replaces; its last one has this index and term.
+
+        If the log has no such entry, it belongs to another history, and all of it is dropped.
+        """
+        is_same_history = self.term_at(index) == term
+        dropped = index - self.snapshot_index if is_same_history else len(self._entries)
+        del self._entries[:dropped]
+        del self._total_bytes[:dropped]
+        self.snapshot_index, self.snapshot_term = index, term
+        self.last_index = index + len(self._entries)
+        self._changed_index = min(max(self._changed_index, index + 1), self.last_index + 1)

@@ -1,0 +1,193 @@
+"""One member as a state machine: the rules, the extensions around them, and the timers.
+
+Each public method is one step. It takes the monotonic time, and leaves its actions for ``take``.
+Nothing here knows Redis or sockets; ``server/service.py`` is the driver.
+"""
+
+from typing import Any, Final
+
+from pyredis.base.timers import NEVER
+from pyredis.raft import messages
+from pyredis.raft.actions import Action, Refusal, Send, StepDown, SteppedDown
+from pyredis.raft.extensions.pre_vote import PreVoting
+from pyredis.raft.extensions.quorum import Quorum
+from pyredis.raft.extensions.recovery import Phase, Recovery
+from pyredis.raft.extensions.snapshots import SnapshotFiles, Snapshots
+from pyredis.raft.extensions.transfer import Transfer
+from pyredis.raft.messages import AppendEntries, InstallSnapshot, Reply, Request
+from pyredis.raft.rules import Raft, Role
+
+HEARTBEATS_PER_TIMEOUT: Final = 10
+
+_FromLeader = AppendEntries | InstallSnapshot
+
+
+class UnavailableError(Exception):
+    """This member cannot answer a request now. To Raft, the request is lost."""
+
+
+class Machine:
+    """Decides which of the rules and the extensions handles each message and timer."""
+
+    def __init__(self, raft: Raft, files: SnapshotFiles, is_recovered: bool, now_ms: int) -> None:
+        """``is_recovered`` is False for a member that has started without its files."""
+        raft.now_ms = now_ms
+        raft.reset_election_timer()
+        if not raft.peers:
+            raft.election_deadline_ms = now_ms  # There is no leader to wait for.
+        self.raft = raft
+        self.pre_voting = PreVoting(raft)
+        self.quorum = Quorum(raft)
+        self.transfer = Transfer(raft, self.quorum)
+        self.recovery = Recovery(raft, is_recovered)
+        self.snapshots = Snapshots(raft, files)
+        self.leading_term = 0  # the term that this member leads, or 0
+        self._heartbeat_ms = now_ms  # when the next heartbeat, or the next ``Recover``, is due
+
+    @property
+    def heartbeat_interval_ms(self) -> int:
+        """The time between two heartbeats."""
+        return self.raft.election_timeout_ms // HEARTBEATS_PER_TIMEOUT
+
+    # Time
+
+    def deadline(self) -> int:
+        """Return the time by which ``tick`` must be called."""
+        if self.leading_term:
+            return min(self._heartbeat_ms, self.quorum.deadline_ms, self.transfer.deadline_ms)
+        if self.recovery.phase is Phase.ASKING:
+            return self._heartbeat_ms
+        return min(self.raft.election_deadline_ms, self.transfer.deadline_ms)
+
+    def tick(self, now_ms: int) -> None:
+        """Run the timers that are due."""
+        raft = self.raft
+        raft.now_ms = now_ms
+        if now_ms >= self.transfer.deadline_ms:
+            self.transfer.end()
+        if self.leading_term:
+            self.quorum.excuse(max(0, now_ms - self._heartbeat_ms))
+            if now_ms >= self.quorum.deadline_ms:
+                self.quorum.on_deadline()
+            elif now_ms >= self._heartbeat_ms:
+                self._heartbeat_ms = now_ms + self.heartbeat_interval_ms
+                self.transfer.on_heartbeat_timeout()
+                raft.on_heartbeat_timeout()
+        elif self.recovery.phase is Phase.ASKING:
+            self._heartbeat_ms = now_ms + self.heartbeat_interval_ms
+            self.recovery.ask()
+        elif now_ms >= raft.election_deadline_ms:
+            if self.recovery.phase is Phase.RECOVERED:
+                self.pre_voting.on_election_timeout()
+            else:
+                raft.become_follower()  # It only forgets the silent leader.
+                raft.reset_election_timer()
+        self._observe_role()
+
+    # Messages
+
+    def on_request(self, now_ms: int, request: Request) -> Reply:
+        """Return the reply to a peer's request. Raises UnavailableError or OSError."""
+        self.raft.now_ms = now_ms
+        try:
+            return self._answer(request)
+        finally:
+            self._observe_role()
+
+    def _answer(self, request: Request) -> Reply:
+        raft, phase = self.raft, self.recovery.phase
+        if isinstance(request, messages.Recover):
+            return self.recovery.on_recover(request)
+        if isinstance(request, _FromLeader) and phase is not Phase.ASKING:
+            return self._answer_leader(request)
+        if phase is not Phase.RECOVERED:
+            raise UnavailableError(Refusal.RECOVERING.value)
+        if isinstance(request, messages.PreVote):
+            return self.pre_voting.on_pre_vote(request)
+        if isinstance(request, messages.TimeoutNow):
+            return self.transfer.on_timeout_now(request)
+        assert isinstance(request, messages.RequestVote)
+        return raft.on_request_vote(request)
+
+    def _answer_leader(self, request: _FromLeader) -> Reply:
+        reply: Reply
+        if isinstance(request, AppendEntries):
+            reply = self.raft.on_append_entries(self.snapshots.without_dropped(request))
+        else:
+            reply = self.snapshots.on_install_snapshot(request)
+        if request.term == self.raft.current_term:
+            self.pre_voting.on_leader_heard()
+            self.transfer.deadline_ms = NEVER
+            self.recovery.check_log()
+        return reply
+
+    def on_reply(self, now_ms: int, peer: str, request: Request, reply: Any, round_: int) -> None:
+        """Handle the reply to a request that was sent in ``quorum.round`` ``round_``.
+
+        Raises OSError if the snapshot cannot be read.
+        """
+        raft = self.raft
+        raft.now_ms = now_ms
+        if isinstance(request, _FromLeader) and request.term == reply.term == self.leading_term:
+            self.quorum.on_answer(peer, round_)
+        match request:
+            case AppendEntries():
+                raft.on_append_entries_reply(peer, request, reply)
+            case InstallSnapshot():
+                self.snapshots.on_reply(peer, request, reply)
+            case messages.RequestVote():
+                raft.on_request_vote_reply(peer, request, reply)
+            case messages.PreVote():
+                self.pre_voting.on_reply(peer, request, reply)
+            case messages.Recover():
+                self.recovery.on_reply(peer, reply)
+            case messages.TimeoutNow():
+                pass  # The successor's RequestVote follows.
+        self._observe_role()
+
+    # For the leader's driver
+
+    def replicate(self, now_ms: int, command: bytes | None) -> int:
+        """Add a command to the log, or else send a heartbeat. Return the round that this begins."""
+        self.raft.now_ms = now_ms
+        self._heartbeat_ms = now_ms + self.heartbeat_interval_ms
+        if command is None:
+            self.raft.on_heartbeat_timeout()
+        else:
+            self.raft.on_command(command)
+        return self.quorum.begin_round()
+
+    def step_down(self, reason: StepDown) -> None:
+        """Become a follower. That is safe at any time."""
+        if self.leading_term:
+            self.raft.actions.append(SteppedDown(self.leading_term, reason))
+        self.raft.become_follower()
+        self._observe_role()
+
+    def _observe_role(self) -> None:
+        """Begin or end the extensions' work for a leader, if the rules have changed the role."""
+        raft = self.raft
+        term = raft.current_term if raft.role is Role.LEADER else 0
+        if term == self.leading_term:
+            return
+        self.leading_term = term
+        for peer in list(self.snapshots.sending):
+            self.snapshots.stop(peer)
+        if term:
+            self.quorum.begin_term()
+            self.pre_voting.supporters.clear()
+            self._heartbeat_ms = raft.now_ms + self.heartbeat_interval_ms
+
+    def take(self) -> list[Action]:
+        """Return and clear the actions. Raises OSError if the snapshot cannot be read."""
+        actions = [self._sendable(action) for action in self.raft.actions]
+        self.raft.actions.clear()
+        return actions
+
+    def _sendable(self, action: Action) -> Action:
+        """Return an action, but with the snapshot in place of entries that the log has dropped."""
+        if type(action) is not Send or type(action.request) is not AppendEntries:
+            return action
+        if self.leading_term and action.request.prev_log_index < self.raft.log.snapshot_index:
+            return Send(action.peer, self.snapshots.part_for(action.peer))
+        return action

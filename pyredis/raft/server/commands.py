@@ -1,0 +1,238 @@
+"""The command table of a member: a data node's, with RAFT, a part of SENTINEL, and some changes."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.commands.args import integer, integer_in, positive
+from pyredis.commands.help import help_reply
+from pyredis.commands.server.replication import run_failover
+from pyredis.commands.server.wait import wait_deadline_ms
+from pyredis.commands.table import command_modules
+from pyredis.config.config import decode, encode
+from pyredis.engine.sessions.session import Block
+from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple, Wire
+from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
+from pyredis.raft.server import status
+from pyredis.raft.server.admission import only_raft
+from pyredis.raft.server.links import REQUEST_TYPES, host_and_port, message_of, words_of
+
+if TYPE_CHECKING:
+    from pyredis.raft.server.node import RaftContext
+
+command = CommandGroup("server")
+
+_POLL_MS: Final = 50
+_DEBUG_WRITES: Final = frozenset(b"LOADAOF POPULATE RELOAD REPLICATE".split())
+
+
+def _declare(name: str, arity: int, usage: str = "") -> Callable[[Handler], Handler]:
+    facts = {"flags": "admin noscript loading stale", "since": "1.0.0", "complexity": "O(1)"}
+    return command(name, arity=arity, usage=usage, **facts)  # type: ignore[arg-type]
+
+
+@_declare("RAFT", -2)
+@_declare("SENTINEL", -2)
+def container(ctx: RaftContext) -> Reply:
+    """Describes the Raft group, or carries a message between its members."""
+    raise Error(b"ERR wrong number of arguments for '%b' command" % ctx.argv[0].lower())
+
+
+@_declare("RAFT HELP", 2)
+@_declare("SENTINEL HELP", 2)
+def help_(ctx: RaftContext) -> Reply:
+    """Describes the subcommands."""
+    assert ctx.session.last_command is not None
+    return help_reply(ctx, ctx.session.last_command.spec.name.split()[0])
+
+
+@_declare("RAFT WHY", 2)
+def why(ctx: RaftContext) -> Reply:
+    """Says who leads, or why nobody does, and which peers this member cannot reach."""
+    return status.why(ctx.node.service, list(ctx.node.last_decisions))
+
+
+@_declare("RAFT HELLO", -6, "sender receiver databases member [member ...]")
+def hello(ctx: RaftContext, *words: bytes) -> Reply:
+    """Used between members: turns this connection into that of a peer."""
+    sender, receiver, databases, *members = map(decode, words)
+    raft, config, session = ctx.node.service.raft, ctx.config, ctx.session
+    if tuple(members) != config.raft_nodes:
+        raise Error(f"ERR this member has other raft-nodes: {' '.join(config.raft_nodes)}")
+    if receiver != raft.me or sender not in raft.peers:
+        raise Error(f"ERR this member is {raft.me}")
+    if databases != str(config.databases):
+        raise Error(f"ERR this member has another number of databases: {config.databases}")
+    if ctx.ks.unit.depth or not ctx.node.service.is_started:
+        raise Error("ERR RAFT HELLO is not possible now")
+    session.trusted = session.no_evict = True
+    session.user, session.restricted = None, only_raft
+    session.name = b"raft-" + encode(sender)
+    ctx.engine.refresh(session)
+    return OK
+
+
+@_declare("RAFT CALL", -5, "group type field [field ...]")
+def call(ctx: RaftContext, group_id: bytes, name: bytes, *words: bytes) -> Reply:
+    """Used between members: handles one of Raft's requests, and returns the reply."""
+    if ctx.session.restricted is not only_raft:
+        raise Error("ERR RAFT CALL is for a connection that has sent RAFT HELLO")
+    try:
+        request = message_of(REQUEST_TYPES[name], words)
+    except (KeyError, ValueError) as error:
+        raise Error(f"ERR invalid Raft request: {error!r}") from None
+    sender = next(field for field in request if isinstance(field, str))
+    if ctx.session.name != b"raft-" + encode(sender):
+        raise Error("ERR the request names another sender than RAFT HELLO did")
+    return words_of(ctx.node.service.on_request(decode(group_id), request))
+
+
+# The commands with which clients find a primary
+
+
+def _check_name(name: bytes) -> None:
+    if decode(name) != status.GROUP_NAME:
+        raise Error("ERR No such master with that name")
+
+
+@_declare("SENTINEL MASTERS", 2)
+@_declare("SENTINEL PRIMARIES", 2)
+def masters(ctx: RaftContext) -> Reply:
+    """Returns a list with one primary: the leader, under the name mymaster."""
+    return [status.as_primary(ctx.node.service)]
+
+
+@_declare("SENTINEL MASTER", 3, "master-name")
+@_declare("SENTINEL PRIMARY", 3, "master-name")
+def master(ctx: RaftContext, name: bytes) -> Reply:
+    """Describes the leader."""
+    _check_name(name)
+    return status.as_primary(ctx.node.service)
+
+
+@_declare("SENTINEL GET-MASTER-ADDR-BY-NAME", 3, "master-name")
+@_declare("SENTINEL GET-PRIMARY-ADDR-BY-NAME", 3, "master-name")
+def get_master_addr_by_name(ctx: RaftContext, name: bytes) -> Reply:
+    """Returns the address of the leader, or null if this member knows none."""
+    leader = ctx.node.service.raft.leader_id
+    if leader is None or decode(name) != status.GROUP_NAME:
+        return NULL_ARRAY
+    return [str(part).encode() for part in host_and_port(leader)]
+
+
+@_declare("SENTINEL REPLICAS", 3, "master-name")
+@_declare("SENTINEL SLAVES", 3, "master-name")
+def replicas(ctx: RaftContext, name: bytes) -> Reply:
+    """Describes the followers."""
+    _check_name(name)
+    return status.as_replicas(ctx.node.service)
+
+
+@_declare("SENTINEL SENTINELS", 3, "master-name")
+def sentinels(ctx: RaftContext, name: bytes) -> Reply:
+    """Describes the other members, all of which answer these commands too."""
+    _check_name(name)
+    return status.as_sentinels(ctx.node.service)
+
+
+# The commands of a data node that work differently here
+
+
+def _not_replicated(ctx: RaftContext, *arguments: bytes) -> Reply:
+    raise Error("ERR A Raft group has a fixed set of members, and no other replication")
+
+
+def _debug(handler: Handler) -> Handler:
+    def debug(ctx: RaftContext, name: bytes, *arguments: bytes) -> Any:
+        if name.upper() in _DEBUG_WRITES:
+            raise Error(b"ERR DEBUG %b would change the data outside Raft's log" % name.upper())
+        return handler(ctx, name, *arguments)
+
+    return debug
+
+
+def _take_snapshot(ctx: RaftContext) -> Reply:
+    """BGREWRITEAOF: the log takes the place of the AOF, and a snapshot shortens it."""
+    ctx.node.service.dataset.is_snapshot_wanted = True
+    return Simple(b"Background append only file rewriting scheduled")
+
+
+def _index_of_request(ctx: RaftContext) -> int:
+    """Return the entry that has all effects up to this request's first run. Raises Error."""
+    service, blocked = ctx.node.service, ctx.session.blocked
+    if not service.machine.leading_term:
+        raise service.not_the_leader()
+    if blocked is not None:
+        return int(blocked.block.parsed)
+    return service.raft.log.last_index + bool(service.effects.pieces or ctx.ks.unit.commands)
+
+
+def _wait(ctx: RaftContext, numreplicas: bytes, timeout: bytes, *local: int) -> Reply | Block:
+    """WAIT: count the followers that have synced the client's writes."""
+    wanted, deadline_ms = integer(numreplicas), wait_deadline_ms(ctx, timeout)
+    index, raft = _index_of_request(ctx), ctx.node.service.raft
+
+    def count() -> int:
+        return sum(match_index >= index for match_index in raft.match_index.values())
+
+    def reply() -> Reply:
+        return [*local, count()] if local else count()
+
+    return (
+        reply() if count() >= wanted else Block((), deadline_ms, reply, on_ack=True, parsed=index)
+    )
+
+
+def _waitaof(ctx: RaftContext, numlocal: bytes, numreplicas: bytes, timeout: bytes) -> Any:
+    """WAITAOF: the same, since the leader has synced whatever it replies about."""
+    integer_in(numlocal, 0, 1)
+    positive(numreplicas)
+    return _wait(ctx, numreplicas, timeout, 1)
+
+
+def _sync(ctx: RaftContext) -> Reply | Block:
+    """SYNC: send a current snapshot to a backup tool, which has sent REPLCONF RDB-ONLY."""
+    service = ctx.node.service
+    if not ctx.node.replication.primary.replica_state(ctx.session).rdb_only:
+        return _not_replicated(ctx)
+    index = _index_of_request(ctx)
+    if service.raft.log.snapshot_index < index:
+        service.dataset.is_snapshot_wanted = True
+        return Block((), 0, NULL_ARRAY, retry_ms=ctx.monotonic_ms + _POLL_MS, parsed=index)
+    try:
+        with contextlib.closing(service.storage.open_snapshot()) as file:
+            return Wire([b"$%d\r\n" % file.size, *iter(lambda: file.read(1 << 20), b"")])
+    except OSError as error:
+        raise Error(f"ERR cannot read the snapshot: {error.strerror}") from None
+
+
+_REPLACED: Final[dict[str, Handler]] = {
+    "BGREWRITEAOF": _take_snapshot,
+    "FAILOVER": lambda ctx, *options: run_failover(ctx.node.handover, options),
+    "PSYNC": _not_replicated,
+    "REPLICAOF": _not_replicated,
+    "ROLE": lambda ctx: status.role(ctx.node.service),
+    "SLAVEOF": _not_replicated,
+    "SYNC": _sync,
+    "WAIT": _wait,
+    "WAITAOF": _waitaof,
+}
+
+
+def _replace_with(handler: Handler) -> Override:
+    return lambda usual: handler
+
+
+def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
+    """Build a member's command table, with its own statistics. Raises ValueError."""
+    overrides = {name: _replace_with(handler) for name, handler in _REPLACED.items()}
+    modules = *command_modules(), sys.modules[__name__]
+    table = Table.of(*modules, overrides=overrides | {"DEBUG": _debug})
+    for old, new in renamed:
+        if old.upper() == "RAFT":
+            raise ValueError("The members of a group need the command RAFT")
+        table.rename(encode(old), encode(new))
+    return table

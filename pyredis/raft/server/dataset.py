@@ -1,0 +1,220 @@
+"""The Redis dataset as Raft's state machine: entries go in, and snapshots come out.
+
+An entry holds the *effects* of one batch of the leader, as commands that the AOF or a replica would
+get. So a follower applies it as a replica would, and time and chance play no part: the leader has
+turned SPOP into SREM, and an expiry into DEL. Entry 1 is special: it holds the ID of the group.
+
+A follower's data is the result of committed entries. A leader's is ahead of them, since it runs a
+command before it logs it. If it is deposed in that state, it builds its data anew.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.base.interfaces.machine import Address
+from pyredis.data.keyspace.field_expiry import delete_all_expired
+from pyredis.engine.sessions.pubsub import PubSub
+from pyredis.persistence.functions import Policy
+from pyredis.persistence.loading import SLICE_NS, LoadError, Loading
+from pyredis.persistence.saver import RETRY_DELAY_MS
+from pyredis.persistence.store import StoreError, store
+from pyredis.protocol.resp import encode_command
+from pyredis.raft.server.storage import snapshot_name
+from pyredis.replication.incoming_stream import IncomingStream
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import ChildEnd, Report
+    from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
+    from pyredis.persistence.saver import Saver
+    from pyredis.protocol.resp import Error
+    from pyredis.raft.server.storage import Storage
+
+_CHILD_TITLE: Final = "redis-raft-snapshot"
+
+
+class Effects:
+    """The feed of a leader: what its commands have changed since the last entry."""
+
+    kind = "replicas"  # so that it also gets PUBLISH
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self.pieces: list[bytes] = []
+        self._db_index = -1
+
+    def attach(self, wanted: bool) -> None:
+        """Begin or end the engine's role as a primary, which changes the data by itself."""
+        engine = self._engine
+        engine.feeds[:] = [self] if wanted else []
+        engine.ks.hidden = {} if wanted else None
+        engine.role = "master" if wanted else "replica"
+        engine.update_observers()
+        engine.refresh_all()
+
+    def take(self, db_index: int, wire: bytes, head: bytes = b"") -> None:
+        """Add encoded commands for a database; see ``Feed`` in ``data/keyspace/unit.py``."""
+        self.pieces.append(head)
+        if db_index != self._db_index:
+            self._db_index = db_index
+            self.pieces.append(encode_command((b"SELECT", b"%d" % db_index)))
+        self.pieces.append(wire)
+
+    def delete_hidden(self) -> None:
+        """Delete what a command has hidden as expired. The next leader's clock may be slower."""
+        ks = self._engine.ks
+        if not self._engine.expire.enabled:  # DEBUG SET-ACTIVE-EXPIRE 0
+            ks.hidden = {}
+        while ks.hidden:
+            db, key = next(iter(ks.hidden))
+            if db.is_expired(key):
+                db.delete_expired(key)
+            else:
+                delete_all_expired(db, key)
+            del ks.hidden[db, key]
+            self._engine.close_unit()
+
+    def seal(self) -> bytes | None:
+        """Return and clear the effects, as the command of an entry; None if there are none."""
+        pieces, self.pieces, self._db_index = self.pieces, [], -1
+        return b"".join(pieces) if pieces else None
+
+
+class Dataset:
+    """The link between the log and the engine's data."""
+
+    def __init__(self, saver: Saver, storage: Storage) -> None:
+        self._engine = saver.engine
+        self._saver = saver
+        self._storage = storage
+        self._log = storage.log
+        self._stream = IncomingStream(self._engine)
+        self._engine.on_primary_error = self._on_error
+        self._loading: Loading | None = None
+        self._quiet_until_index = 0
+        self._snapshot_retry_ms = 0
+        self.applied_index = 0  # the last entry whose effects the data has
+        self.is_snapshot_wanted = False  # by a client, whatever the size of the log
+
+    @property
+    def is_loading(self) -> bool:
+        """Whether the data is not usable, because a snapshot is being read."""
+        return self._loading is not None
+
+    def rebuild(self) -> None:
+        """Discard the data, and begin to load the snapshot. ``advance`` does the rest."""
+        engine, log = self._engine, self._log
+        self.applied_index = log.snapshot_index
+        self._quiet_until_index = log.last_index
+        if log.snapshot_index:
+            try:
+                self._loading = Loading(self._saver, self._storage.open_snapshot(), True)
+            except OSError as error:
+                self._stop(f"cannot open its snapshot: {error.strerror}")
+            self._saver.set_loading(self._loading)
+        elif engine.ks.dirty:  # Every change counts there, also that of a function.
+            with engine.replacing_data():
+                for db in engine.ks.dbs:
+                    db.clear()
+            self._saver.functions.put_all([], Policy.FLUSH)
+
+    def advance(self, commit_index: int) -> None:
+        """Load the snapshot, and apply the entries up to an index, for a few milliseconds."""
+        engine = self._engine
+        if self.applied_index < self._log.snapshot_index:
+            self.rebuild()  # The leader has sent a snapshot.
+        if self._loading is not None and not self._load(self._loading):
+            return
+        end_ns = engine.clock_ns() + SLICE_NS
+        while self.applied_index < commit_index and engine.clock_ns() < end_ns:
+            self.applied_index += 1
+            if self.applied_index > 1 and engine.exit_status is None:
+                self._apply(self._log[self.applied_index].command)
+
+    def _load(self, loading: Loading) -> bool:
+        """Read a part of the snapshot. Return whether it is complete and installed."""
+        try:
+            if loading.step() is not None:
+                return False
+            self._saver.install_dataset(loading)
+        except LoadError as error:
+            self._stop(f"cannot load its snapshot: {' '.join(str(error).splitlines())}")
+            return False
+        self._loading = None
+        self._saver.set_loading(None)
+        return True
+
+    def _apply(self, command: bytes) -> None:
+        engine, stream = self._engine, self._stream
+        if stream.session is None or stream.session.closing:  # CLIENT KILL may have closed it.
+            stream.close()
+            stream.open(Address("raft:0", "raft:0"))
+        subscriptions = engine.pubsub
+        if self.applied_index <= self._quiet_until_index:
+            # Subscribers may have got this entry's messages before the data was built anew.
+            engine.pubsub = PubSub(engine.push)
+        try:
+            stream.apply(command)
+        finally:
+            engine.pubsub = subscriptions
+
+    def stop_applying(self) -> None:
+        """Close the session that applies entries, which a leader does not need."""
+        self._stream.close()
+
+    def _on_error(self, session: Session, command: str, reply: Error) -> None:
+        error = reply.text.decode("utf-8", "backslashreplace")
+        self._stop(f"cannot apply '{command}' of entry {self.applied_index}: {error}")
+
+    def _stop(self, reason: str) -> None:
+        """Exit, because this member cannot have the same data as the others."""
+        folder = self._storage.folder.folder
+        advice = f"Move {folder} away, and the member copies the data from the leader."
+        self._engine.log("warning", f"Raft: this member stops, as it {reason}. {advice}")
+        self._engine.end(1, send_replies=False)
+
+    # Snapshots
+
+    def is_snapshot_due(self, commit_index: int) -> bool:
+        """Return whether a snapshot should be started now."""
+        engine, log = self._engine, self._log
+        is_long = log.bytes_after(log.snapshot_index) > engine.config.raft_log_max_size
+        if not (is_long or self.is_snapshot_wanted) or self._saver.child.purpose or self.is_loading:
+            return False
+        # A member that is catching up would take one snapshot after another.
+        is_worthwhile = self.applied_index >= commit_index > log.snapshot_index
+        return is_worthwhile and engine.monotonic_ms >= self._snapshot_retry_ms
+
+    def start_snapshot(self) -> None:
+        """Have a child process write the data, which must be the result of committed entries."""
+        engine, saver, storage = self._engine, self._saver, self._storage
+        index, term = self.applied_index, self._log.term_at(self.applied_index)
+        temporary = f"temp-{engine.host.process_id}.rdb"
+
+        def write(process_id: int, report: Report) -> bool:
+            try:
+                chunks = saver.chunks(report, copy=saver.child.copy)
+                store(storage.folder, snapshot_name(index), temporary, chunks)
+            except StoreError as error:
+                engine.log("warning", str(error))
+                return False
+            return True
+
+        def on_end(end: ChildEnd) -> None:
+            if not end.succeeded:
+                storage.remove(temporary)
+                self._postpone_snapshot("its child process has failed")
+            elif index > self._log.snapshot_index:  # The leader may have sent a later one.
+                storage.adopt(index, term)
+                engine.log("notice", f"Raft: a snapshot replaces the entries up to {index}.")
+
+        self.is_snapshot_wanted = False
+        try:
+            saver.child.start("raft", _CHILD_TITLE, write, on_end)
+        except OSError as error:
+            self._postpone_snapshot(f"fork: {error.strerror}")
+
+    def _postpone_snapshot(self, reason: str) -> None:
+        self._engine.log("warning", f"Raft: cannot take a snapshot: {reason}")
+        self._snapshot_retry_ms = self._engine.monotonic_ms + RETRY_DELAY_MS

@@ -1,0 +1,351 @@
+"""The driver: connects Raft's state machine to the engine, the disk and the peers.
+
+The leader runs a command at once, as any server does. At the end of the batch:
+
+1. The effects of all its commands become one entry of the log (``dataset.py``).
+2. The batch's output is held (``engine/held_output.py``).
+3. The log is synced (``storage.py``), and only then are requests sent (``links.py``).
+
+The output leaves when the entry is committed, and a majority has answered a request that was sent
+after the batch. If the leader is deposed first, it closes its clients, who thus learn that the
+outcome is unknown.
+
+Running first and logging the effects is the design of Amazon MemoryDB (Taleb and others, 2024).
+"""
+
+from __future__ import annotations
+
+from itertools import count
+from typing import TYPE_CHECKING, Final
+
+from pyredis.base.interfaces import machine as net
+from pyredis.engine.gates import GateOrder
+from pyredis.engine.held_output import HeldOutput
+from pyredis.engine.hooks import BeforeReplyOrder
+from pyredis.engine.state_machine_component import StateMachineComponent
+from pyredis.protocol.resp import Error
+from pyredis.raft import actions, rules
+from pyredis.raft.extensions.recovery import Phase
+from pyredis.raft.machine import Machine, UnavailableError
+from pyredis.raft.server.admission import Admission, only_raft
+from pyredis.raft.server.dataset import Dataset, Effects
+from pyredis.raft.server.links import Link
+from pyredis.raft.server.storage import Notes, Storage
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from pyredis.persistence.saver import Saver
+    from pyredis.raft.messages import Reply, Request
+
+_PAUSE: Final = "raft"
+_FOREVER_MS: Final = 1 << 62
+
+
+class Service(StateMachineComponent):
+    """The Raft component of a server."""
+
+    def __init__(self, saver: Saver, storage: Storage, me: str, kind: type[rules.Raft]) -> None:
+        """Start as a follower. ``kind`` is the class with the rules."""
+        engine, config = saver.engine, saver.engine.config
+        super().__init__(engine)
+        peers = [member for member in config.raft_nodes if member != me]
+        saved = storage.current_term, storage.voted_for, storage.log
+        self.raft = kind(me, peers, config.raft_election_timeout, engine.rng, *saved)
+        log, notes = storage.log, storage.notes
+        self.raft.commit_index = max(log.snapshot_index, min(notes.commit_index, log.last_index))
+        self.machine = Machine(self.raft, storage, notes.is_recovered, engine.monotonic_ms)
+        self.storage = storage
+        self.dataset = Dataset(saver, storage)
+        self.effects = Effects(engine)
+        self.output = HeldOutput(engine)
+        self.links = {peer: Link(engine, me, peer, self.link_actions) for peer in peers}
+        self.group_id = notes.group_id
+        self.is_started = False
+        self.is_serving = False  # This member leads, and has applied all entries of earlier terms.
+        self.is_paused = False  # It leads, but commands that use the data must wait.
+        self.on_leader_change: list[Callable[[], None]] = []
+        self._saver = saver
+        self._link_numbers = count(1).__next__
+        self._leadership: tuple[int, str | None] = 0, None  # the term led, and the known leader
+        self._opening_index = 0  # of this leader's first entry
+        self._own_commit_index = 0  # the last that this member has committed as the leader
+        self._is_settling = False
+        self._disk_retry_ms = 0
+        self.handlers |= {actions.Send: self._send, actions.Save: storage.add}
+        self.effects.attach(False)
+        engine.set_gate(GateOrder.REDIRECT, Admission(self), True)
+
+    def start(self) -> None:
+        """Begin to load the data and to talk to the peers."""
+        self.is_started = True
+        self.storage.prepare()
+        self.dataset.rebuild()
+        self.schedule()
+        self.engine.before_reply.set(BeforeReplyOrder.AOF, self._end_batch, True)
+        self.engine.on_exit.append(self._on_exit)
+
+    # Steps of the state machine
+
+    def on_request(self, group_id: str, request: Request) -> Reply:
+        """Return the reply to a peer's request, which is sent after the sync. Raises Error."""
+        if group_id and self.group_id and group_id != self.group_id:
+            raise Error("ERR this member has the files of another group with the same addresses")
+        if self.storage.error:
+            raise Error(f"MISCONF this member cannot write its log: {self.storage.error}")
+        try:
+            reply = self.machine.on_request(self.engine.monotonic_ms, request)
+        except UnavailableError as error:
+            raise Error(f"TRYAGAIN {error}") from None
+        except OSError as error:
+            raise Error(f"MISCONF this member cannot store a snapshot: {error.strerror}") from None
+        finally:
+            self.finish_step()
+        if not self.group_id and self.raft.commit_index:
+            self.group_id = group_id
+        return reply
+
+    def deliver(self, event: net.Event) -> None:
+        """Handle an event on the connection to a peer."""
+        assert not isinstance(event, net.Tick | net.Accepted)
+        link = next((each for each in self.links.values() if each.number == event.link), None)
+        if link is None:
+            return
+        if isinstance(event, net.Connected):
+            link.on_connected()
+        elif isinstance(event, net.Lost):
+            link.close(event.reason)
+        elif answered := link.on_received(event.data):
+            (request, round_), reply = answered
+            try:
+                self.machine.on_reply(self.engine.monotonic_ms, link.peer, request, reply, round_)
+            except OSError as error:
+                self._on_unreadable_snapshot(error)
+            self.finish_step()
+            self.engine.unblocker.ack_received = True  # for clients in WAIT
+
+    def finish_step(self) -> None:
+        """Perform the state machine's actions, and follow a change of its role."""
+        try:
+            taken = self.machine.take()
+        except OSError as error:
+            self._on_unreadable_snapshot(error)
+            taken = self.machine.take()
+        for action in taken:
+            if isinstance(action, net.Decision):
+                is_routine = isinstance(action, actions.EntriesRefused | actions.PreVoteRefused)
+                self.engine.log(
+                    "verbose" if is_routine else "notice", f"Raft: this member {action}"
+                )
+        self.perform(taken)
+        if self.machine.leading_term == self._leadership[0] != 0:
+            self._own_commit_index = self.raft.commit_index
+            if not self.group_id and self.raft.commit_index:
+                self.group_id = self.raft.log[1].command.decode()
+        elif (self.machine.leading_term, self.raft.leader_id) != self._leadership:
+            self._change_leadership()
+
+    def _send(self, action: actions.Send) -> None:
+        self.links[action.peer].send(action.request)
+
+    def _on_unreadable_snapshot(self, error: OSError) -> None:
+        self.engine.log("warning", f"Raft: cannot read the snapshot: {error.strerror}")
+        self.machine.step_down(actions.StepDown.DISK_FAILED)
+
+    # Taking and leaving office
+
+    def _change_leadership(self) -> None:
+        has_led = bool(self._leadership[0])
+        self._leadership = self.machine.leading_term, self.raft.leader_id
+        if has_led:
+            self._leave_office()
+        if self.machine.leading_term:
+            # Only an entry of its own term tells a leader which entries are committed (8). It also
+            # makes sure that none of its commands depends on an entry that is lost later.
+            self._opening_index = self.raft.log.last_index + 1
+            new_id = f"{self.engine.rng.getrandbits(48):012x}" if self._opening_index == 1 else ""
+            self.machine.replicate(self.engine.monotonic_ms, new_id.encode())
+            self._pause(True)
+            self.finish_step()
+        for callback in self.on_leader_change:
+            callback()
+
+    def _begin_serving(self) -> None:
+        self.is_serving = True
+        self.dataset.stop_applying()
+        self.effects.attach(True)
+
+    def _leave_office(self) -> None:
+        """Close the clients, and take back the effects that are not known to be committed."""
+        engine = self.engine
+        self.output.discard()
+        for session in list(engine.sessions.values()):
+            is_exiting = session.blocked is not None and session.blocked.entry.name == "shutdown"
+            if not (session.trusted or is_exiting):
+                session.out.clear()
+                engine.close(session, "now")
+                engine.waiters.release(session)
+        self._pause(False)
+        if self.is_serving:
+            self.is_serving = False
+            engine.close_unit()
+            self.effects.attach(False)
+            if self.effects.seal() or self.dataset.applied_index > self._own_commit_index:
+                self._take_back_effects()
+
+    def _take_back_effects(self) -> None:
+        self.engine.log("notice", "Raft: building the data anew, without the uncommitted writes.")
+        self.dataset.rebuild()
+
+    def not_the_leader(self) -> Error:
+        """Return the error for a command that only the leader may run."""
+        if self.raft.leader_id is None:
+            return Error("READONLY This member of a Raft group knows no leader. See RAFT WHY.")
+        return Error(f"READONLY The leader of this Raft group is {self.raft.leader_id}")
+
+    # Commands that wait
+
+    @property
+    def is_ahead(self) -> bool:
+        """Whether the data has effects that are not committed."""
+        has_effects = bool(self.effects.pieces or self.engine.ks.unit.commands)
+        return has_effects or self.dataset.applied_index > self._commit_index
+
+    @property
+    def _commit_index(self) -> int:
+        # In a group of one, the rules count an entry whose sync may have failed.
+        is_unsure = self.storage.error and not self.raft.peers
+        return self.storage.notes.commit_index if is_unsure else self.raft.commit_index
+
+    def settle(self) -> None:
+        """Run no commands until all effects are committed, so that the data can be copied."""
+        self._is_settling = True
+        self._pause(True)
+
+    def _must_pause(self) -> bool:
+        if not self.machine.leading_term:
+            return False
+        if not self.is_serving or self._is_settling or self.machine.transfer.is_active:
+            return True
+        return self._is_congested()
+
+    def _is_congested(self) -> bool:
+        """Return whether slow followers have let entries and replies pile up, to be committed."""
+        uncommitted_bytes = self.raft.log.bytes_after(self.raft.commit_index)
+        return uncommitted_bytes + self.output.size_bytes > self.engine.config.raft_log_max_size
+
+    def _pause(self, wanted: bool) -> None:
+        """Stop or resume the commands that use the data, and with them expiry and eviction."""
+        if wanted == self.is_paused:
+            return
+        self.is_paused, unblocker = wanted, self.engine.unblocker
+        if wanted:
+            unblocker.set_pause(_PAUSE, _FOREVER_MS, all_commands=False)
+        else:
+            unblocker.lift_pause(_PAUSE)
+            unblocker.pause_lifted = True  # Reads go on even if CLIENT PAUSE still stops writes.
+
+    # The end of a batch
+
+    def deadline(self) -> int:
+        """Return the monotonic time by which a batch must run."""
+        has_work = self.dataset.is_loading or self.dataset.applied_index < self._commit_index
+        if has_work or (self._is_settling and not self.is_ahead):
+            return self.engine.monotonic_ms
+        if self.is_paused != self._must_pause():
+            return self.engine.monotonic_ms
+        if self.storage.error:
+            return self._disk_retry_ms
+        return min([self.machine.deadline(), *[link.deadline() for link in self.links.values()]])
+
+    def catch_up(self) -> None:
+        """Run the timers, apply committed entries, and let waiting commands go on if they may."""
+        now_ms, dataset = self.engine.monotonic_ms, self.dataset
+        if not self.storage.error and now_ms >= self.machine.deadline():
+            self.machine.tick(now_ms)
+            self.finish_step()
+        if not self.is_serving:
+            dataset.advance(self._commit_index)
+            if self.machine.leading_term and self._has_applied_opening_entry():
+                self._begin_serving()
+        is_snapshot_due = dataset.is_snapshot_due(self._commit_index)
+        if is_snapshot_due or (self._saver.scheduled and not self._saver.child.purpose):
+            self._is_settling = True
+        if self._is_settling and not self.is_ahead:
+            self._is_settling = False
+            if is_snapshot_due:
+                dataset.start_snapshot()
+            self._saver.cron()
+        self._pause(self._must_pause())
+
+    def _has_applied_opening_entry(self) -> bool:
+        return self.dataset.applied_index >= self._opening_index
+
+    def _end_batch(self) -> None:
+        if self.is_serving:
+            self.effects.delete_hidden()
+        if not self.flush():
+            return
+        self.output.release()
+        transfer = self.machine.transfer
+        if transfer.is_active and not (self.is_ahead or self.output.size_bytes):
+            transfer.proceed()
+            self.finish_step()
+        for link in self.links.values():
+            link.flush(self.group_id, self.machine.quorum.round, self._link_numbers)
+
+    def flush(self) -> bool:
+        """Log the effects so far, hold their output, and sync. Return False if the disk fails."""
+        if self.is_serving:
+            self._replicate()
+        if self.storage.error and self.engine.monotonic_ms < self._disk_retry_ms:
+            return False
+        had_error = self.storage.error
+        is_recovered = self.machine.recovery.phase is Phase.RECOVERED
+        if not self.storage.flush(Notes(self.group_id, is_recovered, self.raft.commit_index)):
+            self._on_disk_error(is_new=not had_error)
+            return False
+        if had_error:
+            self.engine.log("notice", "Raft: the log can be written again.")
+        return True
+
+    def _replicate(self) -> None:
+        """Turn the effects into an entry, and hold the output until a majority has answered."""
+        raft, quorum = self.raft, self.machine.quorum
+        command = self.effects.seal()
+        if command is None and not self.output.is_needed():
+            self.output.hold(lambda: True)  # Only its order keeps such output from leaving.
+            return
+        round_ = self.machine.replicate(self.engine.monotonic_ms, command)
+        index = self.dataset.applied_index = raft.log.last_index
+        self.output.hold(lambda: raft.commit_index >= index and quorum.confirmed_round >= round_)
+        self.finish_step()
+
+    def _on_disk_error(self, is_new: bool) -> None:
+        """Fall silent until the disk works. To the peers, this member looks like a paused one."""
+        engine = self.engine
+        self._disk_retry_ms = engine.monotonic_ms + self.machine.heartbeat_interval_ms
+        if not is_new:
+            return
+        engine.log("warning", f"Raft: cannot write the log: {self.storage.error}")
+        self._own_commit_index = min(self._own_commit_index, self._commit_index)
+        self.machine.step_down(actions.StepDown.DISK_FAILED)
+        self.finish_step()
+        for link in self.links.values():
+            link.forget()
+        for session in engine.sessions.values():
+            if session.restricted is only_raft:  # Its reply may promise what is not on the disk.
+                session.out.clear()
+                engine.close(session, "now")
+
+    def take_actions(self) -> list[net.Action]:
+        """Return and clear the link actions. The links keep adding to the same list."""
+        taken = self.link_actions.copy()
+        self.link_actions.clear()
+        return taken
+
+    def _on_exit(self) -> None:
+        """Keep the last batch's promises: sync what the peers are told, and drop what is held."""
+        self.flush()
+        self.output.discard()
+        self.storage.close()

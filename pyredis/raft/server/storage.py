@@ -1,0 +1,237 @@
+"""A member's files, in the folder ``raft`` of its ``dir``: the log, and one snapshot.
+
+    log                 a header, then one record for each sync
+    snapshot-1234.rdb   an ordinary RDB file, with the data after entry 1234
+
+A record is its length, a CRC32 and a MessagePack array. It holds the term, the vote and all changes
+of the log since the last record. So a power cut can damage only the last record, on which nothing
+has depended yet. Damage before a valid record is not a power cut, and the member does not start.
+
+The header names the snapshot with which the log begins. To drop entries, a new log is written
+under another name and renamed. That rename is the only step at which the member changes from one
+snapshot to the next, so a crash cannot leave a log and a snapshot that disagree.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import zlib
+from collections.abc import Iterator
+from struct import Struct
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgpack
+
+from pyredis.persistence.store import StoreError, store
+from pyredis.raft.actions import Save
+from pyredis.raft.log import Log
+from pyredis.raft.messages import Entry, InstallSnapshot
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk, Input, Output
+
+LOG: Final = "log"
+_INCOMING: Final = "temp-incoming.rdb"
+_FORMAT: Final = 1
+_MARK: Final = b"RAFT"
+_FRAME: Final = Struct("<4sQI")  # the mark, the length of the array, and its checksum
+_SNAPSHOT: Final = re.compile(r"snapshot-(\d+)\.rdb")
+
+
+class FolderError(Exception):
+    """The folder cannot be used for this member. The message is for the log."""
+
+
+class Notes(NamedTuple):
+    """What each record holds beside the rules' state."""
+
+    group_id: str = ""  # tells this group from an earlier one with the same addresses
+    is_recovered: bool = False  # see ``extensions/recovery.py``
+    commit_index: int = 0  # may lag; it lets a restarted member rebuild its data at once
+
+
+def snapshot_name(index: int) -> str:
+    """Return the name of the snapshot whose last entry has this index."""
+    return f"snapshot-{index}.rdb"
+
+
+def _frame(value: object, offset: int) -> bytes:
+    """Encode a record. The checksum includes its position, so that no value can imitate one."""
+    data: bytes = msgpack.packb(value)
+    return _FRAME.pack(_MARK, len(data), zlib.crc32(data, offset & 0xFFFFFFFF)) + data
+
+
+def _payload(data: bytes, offset: int) -> bytes | None:
+    """Return the encoded array of the record at an offset, or None if there is no valid one."""
+    start = offset + _FRAME.size
+    if start > len(data):
+        return None
+    mark, length, checksum = _FRAME.unpack_from(data, offset)
+    payload = data[start : start + length] if mark == _MARK else b""
+    is_whole = len(payload) == length > 0
+    return payload if is_whole and zlib.crc32(payload, offset & 0xFFFFFFFF) == checksum else None
+
+
+def read_records(data: bytes) -> Iterator[Any]:
+    """Yield the records of a log file, ignoring a torn last one. Raises FolderError."""
+    offset = 0
+    while (payload := _payload(data, offset)) is not None:
+        yield msgpack.unpackb(payload, use_list=False)
+        offset += _FRAME.size + len(payload)
+    later = (found.start() for found in re.compile(_MARK).finditer(data, offset + 1))
+    if offset == 0 or any(_payload(data, each) is not None for each in later):
+        raise FolderError(f"the log is damaged at byte {offset}")
+
+
+class Storage:
+    """The persistent state of one member. Creating it only reads; the first ``flush`` writes."""
+
+    def __init__(self, folder: Disk, me: str, members: tuple[str, ...]) -> None:
+        """Read the files, if there are any. Raises FolderError or OSError."""
+        self.folder = folder
+        self._identity = me, members
+        self.current_term = 0
+        self.voted_for: str | None = None
+        self.log = Log()
+        self.notes = Notes()
+        self.error = ""  # why the last ``flush`` has failed; "" if it has succeeded
+        self._unsaved: list[Save] = []
+        self._file: Output | None = None  # None if the whole log has to be written anew
+        self._synced_bytes = 0
+        self._incoming: tuple[int, int, Output] | None = None  # a term, an index and a file
+        if folder.exists(LOG):
+            self._read()
+        elif any(map(_SNAPSHOT.fullmatch, folder.names())):
+            raise FolderError("there is a snapshot, but no log")
+
+    def _read(self) -> None:
+        with contextlib.closing(self.folder.open(LOG)) as file:
+            records = read_records(b"".join(iter(lambda: file.read(1 << 24), b"")))
+        version, *header = next(records)
+        if version != _FORMAT:
+            raise FolderError(f"the log has the unknown format {version}")
+        me, members, snapshot_index, snapshot_term = header
+        if members != self._identity[1]:
+            raise FolderError(f"it belongs to a group with the raft-nodes {' '.join(members)}")
+        if me != self._identity[0]:
+            raise FolderError(f"it belongs to the member {me}")
+        if snapshot_index and not self.folder.exists(snapshot_name(snapshot_index)):
+            raise FolderError(f"the log needs {snapshot_name(snapshot_index)}, which is missing")
+        self.log = Log(snapshot_index, snapshot_term)
+        for notes, saves in records:
+            self.notes = Notes(*notes)
+            for self.current_term, self.voted_for, first_index, entries in saves:
+                self.log.repeat_changes(first_index, map(Entry._make, entries))
+
+    def prepare(self) -> None:
+        """Create the folder, and delete what a crash has left in it. ``flush`` reports errors."""
+        with contextlib.suppress(OSError):
+            self.folder.make()
+            for name in self.folder.names():
+                if name.startswith("temp-"):
+                    self.remove(name)
+
+    # The log
+
+    def add(self, save: Save) -> None:
+        """Note a change of the rules' state, for the next ``flush``."""
+        self.current_term, self.voted_for = save.current_term, save.voted_for
+        self._unsaved.append(save)
+
+    def flush(self, notes: Notes) -> bool:
+        """Make all changes durable, with one sync. On failure, set ``error`` and return False.
+
+        The changes are kept then, and the next call tries again.
+        """
+        is_noted = notes._replace(commit_index=self.notes.commit_index) == self.notes
+        try:
+            if self._file is None:
+                self._write_anew(notes)
+            elif self._unsaved or not is_noted or self.error:
+                self._append(self._file, notes)
+            else:
+                return True
+        except (OSError, StoreError) as error:
+            cause = error.__cause__ or error
+            self.error = getattr(cause, "strerror", None) or str(cause)
+            return False
+        self._unsaved.clear()
+        self.notes, self.error = notes, ""
+        return True
+
+    def _append(self, file: Output, notes: Notes) -> None:
+        if file.size > self._synced_bytes:
+            # After a failed write or sync, nobody knows what the disk has of the last record.
+            file.truncate(self._synced_bytes)
+        file.write(_frame((notes, self._unsaved), self._synced_bytes))
+        file.sync()
+        self._synced_bytes = file.size
+
+    def _write_anew(self, notes: Notes) -> None:
+        """Replace the log file. At a start, this also syncs what a killed process has not."""
+        log = self.log
+        header = _frame((_FORMAT, *self._identity, log.snapshot_index, log.snapshot_term), 0)
+        first_index = log.snapshot_index + 1
+        entries = log.entries_from(first_index, max_bytes=log.bytes_after(log.snapshot_index))
+        state = Save(self.current_term, self.voted_for, first_index, entries)
+        store(self.folder, LOG, "temp-log", [header, _frame((notes, [state]), len(header))])
+        self._file = self.folder.append(LOG)
+        self._synced_bytes = self._file.size
+        for name in self.folder.names():
+            found = _SNAPSHOT.fullmatch(name)
+            if found and int(found[1]) < log.snapshot_index:
+                self.remove(name)
+
+    def remove(self, name: str) -> None:
+        """Delete a file that is not needed any more, if that is possible."""
+        with contextlib.suppress(OSError):
+            self.folder.remove(name)
+
+    def close(self) -> None:
+        """Close the log file. A later ``flush`` would write it anew."""
+        if self._file is not None:
+            with contextlib.suppress(OSError):
+                self._file.close()
+            self._file = None
+
+    # Snapshots: see ``SnapshotFiles`` in ``extensions/snapshots.py``
+
+    def open_snapshot(self) -> Input:
+        """Open the snapshot with which the log begins. Raises OSError."""
+        return self.folder.open(snapshot_name(self.log.snapshot_index))
+
+    def receive(self, part: InstallSnapshot) -> int:
+        """Store a part of the leader's snapshot; return the next offset. Raises OSError."""
+        # Two members write different bytes for the same data, so parts must have one sender.
+        source = part.term, part.last_included_index
+        if part.offset == 0:
+            self._stop_receiving()
+            self._incoming = *source, self.folder.create(_INCOMING)
+        if self._incoming is None or self._incoming[:2] != source:
+            return 0
+        file = self._incoming[2]
+        if part.offset != file.size:
+            return file.size
+        try:
+            file.write(part.data)
+            file.sync()  # A single sync at the end could take longer than an election timeout.
+        except OSError:
+            self._stop_receiving()
+            self.remove(_INCOMING)
+            raise
+        if part.done:
+            self._stop_receiving()
+            self.folder.rename(_INCOMING, snapshot_name(part.last_included_index))
+            self.folder.sync_directory()
+        return part.offset + len(part.data)
+
+    def _stop_receiving(self) -> None:
+        incoming, self._incoming = self._incoming, None
+        if incoming is not None:
+            incoming[2].close()
+
+    def adopt(self, index: int, term: int) -> None:
+        """Drop the entries that a durable snapshot replaces. The next ``flush`` records that."""
+        self.log.compact(index, term)
+        self.close()

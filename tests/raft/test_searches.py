@@ -1,0 +1,86 @@
+"""The searches pass on the real code, and each finds what a missing safeguard allows."""
+
+import pytest
+
+from pyredis.lab.raft.safeguards import SAFEGUARDS
+from tests.raft import exhaustive
+from tests.raft.simulation import removing, simulate
+
+# For each safeguard: the check that fails, and the first seed of a search at which it does. The
+# searches know nothing of the safeguards. If a change moves a seed, run them with --without.
+IN_THE_RULES = {
+    "one-vote": ("election-safety", 9),
+    "saved-vote": ("election-safety", 35),
+    "election-restriction": ("leader-completeness", 1),
+    "own-term": ("leader-completeness", 3116),
+    "keep-matching": ("leader-completeness", 0),
+    "commit-known": ("state-machine-safety", 226),
+    "current-reply": ("election-safety", 599),
+}
+IN_THE_SERVER = {
+    "sync": ("leader-completeness", 1),
+    "checksum": ("defect", 2),
+    "full-disk": ("leader-completeness", 173),
+    "snapshot-order": ("defect", 43),
+    "committed-snapshot": ("same-data", 4),
+    "opening-entry": ("same-data", 2),
+    "held-output": ("linearizable", 1),
+    "read-index": ("linearizable", 101),
+    "unknown-outcome": ("linearizable", 1),
+    "rebuild": ("same-data", 4),
+    "recovery": ("election-safety", 3),
+    "pre-vote": ("needless-election", 4),
+    "check-quorum": ("lonely-leader", 1),
+    "backpressure": ("unbounded-queue", 67),
+}
+SEEDS_TRIED = 200
+
+
+def test_every_safeguard_has_a_search() -> None:
+    assert [each.name for each in SAFEGUARDS] == [*IN_THE_RULES, *IN_THE_SERVER]
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("seed", range(1, 41))
+def test_random_faults(seed: int) -> None:
+    result = simulate(seed)
+    assert not result.problems, "\n".join([*result.problems, *result.story])
+    assert result.acknowledged > 20
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", IN_THE_SERVER)
+def test_random_faults_need_the_safeguard(name: str) -> None:
+    check, first_seed = IN_THE_SERVER[name]
+    with removing([name]):
+        results = map(simulate, range(first_seed, first_seed + SEEDS_TRIED))
+        assert any(problem.startswith(check) for each in results for problem in each.problems)
+
+
+@pytest.mark.parametrize(
+    ("terms", "commands"), [(1, 1), (2, 0), pytest.param(2, 1, marks=pytest.mark.slow)]
+)
+def test_all_runs_of_the_rules(terms: int, commands: int) -> None:
+    assert exhaustive.Search(terms, commands).run() == []
+
+
+@pytest.mark.parametrize(
+    ("name", "terms", "commands"),
+    [("one-vote", 1, 0), ("saved-vote", 1, 0), ("keep-matching", 1, 2)],
+)
+def test_all_runs_need_the_safeguard(name: str, terms: int, commands: int) -> None:
+    with removing([name]):
+        assert exhaustive.Search(terms, commands).run()
+
+
+@pytest.mark.parametrize("count", [100, pytest.param(3000, marks=pytest.mark.slow)])
+def test_random_runs_of_the_rules(count: int) -> None:
+    assert exhaustive.walks(count) == []
+
+
+@pytest.mark.parametrize("name", IN_THE_RULES)
+def test_random_runs_of_the_rules_need_the_safeguard(name: str) -> None:
+    check, seed = IN_THE_RULES[name]
+    assert exhaustive.walk(seed) == []
+    with removing([name]):
+        assert exhaustive.walk(seed)[0] == check

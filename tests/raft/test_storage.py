@@ -1,0 +1,143 @@
+"""The log in memory against a plain list, and its files against every power cut and damage."""
+
+import contextlib
+import itertools
+from random import Random
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from pyredis.raft import messages
+from pyredis.raft.actions import Save
+from pyredis.raft.log import Log
+from pyredis.raft.messages import Entry, InstallSnapshot
+from pyredis.raft.server.links import message_of, words_of
+from pyredis.raft.server.storage import FolderError, Notes, Storage
+from pyredis.server.inmemory.disk import PowerCut, SimDisk
+
+MEMBERS = ("a:1", "b:1", "c:1")
+NOTES = Notes("group", True, 0)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_log_is_a_list(seed: int) -> None:
+    rng, log, twin, saved = Random(seed), Log(), [Entry(0, b"")], [Entry(0, b"")]
+    for term in range(1, 100):
+        index = rng.randint(log.snapshot_index + 1, log.last_index + 1)
+        match rng.choice(["append", "append", "append", "delete", "save", "compact"]):
+            case "append":
+                twin.append(Entry(term, bytes(rng.randrange(200))))
+                log.append(twin[-1])
+            case "delete":
+                log.delete_from(index)
+                del twin[index:]
+            case kind:
+                first_index, entries = log.take_changes()
+                saved[first_index:] = entries
+                assert saved == twin
+                if kind == "compact":
+                    log.compact(index - 1, twin[index - 1].term)
+        assert (log.last_index, log.last_term) == (len(twin) - 1, twin[-1].term)
+        rest, limit = twin[index:], rng.randrange(600)
+        sizes = itertools.accumulate(len(entry.command) + 64 for entry in rest)
+        fitting = max(1, sum(size <= limit for size in sizes))
+        assert list(log.entries_from(index, limit)) == rest[:fitting]
+        assert log.term_at(log.last_index + 1) == 0
+
+
+def opened(disk: SimDisk) -> Storage:
+    return Storage(disk.sub("raft"), MEMBERS[0], MEMBERS)
+
+
+def state_of(storage: Storage) -> object:
+    log = storage.log
+    entries = log.entries_from(log.snapshot_index + 1)
+    snapshot = storage.open_snapshot().read(100) if log.snapshot_index else b""
+    return storage.current_term, storage.voted_for, log.snapshot_index, snapshot, entries
+
+
+def work(storage: Storage, states: list[object]) -> None:
+    """Append, overwrite and install a snapshot. Add each state before it is flushed."""
+    storage.prepare()
+    for term, kept in enumerate([0, 2, 1, 3, 3, 5], 1):
+        if term == 4:
+            for offset, data in (0, b"first "), (6, b"second"):
+                storage.receive(InstallSnapshot(term, "b:1", 2, 3, offset, data, offset > 0))
+            storage.adopt(2, 3)
+        storage.log.delete_from(kept + 1)
+        for _ in range(2):
+            storage.log.append(Entry(term, b"RAFT" * term))
+        storage.add(Save(term, "b:1", *storage.log.take_changes()))
+        states.append(state_of(storage))
+        assert storage.flush(NOTES)
+        del states[:-1]
+
+
+def test_a_power_cut_at_any_step_leaves_the_last_state_or_the_next() -> None:
+    outcomes = set()
+    for steps, seed in itertools.product(range(45), range(8)):
+        disk = SimDisk()
+        states = [state_of(opened(disk))]
+        disk.cut_in = steps
+        with contextlib.suppress(PowerCut):
+            work(opened(disk), states)
+        disk.power_cut(Random(seed))
+        try:
+            found = state_of(opened(disk))
+        except FolderError as error:
+            pytest.fail(f"after {steps} steps: {error}")
+        assert found in states
+        outcomes.add((len(states), states.index(found)))
+    assert outcomes == {(1, 0), (2, 0), (2, 1)}
+
+
+def test_damage_before_the_last_record_is_refused() -> None:
+    disk = SimDisk()
+    work(opened(disk), [])
+    data = disk.files()["raft/log"]
+    last_record = data.rindex(b"RAFT", 0, data.rindex(b"group"))
+    for position in range(len(data)):
+        damaged = bytearray(data)
+        damaged[position] ^= 0x10
+        disk.create("raft/log").write(damaged)
+        if position < last_record:
+            with pytest.raises(FolderError, match="the log is damaged at byte"):
+                opened(disk)
+        else:
+            assert opened(disk).current_term == 5
+
+
+@pytest.mark.parametrize("action", ["write", "sync"])
+def test_a_failed_flush_is_repeated(action: str) -> None:
+    disk = SimDisk()
+    storage = opened(disk)
+    work(storage, [])
+    storage.add(Save(9, None, *storage.log.take_changes()))
+    disk.faults[action] = 5
+    assert not storage.flush(NOTES)
+    assert storage.error == "Input/output error"
+    disk.faults.clear()
+    assert storage.flush(NOTES)
+    disk.power_cut(Random(1))
+    assert state_of(opened(disk)) == state_of(storage)
+
+
+_NUMBERS = st.integers(0, 1 << 62)
+_FIELDS = {
+    int: _NUMBERS,
+    bool: st.booleans(),
+    str: st.text(st.characters(codec="utf-8")),
+    bytes: st.binary(),
+    tuple[Entry, ...]: st.lists(st.builds(Entry, _NUMBERS, st.binary())).map(tuple),
+}
+_KINDS = [*messages.REPLY_TYPES, *dict.fromkeys(messages.REPLY_TYPES.values())]
+
+
+@given(st.one_of(st.builds(k, *map(_FIELDS.get, k.__annotations__.values())) for k in _KINDS))
+def test_messages_survive_the_wire_only_if_they_are_whole(message: messages.Request) -> None:
+    words = words_of(message)
+    assert message_of(type(message), words) == message
+    for wrong in (words[:-1], [*words, b"1"], None):
+        with pytest.raises(ValueError, match=r"incomplete|too many"):
+            message_of(type(message), wrong)
