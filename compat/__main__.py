@@ -4,6 +4,7 @@ python -m compat --seconds 60 --seed 7     the corpus, then generated sequences 
 python -m compat --commands 2000000        until that many commands have been compared
 python -m compat --wire                    also run every sequence on a pyredis process
 python -m compat --only ZADD --only ZRANGE generate only these commands
+python -m compat --raft                    run every sequence on a Raft group too, with failovers
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from compat.differential.generate import Generator
 from compat.differential.judge import Difference, Judge
 from compat.differential.sequences import CORPUS, Step, corpus, text
 from compat.differential.shrink import shrink
-from compat.servers import Follower, NoReplyError
+from compat.servers import Follower, NoReplyError, RaftLeader
 from pyredis.commands.table import command_table
 from pyredis.tools.console import exit_on_signals
 
@@ -25,6 +26,8 @@ _WIRE_EVERY = 4
 """Every nth sequence also runs on a pyredis process."""
 _NO_FEED_EVERY = 5
 """Every nth sequence runs without replicas, like most servers."""
+_FAILOVER_EVERY = 100
+"""After every nth sequence, the leader of a Raft group is killed."""
 _TRANSIENT_SHARE = 0.0005
 """The tolerated fraction of sequences with a non-reproducible (timing) difference."""
 _SHOWN = 10
@@ -41,6 +44,7 @@ def main(arguments: list[str] | None = None) -> int:
         "--wire", action="store_true", help="compare a pyredis process in every sequence"
     )
     parser.add_argument("--no-wire", action="store_true", help="use only the in-process engine")
+    parser.add_argument("--raft", action="store_true", help="as --wire, with a Raft group's leader")
     parser.add_argument("--only", action="append", default=[], help="a command; may be repeated")
     parser.add_argument("--skip", action="append", default=[], help="a group of commands")
     parser.add_argument(
@@ -63,7 +67,8 @@ class Run:
         self.node: Follower | None = None
         self.reference = Follower.reference()
         try:
-            self.node = None if options.no_wire else Follower.node()
+            if not options.no_wire:
+                self.node = RaftLeader() if options.raft else Follower.node()
             self.judge = Judge(options.seed, [self.reference])
         except BaseException:
             self.close()
@@ -96,12 +101,23 @@ class Run:
             seed = f"{options.seed}.{number}"
             rng = Random(seed)
             small = rng.random() < 0.7
-            wire = options.wire or (not options.no_wire and number % _WIRE_EVERY == 0)
+            wire = options.wire or options.raft or number % _WIRE_EVERY == 0
             self.streams = bool(number % _NO_FEED_EVERY)
             self.one(generator.sequence(rng), small, f"seed {seed}", wire)
+            if isinstance(self.node, RaftLeader):
+                self.compare_members(self.node, number, f"seed {seed}")
         self.report()
         too_many_transient = len(self.transient) > 2 + self.sequences * _TRANSIENT_SHARE
         return 1 if self.failures or too_many_transient else 0
+
+    def compare_members(self, group: RaftLeader, number: int, origin: str) -> None:
+        """Check that a Raft group's members have the same data; now and then, across a failover."""
+        fails_over = number % _FAILOVER_EVERY == 0
+        if not (group.fail_over() if fails_over else group.have_same_data()):
+            print(f"\n# {origin}: the members of the Raft group have different data", flush=True)
+            self.failures["the members' data"] = self.failures.get("the members' data", 0) + 1
+        if fails_over:
+            self.judge.reconnect()
 
     def done(self) -> bool:
         """Return whether the limit on time, commands or failures has been reached."""
@@ -115,6 +131,8 @@ class Run:
     def one(self, steps: list[Step], small: bool, origin: str, wire: bool) -> None:
         """Run one command sequence; if it shows a difference, minimize and print it."""
         self.judge.followers = [self.reference]
+        if self.options.raft and "set_repl" in text(steps):
+            wire = False  # A Raft group refuses that.
         if wire and self.node is not None:
             self.judge.followers.append(self.node)
         self.sequences += 1

@@ -265,28 +265,35 @@ class Wire(Connection):
 class Follower:
     """A server process that is compared with the in-process engine, and its connections."""
 
+    has_stream = True
+    """Whether the commands that the server propagates can be read."""
+
     def __init__(self, name: str, program: local.Program, ours: bool) -> None:
         self.name = name
         self.ours = ours
-        options = [word for name, value in OPTIONS.items() for word in (f"--{name}", value)]
-        self.server = new_server(program, *options)
-        self.port = self.server.port
         self.wires: list[Wire] = []
         self.counts: list[int] = []  # see read_counts
         self.propagated: list[Propagated] = []  # see read_propagated
         self._counts_before: list[int] = []
         self._is_dirty = False  # see Leader.is_dirty
         self._resources = ExitStack()
-        self._resources.callback(self.server.close)
         try:
-            self.server.start()
-            self._admin = self._resources.enter_context(Wire(self.port))
-            self._admin.ask(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
-            self.connect()
-            self._stream = self._resources.enter_context(ReplicaTap(self.port))
+            self._start(program)
         except BaseException:  # a signal, too
             self.close()
             raise
+
+    def _start(self, program: local.Program) -> None:
+        options = [word for name, value in OPTIONS.items() for word in (f"--{name}", value)]
+        self._use(self._resources.enter_context(new_server(program, *options)))
+        self._stream = self._resources.enter_context(ReplicaTap(self.port))
+
+    def _use(self, server: local.Process) -> None:
+        """Open all connections to a server."""
+        self.server, self.port = server, server.port
+        self._admin = self._resources.enter_context(Wire(self.port))
+        self._admin.ask(b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0")
+        self.connect()
 
     @classmethod
     def reference(cls, program: str = "") -> Follower:
@@ -322,7 +329,7 @@ class Follower:
         self._is_dirty = is_dirty_after
         ask(b"CONFIG", b"SET", *(word.encode() for pair in settings.items() for word in pair))
         ask(*_START_MARK)
-        self._stream.until(_START_MARK)
+        self.read_propagated(_START_MARK)
         ask(b"FLUSHALL")
         self._counts_before = self._statistics()
 
@@ -362,3 +369,36 @@ class Follower:
         for wire in self.wires:
             wire.close()
         self._resources.close()
+
+
+class RaftLeader(Follower):
+    """The leader of a Raft group of three processes."""
+
+    has_stream = False
+
+    def __init__(self) -> None:
+        super().__init__("pyredis with Raft", local.PYREDIS, ours=True)
+
+    def _start(self, program: local.Program) -> None:
+        lines = [f"{name} {value}" for name, value in OPTIONS.items()] + ["raft-log-max-size 4mb"]
+        self._group = self._resources.enter_context(local.RealRaftGroup(directives=lines))
+        self._use(self._group.primary())
+
+    def read_propagated(self, mark: Argv) -> None:
+        """Read nothing. ``have_same_data`` judges what the leader has propagated."""
+
+    def have_same_data(self) -> bool:
+        """Wait until the followers have applied all entries, and compare the members' digests."""
+        self._admin.ask(b"WAIT", b"2", b"0")
+        self._admin.ask(b"DBSIZE")  # The heartbeat of a read tells the followers of the commit.
+        self._group.wait_until_stable()
+        return len({each.call("DEBUG", "DIGEST") for each in self._group.servers}) == 1
+
+    def fail_over(self) -> bool:
+        """Kill the leader, go on with the next, and return whether that has the same data."""
+        old = self.server
+        self._is_dirty, digest = True, old.call("DEBUG", "DIGEST")
+        old.kill()
+        self._use(self._group.primary())
+        old.start()
+        return self.have_same_data() and self.server.call("DEBUG", "DIGEST") == digest

@@ -382,7 +382,7 @@ class Judge:
                 self._dataset(follower, commands, chunks, _words(steps))
             wire.value()  # the reply to the PUBLISH of the end marker
             follower.read_propagated(_END)
-            if self.streams:
+            if self.streams and follower.has_stream:
                 self._stream(follower, propagated, steps)
 
     def _propagated(self) -> list[propagation.Propagated]:

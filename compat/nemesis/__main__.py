@@ -1,4 +1,4 @@
-"""Test Sentinel groups and clusters of real processes under random faults, beside Redis 8.8.
+"""Test Sentinel, cluster and Raft with real processes under random faults, beside Redis 8.8.
 
     python -m compat.nemesis                             one seed of each kind, on both
     python -m compat.nemesis --seeds 1..10 --jobs 4      the table in the manual
@@ -11,6 +11,9 @@ Asynchronous replication permits lost writes and outages, so these are counted. 
 fails if it loses a write that WAIT has confirmed on all replicas, or any without a fault of a
 primary; if it applies a write twice, or one that it has refused; if a process crashes; or if roles
 and contents do not converge. Redis' protocol permits some of that, too: see what Redis has done.
+
+A Raft group also fails if it loses any write, if the members' digests differ in the end, or if the
+history of some further clients is not linearizable. ``--history`` shows that Sentinel's is not.
 """
 
 from __future__ import annotations
@@ -89,13 +92,14 @@ def parse() -> argparse.Namespace:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add = parser.add_argument
-    add("--kind", action="append", choices=KINDS, help="default: both")
+    add("--kind", action="append", choices=KINDS, help="default: all")
     add("--side", action="append", choices=SIDES, help="default: pyredis and redis")
     add("--seeds", type=seed_range, default=range(1, 2), metavar="A..B", help="default: 1..1")
     add("--seconds", type=float, default=60, help="the length of a schedule (default: 60)")
     add("--faults", type=lambda text: set(text.split(",")), metavar="NAME,...", help="only these")
     add("--timeout", type=int, default=2000, metavar="MS", help="of failures (default: 2000)")
     add("--extensions", default="all", help="ha-extensions of pyredis (default: all)")
+    add("--history", action="store_true", help="require a linearizable history of Sentinel, too")
     add("--jobs", type=int, default=2, help="runs at a time (default: 2)")
     add("--keep", type=Path, metavar="DIR", help="for logs and results; those in it are reused")
     add("-v", "--verbose", action="store_true", help="print every episode")
@@ -104,6 +108,8 @@ def parse() -> argparse.Namespace:
     for kind in options.kind:
         if unknown := (options.faults or set()) - FAULTS[kind].keys():
             parser.error(f"{min(unknown)} is none of the {kind} faults: {', '.join(FAULTS[kind])}")
+    if options.kind == ["raft"] and "pyredis" not in options.side:
+        parser.error("only pyredis has Raft groups")
     if options.seconds <= 0:
         parser.error("--seconds must be positive")
     if sys.platform != "linux" or os.geteuid() or not shutil.which("ip"):
@@ -120,8 +126,10 @@ def main() -> int:
             *(kind, side, seed, options.seconds),
             sorted(options.faults or FAULTS[kind]),
             *(options.timeout, "all" if side == "redis" else options.extensions),
+            checks_history=options.history and kind == "sentinel",
         )
         for kind, seed, side in itertools.product(options.kind, options.seeds, options.side)
+        if kind != "raft" or side == "pyredis"
     ]
     root = (options.keep or Path(tempfile.mkdtemp(prefix="pyredis-nemesis-"))).resolve()
     columns: dict[str, list[Result]] = {}

@@ -1,4 +1,4 @@
-"""What Sentinel groups and clusters have in common: processes on hosts, and questions to them."""
+"""What all kinds of deployment have in common: processes on hosts, and questions to them."""
 
 from __future__ import annotations
 
@@ -31,8 +31,7 @@ CLIENT_OPTIONS = {
     "retry": Retry(NoBackoff(), 0),
 }
 """A retry could repeat a write, and would hide how long the servers were unavailable."""
-# redis-cli --cluster fix compares keys with DEBUG.
-_DATA_DIRECTIVES = ("appendonly yes", "enable-debug-command yes")
+_DEBUG = "enable-debug-command yes"  # redis-cli --cluster fix compares keys with DEBUG.
 _ALARM = re.compile("Traceback|BUG REPORT|== CRITICAL ==|ASSERTION FAILED")
 
 
@@ -64,7 +63,8 @@ class Server(local.Member):
 
     def erase(self) -> None:
         """Delete the data files. The configuration stays, and so does nodes.conf."""
-        shutil.rmtree(self.folder / "appendonlydir", ignore_errors=True)
+        for name in ("appendonlydir", "raft"):
+            shutil.rmtree(self.folder / name, ignore_errors=True)
         (self.folder / "dump.rdb").unlink(missing_ok=True)
 
     def ask(self, *command: object) -> Reply:
@@ -96,6 +96,9 @@ class Deployment(ABC):
     replicas: int
     """How many replicas each primary has."""
     group: local.Group
+    data_directives: tuple[str, ...] = ("appendonly yes",)
+    is_linearizable = False
+    """Whether the deployment promises to lose no write, and to serve no stale or dirty read."""
 
     def __init__(self, programs: Sequence[local.Program], directives: Sequence[str]) -> None:
         """The processes run ``programs`` in turn. Those of pyredis get the ``directives``."""
@@ -119,7 +122,7 @@ class Deployment(ABC):
         nodes = []
         for index in range(first, first + count):
             program = self._programs[index % len(self._programs)]
-            lines = ("protected-mode no", *(() if is_sentinel else _DATA_DIRECTIVES))
+            lines = ("protected-mode no", *(() if is_sentinel else (*self.data_directives, _DEBUG)))
             lines += tuple(self._directives) if program == local.PYREDIS else ()
             nodes.append(local.Node(program, PORT, self.network.add_host(), lines))
         return nodes
@@ -159,6 +162,10 @@ class Deployment(ABC):
     @abstractmethod
     def disorder(self) -> str:
         """Return what is wrong with the roles and the links, or "" if all agree and are up."""
+
+    def may_erase(self, server: Server) -> bool:
+        """Return whether the loss of this server's files is among the faults to be survived now."""
+        return True
 
     def repair(self) -> str:
         """Do what is left to an operator after the faults; return what remains wrong, or ""."""

@@ -24,7 +24,7 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 Lasting = AbstractContextManager[None]
 Fault = Callable[[Any, Roles, Random], Lasting | None]
 
-FAULTS: dict[str, dict[str, Fault]] = {"sentinel": {}, "cluster": {}}
+FAULTS: dict[str, dict[str, Fault]] = {"sentinel": {}, "cluster": {}, "raft": {}}
 """By the kind of deployment, and by name."""
 HARMLESS = {
     *("kill-replica", "stop-replica", "erase-replica"),
@@ -74,14 +74,13 @@ def _kill_sentinel(deployment: Deployment, roles: Roles, rng: Random) -> Lasting
 
 @_fault("erase-primary")
 def _erase_primary(deployment: Deployment, roles: Roles, rng: Random) -> Lasting:
-    return _killed(roles.primary, erases=True)
+    return _killed(roles.primary, erases=deployment.may_erase(roles.primary))
 
 
 @_fault("erase-replica")
 def _erase_replica(deployment: Deployment, roles: Roles, rng: Random) -> None:
-    roles.replica.kill()
-    roles.replica.erase()
-    roles.replica.launch()
+    with _killed(roles.replica, erases=deployment.may_erase(roles.replica)):
+        pass
 
 
 @_fault("restart-primary")
@@ -214,6 +213,11 @@ def _ask_sentinel(deployment: Deployment, roles: Roles, rng: Random) -> None:
     sentinel = rng.choice(deployment.group.sentinels)
     mode = ["COORDINATED"] if sentinel.is_pyredis else []
     sentinel.ask("SENTINEL", "FAILOVER", local.GROUP_NAME, *mode)
+
+
+@_fault("planned-switch", "raft")
+def _transfer(deployment: Deployment, roles: Roles, rng: Random) -> None:
+    roles.primary.ask("FAILOVER")
 
 
 @_fault("forced-switch", "cluster")

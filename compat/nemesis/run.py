@@ -24,13 +24,15 @@ from compat.nemesis import workload
 from compat.nemesis.cluster import ClusterDeployment
 from compat.nemesis.deployment import TAGS, Deployment, eventually
 from compat.nemesis.faults import FAULTS, Episode, schedule
+from compat.nemesis.history import Historians
+from compat.nemesis.raft import RaftDeployment
 from compat.nemesis.result import OUTSIDE, Period, Result, judge, missing
 from compat.nemesis.sentinel import SentinelDeployment
 from compat.nemesis.workload import Key, Writer
 from pyredis import local
 from pyredis.protocol.client.blocking import ClientError
 
-KINDS = {"sentinel": SentinelDeployment, "cluster": ClusterDeployment}
+KINDS = {"sentinel": SentinelDeployment, "cluster": ClusterDeployment, "raft": RaftDeployment}
 SIDES = {"pyredis": ["pyredis"], "redis": ["redis"], "mixed": ["redis", "pyredis"]}
 """The programs that the processes of a deployment run in turn."""
 _CONVERGENCE_S = 60
@@ -45,8 +47,9 @@ class Plan:
     seed: int
     seconds: float
     faults: list[str]
-    timeout_ms: int  # down-after-milliseconds or cluster-node-timeout
+    timeout_ms: int  # down-after-milliseconds, cluster-node-timeout or raft-election-timeout
     extensions: str
+    checks_history: bool = False  # even if the deployment does not promise to pass
 
 
 def run(plan: Plan, folder: Path) -> Result:
@@ -75,6 +78,8 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     writers = list(_writers(deployment, keys, plan.seed))
     for writer in writers:
         writer.start()
+    checks_history = plan.checks_history or deployment.is_linearizable
+    historians = Historians(deployment, plan.seed) if checks_history else None
     time.sleep(2)
     episodes = schedule(plan.faults, plan.seed, plan.seconds, plan.timeout_ms / 1000)
     periods = [_inflict(deployment, plan.kind, episode) for episode in episodes]
@@ -85,12 +90,12 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
         writer.is_stopping = True
     for writer in writers:
         writer.join()
+    defects = historians.finish() if historians else []
     disorder = disorder or eventually(deployment.disorder, 15)
     unrepaired = deployment.repair()
     disorder = disorder or unrepaired or eventually(lambda: _difference(deployment, keys), 15)
 
     final: dict[Key, list[int]] = {}
-    defects = []
     for tag in TAGS:
         try:
             numbers, missing_ballast = workload.read(deployment.primary(tag), tag, keys)
@@ -111,6 +116,10 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     result = judge(writes, final, periods)
     result.disorder = disorder
     result.defects += defects
+    if deployment.is_linearizable:
+        digests = {each.ask("DEBUG", "DIGEST") for each in deployment.servers}
+        result.defects += ["the digests differ"] if len(digests) > 1 else []
+        result.defects += [f"{result.tally.lost} writes are lost"] if result.tally.lost else []
     _write_timeline(logs / "timeline.log", periods, missing(writes, final))
     return result
 

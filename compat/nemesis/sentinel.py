@@ -30,8 +30,13 @@ class SentinelDeployment(Deployment):
             folder=folder,
         )
 
+    @property
+    def monitors(self) -> list[Server]:
+        """The processes that tell clients where the primary is."""
+        return self.group.sentinels
+
     def primary(self, tag: str) -> Server:
-        replies = self._answers(self.group.sentinels, "SENTINEL", "MASTER", local.GROUP_NAME)
+        replies = self._answers(self.monitors, "SENTINEL", "MASTER", local.GROUP_NAME)
         named = ((int(each["config-epoch"]), each["ip"]) for each in map(parse_pairs, replies))
         return self._server_at(max(named, default=(0, self.servers[0].host))[1])
 
@@ -45,7 +50,7 @@ class SentinelDeployment(Deployment):
 
     def disorder(self) -> str:
         question = "SENTINEL", "GET-MASTER-ADDR-BY-NAME", local.GROUP_NAME
-        named = {each.ask(*question)[0].decode() for each in self.group.sentinels}
+        named = {each.ask(*question)[0].decode() for each in self.monitors}
         states = {each.host: parse_info(each.ask("INFO", "replication")) for each in self.servers}
         primaries = {host for host, state in states.items() if state["role"] == "master"}
         if len(named) != 1 or named != primaries:
@@ -58,7 +63,7 @@ class SentinelDeployment(Deployment):
         return ""
 
     def connect(self) -> redis.Redis:
-        addresses = [each.address for each in self.group.sentinels]
+        addresses = [each.address for each in self.monitors]
         sentinels = redis.Sentinel(
             addresses, sentinel_kwargs=CLIENT_OPTIONS | {"socket_timeout": 0.3}
         )
