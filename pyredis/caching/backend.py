@@ -25,9 +25,10 @@ from redis.crc import key_slot
 from pyredis.caching.errors import UnavailableError
 from pyredis.caching.policy import milliseconds
 from pyredis.caching.scripts import PROBE, Script
-from pyredis.caching.steps import INTERRUPTIONS, POLL, Call, Driver, Scheduler, Steps, log
+from pyredis.caching.steps import FAILURES, INTERRUPTIONS, POLL, Call, Driver, Scheduler, Steps, log
 
 _ERRORS = (exceptions.RedisError, exceptions.RedisClusterException, OSError)
+_REFUSALS = (exceptions.ConnectionError, exceptions.ResponseError)  # of a login, too
 _FULL_POOL = ("Too many connections", "No connection available.")  # redis-py's messages
 _CONNECTION_OPTIONS = frozenset(
     "host port path username password credential_provider client_name connection_pool "
@@ -80,6 +81,7 @@ class Backend:
         self._outages: dict[str, str] = {}  # the error, by node
         self._probes = Scheduler(driver)
         self._interrupted: set[Call] = set()  # commands whose callers were cancelled
+        self._knocks: dict[str, tuple[Call, float]] = {}  # the last one and its time, by node
         self._replied_at: dict[str, float] = {}  # by node
         self._last_failures: dict[str, Exception] = {}  # by node
         # Also by script, so that a lease is not renewed only after thousands of reads.
@@ -185,6 +187,10 @@ class Backend:
             raise
         if not call.done():
             call.cancel()
+            # The client may be repeating a login or a connection that was refused at once.
+            knock = yield from self._knock(node, "PING")
+            if knock.done() and isinstance(refusal := knock.exception(), _REFUSALS):
+                raise refusal
             raise exceptions.TimeoutError(f"no reply in {timeouts * self._timeout:g} s")
         try:
             reply = call.result()
@@ -229,7 +235,9 @@ class Backend:
 
     def _failure(self, error: Exception, key: bytes) -> UnavailableError:
         """Log an error, and skip its node if that has failed. Return what to raise."""
-        message, node = f"Redis is unavailable: {error}", self.node_of(key)
+        is_login = isinstance(error, exceptions.AuthenticationError)
+        state = "refuses the login" if is_login else "is unavailable"
+        message, node = f"Redis {state}: {error}", self.node_of(key)
         if _affects_node(error):
             self._last_failures[node] = error
             if self.retry_after and self._outages.setdefault(node, message) is message:  # the first
@@ -247,6 +255,38 @@ class Backend:
                 self._probes.later(self.retry_after, partial(self._probe, node, key))
                 return
         self._outages.pop(node, None)
+
+    def retry_now(self, key: bytes) -> Steps[None]:
+        """End the outage of a key's node, without waiting for the probe, if it answers at once."""
+        if (node := self.node_of(key)) in self._outages:
+            knock = yield from self._knock(node, "EVAL", PROBE.source, 1, key)
+            if knock.done() and not knock.cancelled() and knock.exception() is None:
+                self._outages.pop(node, None)
+
+    def _knock(self, node: str, *command: object) -> Steps[Call]:
+        """Send a command on a new connection, without retries, and wait for a tenth of a timeout.
+
+        Callers share an unanswered knock, so a frozen node delays them only once in each timeout.
+        """
+
+        def send() -> Steps[None]:
+            connection = self.new_connection(node, self._timeout)
+            try:
+                yield connection.connect
+                yield partial(connection.send_command, *command)
+                yield connection.read_response
+            except FAILURES:
+                yield connection.disconnect
+                raise
+            yield connection.disconnect
+
+        knock, started = self._knocks.get(node, (None, 0))
+        if knock is None or knock.done():
+            knock, started = self._driver.start(partial(self._driver.run, send())), time.monotonic()
+            self._knocks[node] = knock, started
+        if (left := started + self._timeout / _SLICES - time.monotonic()) > 0:
+            yield partial(self._driver.wait, knock, left)
+        return knock
 
     def close(self) -> None:
         """End the probes, so that all nodes are tried again, and none is skipped from now on."""

@@ -39,6 +39,7 @@ class Changes:
         """Run a script that begins by deleting an entry. Return whether Redis confirmed it."""
         is_confirmed = False
         try:
+            yield from self._backend.retry_now(key)  # the program may end before the next probe
             is_confirmed = yield from self._delete(key, script, *arguments)
         finally:
             if not is_confirmed:
@@ -55,7 +56,7 @@ class Changes:
         except UnavailableError:
             return False
         self._forget(key, mark)
-        if len(self._scheduler) < _MAX_PENDING:
+        if deleted_at != scripts.FOREIGN and len(self._scheduler) < _MAX_PENDING:
             for seconds in _CHECK_AFTER:
                 self._scheduler.later(seconds, partial(self._check, key, deleted_at))
         return True
@@ -90,7 +91,7 @@ class Changes:
         if key in self.outdated and not (yield from self._catch_up(key)):
             raise NotSentError("Redis holds an outdated value.")
 
-    # These two do not block, so a caller that is being cancelled can use them.
+    # These three do not block, so a caller that is being cancelled can use them.
 
     def delete_later(self, key: bytes) -> None:
         """Delete an entry as soon as possible. Until then, this process does not read it."""
@@ -105,6 +106,16 @@ class Changes:
             log.warning("Too many keys await deletion. The oldest stay until they expire.")
         self._tier.discard([key])
         self._repair_after(0)
+
+    def delete_again(self, key: bytes, seconds: float) -> None:
+        """Call ``delete_later`` after a time."""
+
+        def delete() -> Steps[None]:
+            yield from ()
+            self.delete_later(key)
+
+        if len(self._scheduler) < _MAX_PENDING:
+            self._scheduler.later(seconds, delete)
 
     def release_later(self, key: bytes, owner: str) -> None:
         """Release a lease as soon as possible, if ``owner`` holds it."""

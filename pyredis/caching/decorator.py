@@ -20,9 +20,10 @@ P = ParamSpec("P")
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 
-_SCALARS = (type(None), bool, int, float, str, bytes, decimal.Decimal, uuid.UUID)
+_SCALARS = (type(None), bool, int, str, bytes, uuid.UUID)
 _TIMES = (datetime.date, datetime.time, datetime.datetime, datetime.timedelta)
 _MAX_ARGUMENTS_LENGTH = 200
+_MAX_DIGITS = 4300  # Python prints no longer integer
 
 
 class CachedFunction(Protocol[P, R_co]):
@@ -160,9 +161,25 @@ def _unique_name(named: Callable[..., object], option: str) -> str:
     return f"{module}.{name}"
 
 
+def _canonical_number(exact: decimal.Decimal) -> str:
+    """Return one text for numbers that are equal, such as 15, 15.0 and ``Decimal("1.50E+1")``."""
+    if not exact.is_finite():
+        return str(exact)
+    if exact == exact.to_integral_value() and exact.adjusted() < _MAX_DIGITS:
+        return repr(int(exact))
+    if exact == decimal.Decimal.from_float(float(exact)):
+        return repr(float(exact))
+    precise = decimal.Context(decimal.MAX_PREC, Emin=decimal.MIN_EMIN, Emax=decimal.MAX_EMAX)
+    return repr(precise.normalize(exact))
+
+
 def _canonical(value: Any) -> str:
     """Return a text that is the same in every process, and differs for different values."""
     kind = type(value)  # a subclass may have state that its repr does not show
+    if kind in (float, decimal.Decimal):
+        return _canonical_number(decimal.Decimal.from_float(value) if kind is float else value)
+    if kind is datetime.datetime and value.utcoffset() is not None:
+        value = value.astimezone(datetime.UTC)  # equal to the same instant in any time zone
     if kind in _SCALARS or (kind in _TIMES and " at 0x" not in repr(value)):
         return repr(value)
     if isinstance(value, type):

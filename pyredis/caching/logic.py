@@ -53,6 +53,8 @@ DELETED: Final = _Deleted()
 _RESERVED = "{#"  # begins the library's own keys within a namespace
 _WRITTEN = -1  # the cost of a value that no loader produced
 _HUNG = 600  # seconds after which a loader no longer keeps others from loading
+_REFRESHES_MAX = 8  # loaders that run in the background at a time
+_FOREIGN_LOGGED_MAX = 1000  # keys
 _callers = ContextVar("callers", default=frozenset[Outcome]())
 """The outcomes of the loads and writes that have called the running code."""
 
@@ -148,6 +150,9 @@ class Logic(Generic[D]):
         self._misses = TokenBucket(self._max_misses) if self._max_misses else None
         self._leased_loads: dict[bytes, Outcome] = {}  # by the owner of the lease
         self._local_loads: dict[bytes, Outcome] = {}  # those without a lease, by key
+        # Weak, since a task that is cancelled before it has begun cannot remove itself.
+        self._refreshes = weakref.WeakSet[Steps[None]]()
+        self._foreign_keys: set[bytes] = set()  # those that have been logged
 
     @property
     def stats(self) -> Counter[str]:
@@ -177,6 +182,7 @@ class Logic(Generic[D]):
             return self._decode((yield from self._fetch(request)))
 
     def _fetch(self, request: _Request) -> Steps[bytes]:
+        yield from self._tier.catch_up()
         if (data := self._tier.get(request.key)) is not None:
             self._count(request, "local_hits")
             return data
@@ -190,7 +196,7 @@ class Logic(Generic[D]):
                 if verdict == b"nested":
                     return self._encode((yield from self._load(request.loader)))
                 if verdict == b"refresh":
-                    self._driver.spawn(self._refresh(request))
+                    self._refresh_in_background(request)
                 if verdict != b"wait":
                     return data
                 yield from self._pause(request)
@@ -204,7 +210,8 @@ class Logic(Generic[D]):
     def _read(self, request: _Request) -> Steps[tuple[bytes, bytes]]:
         """Return the verdict of ``scripts.READ`` and the data.
 
-        Without Redis it is "pass". It is "nested" for a read by the key's own loader or writer.
+        Without Redis, or for a foreign key, it is "pass". It is "nested" for a read by the key's
+        own loader or writer.
         """
         key, policy = request.key, request.policy
         if_error = milliseconds(policy.stale_if_error)
@@ -215,6 +222,9 @@ class Logic(Generic[D]):
             yield from self._changes.before_read(key)
             while True:
                 reply = yield from self._backend.run(scripts.READ, [key], *arguments, *stale_times)
+                if reply == scripts.FOREIGN:
+                    self._log_foreign(key)
+                    raise NotSentError  # it has had no effect, and the caller loads without Redis
                 verdict, data, left_ms, tags, name = reply
                 if (yield from self._tags.check(key, tags)):
                     break
@@ -335,6 +345,14 @@ class Logic(Generic[D]):
         except UnavailableError:
             self._changes.release_later(request.key, request.token)
 
+    def _refresh_in_background(self, request: _Request) -> None:
+        if len(self._refreshes) >= _REFRESHES_MAX:  # a later read of the key will refresh it
+            self._changes.release_later(request.key, request.token)
+            return
+        steps = self._refresh(request)
+        self._refreshes.add(steps)
+        self._driver.spawn(steps)
+
     def _refresh(self, request: _Request) -> Steps[None]:
         try:
             yield from self._load_and_store(request)
@@ -395,6 +413,7 @@ class Logic(Generic[D]):
 
     def _peek(self, requests: Mapping[bytes, _Request]) -> Steps[dict[bytes, Any]]:
         """Return the fresh values of these keys."""
+        yield from self._tier.catch_up()
         found = {key: data for key in requests if (data := self._tier.get(key)) is not None}
         local = set(found)
         readable = [
@@ -519,8 +538,12 @@ class Logic(Generic[D]):
                 if has_lease and bool(request.tags) == bool(policy.tags):
                     role = "loader" if write is None else "writer"
                     with suppress(UnavailableError):
-                        yield from self._backend.run(scripts.STORE, [entry], role, *arguments)
-                        return True
+                        reply = yield from self._backend.run(
+                            scripts.STORE, [entry], role, *arguments
+                        )
+                        if reply == scripts.FOREIGN:
+                            self._log_foreign(entry)
+                        return bool(reply != scripts.FOREIGN)
             self._changes.delete_later(entry)
             return False
         except FAILURES:
@@ -532,7 +555,15 @@ class Logic(Generic[D]):
 
     def _write_through(self, key: str, value: Any, writer: Writer, options: Options) -> Steps[bool]:
         def write(_: bytes) -> Steps[None]:
-            yield partial(writer, key, value)
+            try:
+                yield partial(writer, key, value)
+            except FAILURES:
+                # The source may still commit, as after a timeout, or in the thread of a cancelled
+                # task. What others load until then is the old value.
+                lease = dataclasses.replace(self.policy, **options).lease
+                for delay in (lease, 10 * lease):
+                    self._changes.delete_again(self._key(key), delay)
+                raise
 
         check_writer(writer)
         return self._write(key, value, write, options)
@@ -588,6 +619,15 @@ class Logic(Generic[D]):
     def _request(self, key: str, loader: Loader, options: Options) -> _Request:
         policy = dataclasses.replace(self.policy, **options) if options else self.policy
         return _Request(self._key(key), loader, policy, time.monotonic())
+
+    def _log_foreign(self, key: bytes) -> None:
+        if key not in self._foreign_keys and len(self._foreign_keys) < _FOREIGN_LOGGED_MAX:
+            self._foreign_keys.add(key)
+            log.warning(
+                "The key %r holds data that is not the cache's, so nothing is cached under it. "
+                "Delete it, or choose another namespace.",
+                key.decode(),
+            )
 
     def _count(self, request: _Request, event: str) -> None:
         if not request.is_counted:

@@ -29,16 +29,37 @@ log = logging.getLogger("pyredis.caching")
 POLL = 0.1  # seconds; the longest sleep
 _IDLE = 5  # seconds after which an unused thread ends
 
-INTERRUPTIONS = (asyncio.CancelledError, KeyboardInterrupt, SystemExit)
+
+class Interruption(BaseException):
+    """Carries an exception that is not an ``Exception``, such as gevent's timeout, through steps.
+
+    They could not catch ``BaseException`` itself without catching ``GeneratorExit`` too.
+    """
+
+
+INTERRUPTIONS = (asyncio.CancelledError, KeyboardInterrupt, SystemExit, Interruption)
 FAILURES = (Exception, *INTERRUPTIONS)
 """What the logic cleans up after. GeneratorExit is left out, since no step may follow it."""
+
+
+def _catchable(error: BaseException) -> BaseException:
+    """Return what to throw into the steps for the exception of a step."""
+    if isinstance(error, GeneratorExit):  # the task that runs them is being destroyed
+        raise error
+    return error if isinstance(error, FAILURES) else Interruption(error)
 
 
 class Driver(Protocol):
     """The concurrency primitives that the caching code needs from threads or asyncio."""
 
+    def run(self, steps: Steps[Any]) -> Any:
+        """Perform steps, and return their result."""
+
     def sleep(self, seconds: float) -> Any:
         """Pause the calling thread or task."""
+
+    def let_others_run(self) -> Any:
+        """Give background work a turn, if it gets none otherwise."""
 
     def start(self, function: Callable[[], Any]) -> Call:
         """Call a function that may block, without waiting for it."""
@@ -73,6 +94,8 @@ class ThreadDriver:
                 step = resume(outcome)
             except StopIteration as end:
                 return end.value  # type: ignore[no-any-return]
+            except Interruption as carrier:
+                raise carrier.args[0] from None
             except RuntimeError as error:
                 if stop is not None and error.__cause__ is stop:
                     raise stop from None  # a loader's, which a generator wraps (PEP 479)
@@ -84,11 +107,14 @@ class ThreadDriver:
                     raise TypeError("An async loader or writer needs an AsyncCache.")
             except StopIteration as error:
                 resume, outcome, stop = steps.throw, error, error
-            except FAILURES as error:
-                resume, outcome = steps.throw, error
+            except BaseException as error:
+                resume, outcome = steps.throw, _catchable(error)
 
     def sleep(self, seconds: float) -> None:
         threading.Event().wait(seconds)
+
+    def let_others_run(self) -> None:
+        pass  # the interpreter switches between threads by itself
 
     def start(self, function: Callable[[], Any]) -> Call:
         # Not a ThreadPoolExecutor: a program could not exit while one of its threads hangs.
@@ -149,15 +175,20 @@ class TaskDriver:
                 step = resume(outcome)
             except StopIteration as end:
                 return end.value  # type: ignore[no-any-return]
+            except Interruption as carrier:
+                raise carrier.args[0] from None
             try:
                 resume, outcome = steps.send, step()
                 if inspect.isawaitable(outcome):
                     outcome = await outcome
-            except FAILURES as error:
-                resume, outcome = steps.throw, error
+            except BaseException as error:
+                resume, outcome = steps.throw, _catchable(error)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    async def let_others_run(self) -> None:
+        await asyncio.sleep(0)
 
     def start(self, function: Callable[[], Any]) -> Call:
         call: asyncio.Future[Any] = asyncio.ensure_future(function())

@@ -47,6 +47,11 @@ class LocalTier:
         self._start_at: dict[str, float] = {}  # when a node's listener may be started again
         self._closed = False
 
+    def catch_up(self) -> Steps[None]:
+        """Let invalidations in. A task whose reads all hit would never let the listener run."""
+        if self._subscribed:
+            yield self._driver.let_others_run
+
     def get(self, key: bytes) -> bytes | None:
         with self._lock:
             slot = self._slots.get(key)

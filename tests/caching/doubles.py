@@ -65,7 +65,8 @@ class ManualDriver(ThreadDriver):
                 step = steps.send(outcome)
             except StopIteration:
                 return
-            if step.func == self.wait and step.args[1] and not step.args[0].done():
+            is_alarm = step.func == self.wait and steps.gi_yieldfrom is None
+            if is_alarm and step.args[1] and not step.args[0].done():
                 return
             outcome = yield step
 

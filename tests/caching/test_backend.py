@@ -12,6 +12,7 @@ from pyredis.caching.backend import Backend
 from pyredis.caching.scripts import DELETE, PROBE
 from tests.caching.doubles import ManualDriver
 
+KNOCK = 0.1  # seconds; after a timeout, a new connection may show its cause
 DOWN = exceptions.ConnectionError("down")
 
 
@@ -109,23 +110,28 @@ def test_command_is_waited_for_while_its_node_replies_to_others(clock, other, un
         clock.now += seconds
         if clock.now < until:
             driver.run(backend.run(DELETE, [other]))
-        driver.start = None
+        driver.start = lambda command: Future()
 
     driver.start, driver.wait = lambda command: Future(), wait
     with pytest.raises(UnavailableError, match="no reply"):
         driver.run(backend.run(DELETE, [b"a"]))
-    assert clock.now == pytest.approx(waited, abs=0.2)
+    assert clock.now == pytest.approx(waited + KNOCK, abs=0.2)
 
 
 def silent(clock, client, on_slice=lambda: None):
     """Return how long a command that gets no reply is waited for."""
-    driver = ManualDriver(clock)
+    driver, calls = ManualDriver(clock), []
+
+    def start(command):
+        calls.append(Future())
+        return calls[-1]
 
     def wait(call, seconds):
-        clock.now += seconds
-        on_slice()
+        if call is calls[0]:  # not the knock that follows it
+            clock.now += seconds
+            on_slice()
 
-    driver.start, driver.wait = lambda command: Future(), wait
+    driver.start, driver.wait = start, wait
     with pytest.raises(UnavailableError, match="no reply"):
         driver.run(Backend(client, driver, timeout=1, retry_after=2).run(DELETE, [b"a"]))
     return pytest.approx(clock.now, abs=0.2)

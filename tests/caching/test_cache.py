@@ -337,7 +337,7 @@ def test_decorator_keys(server):
     assert function(1) == function(1, 2) == function(b=2, a=1) == 1
     function.invalidate(a=1)
     assert function(1) == 2
-    values = [1, 1.0, True, "1", b"1", [1], (1,), {1}, {1: 1}, {"1": 1}, None, "x" * 300, "x" * 301]
+    values = [1, 1.5, True, "1", b"1", [1], (1,), {1}, {1: 1}, {"1": 1}, None, "x" * 300, "x" * 301]
     assert len(set(map(function.key, values))) == len(values)
     with pytest.raises(TypeError, match="pass key="):
         function(object())

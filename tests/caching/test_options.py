@@ -139,13 +139,13 @@ def echo(argument):
 def test_key_is_the_same_text_in_every_process():
     key = cached(Cache(CLIENT))(echo).key
     for argument, text in [
-        (decimal.Decimal("1.0"), "Decimal('1.0')"),
+        (decimal.Decimal("1.10"), "Decimal('1.1')"),
         (uuid.UUID(int=0), "UUID('00000000-0000-0000-0000-000000000000')"),
         (datetime.date(2000, 1, 2), "datetime.date(2000, 1, 2)"),
         (Size.LARGE, f"{__name__}.Size(tuple(1,'l'))"),
         ([None, b"b"], "list(None,b'b')"),
         (frozenset((8, 1)), "set(1,8)"),
-        ({"b": 1.0, "a": {True}}, "dict('a'=set(True),'b'=1.0)"),
+        ({"b": 0.1, "a": {True}}, "dict('a'=set(True),'b'=0.1)"),
         ("x" * 198, repr("x" * 198)),
         ("x" * 199, "#" + hashlib.sha256(repr("x" * 199).encode()).hexdigest()),
     ]:

@@ -17,13 +17,13 @@ def redis(stopped_server):
 def run(redis, script, entry, *arguments, ttl=None):
     """Run a script on an entry. Return the reply, and the entry and its TTL afterwards."""
     redis.delete("k")
-    for name, content in entry.items():
+    for name, content in (entry and {"cache_created": 1} | entry).items():
         redis.hset("k", name, content + NOW_MS if name in TIMES else content)
     if ttl:
         redis.pexpire("k", ttl)
     reply = redis.eval(script.source, 1, "k", *arguments)
     fields = redis.hgetall("k")
-    fields.pop("created", None)
+    fields.pop("cache_created", None)
     times = {name: int(fields[name]) - NOW_MS for name in TIMES if name in fields}
     return reply, fields | times, redis.pttl("k")
 
@@ -113,7 +113,7 @@ def test_only_its_owner_releases_a_lease(redis):
 
 def test_only_an_entry_from_before_a_deletion_is_deleted_again(redis):
     for created, ttl in [(8, -2), (9, -1)]:
-        assert run(redis, scripts.DELETE_OLDER, value(1, created=created), 9)[2] == ttl
+        assert run(redis, scripts.DELETE_OLDER, value(1, cache_created=created), 9)[2] == ttl
 
 
 def test_write_begins_by_removing_the_value_and_taking_the_lease(redis):

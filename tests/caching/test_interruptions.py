@@ -1,0 +1,152 @@
+"""Every operation is cancelled, or loses Redis, at each of its steps in turn.
+
+A *step* is whatever the logic yields to its driver: a command, a wait, a loader or a writer. The
+fault strikes before the step or after its effect. Afterwards no lease may be left, another process
+must read what the database has, and the application's own keys must be as they were.
+"""
+
+import asyncio
+import contextlib
+import itertools
+from concurrent.futures import Future
+
+import pytest
+import redis
+
+from pyredis.caching import UnavailableError
+from pyredis.caching.steps import Interruption
+
+LEASE = 10
+OWN = {"cache:text": "1", "cache:row:2": "2"}  # the application's keys in the namespace
+
+
+class GreenTimeout(BaseException):
+    """Like the timeout of gevent, this is not an ``Exception``."""
+
+
+def update(database, operation):
+    """Return an operation that follows a change of the database."""
+
+    def run(cache):
+        database["row"] = "new"
+        return operation(cache)
+
+    return run
+
+
+def operations(database):
+    def save(key, value, _token=None):
+        database[key] = value
+
+    def drain(cache):
+        cache.write_behind("row", "new")
+        return lambda: cache.drain(save)
+
+    return {
+        "get": lambda cache: cache.get("cold", lambda: database["cold"], tags=["t"]),
+        "get_many": lambda cache: cache.get_many(["row", "cold", "text"], lambda _: database),
+        "set": update(database, lambda cache: cache.set("row", "new", tags=["t"])),
+        "invalidate": update(database, lambda cache: cache.invalidate("row")),
+        "invalidate_tag": update(database, lambda cache: cache.invalidate_tag("t")),
+        "clear": lambda cache: cache.clear(),
+        "write_through": lambda cache: cache.write_through("row", "new", save),
+        "write_behind": lambda cache: cache.write_behind("row", "new"),
+        "drain": drain,
+    }
+
+
+def faulty(steps, number, fault, is_late, struck):
+    """Pass steps on to their driver, but let the one with this number raise ``fault``."""
+    resume, outcome = steps.send, None
+    for count in itertools.count():
+        try:
+            step = resume(outcome)
+        except StopIteration as end:
+            return end.value
+
+        def strike(step=step):
+            struck.append(step)
+            if is_late:
+                step()
+            raise fault
+
+        try:
+            resume, outcome = steps.send, (yield strike if count == number else step)
+        except (Exception, asyncio.CancelledError, Interruption) as error:
+            resume, outcome = steps.throw, error
+
+
+def delay_commands(driver):
+    """Run each command only when it is waited for, so that a fault finds it under way."""
+    start, commands = driver.start, {}
+
+    def postpone(command):
+        commands[call := Future()] = command
+        return call
+
+    def wait(call, seconds):
+        if call in commands:
+            done = start(commands.pop(call))
+            if done.exception():
+                call.set_exception(done.exception())
+            else:
+                call.set_result(done.result())
+
+    driver.start, driver.wait = postpone, wait
+
+
+def interrupt(cache, driver, number, fault, is_late):
+    """Make the next operation fail. Return a list that is not empty once that has happened."""
+    struck = []
+    if isinstance(fault, redis.RedisError):  # only a command fails in this way
+        counts, execute = itertools.count(), cache._client.execute_command
+
+        def fail(*command, **options):
+            if next(counts) != number:
+                return execute(*command, **options)
+            struck.append(command)
+            if is_late:
+                with contextlib.suppress(redis.ResponseError):
+                    execute(*command, **options)
+            raise fault
+
+        cache._client.execute_command = fail
+    else:
+        delay_commands(driver)
+
+        def run(steps):
+            del driver.run
+            return driver.run(faulty(steps, number, fault, is_late, struck))
+
+        driver.run = run
+    return struck
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["before", "after"])
+@pytest.mark.parametrize(
+    "fault",
+    [asyncio.CancelledError(), GreenTimeout(), redis.ConnectionError("lost")],
+    ids=lambda fault: type(fault).__name__,
+)
+@pytest.mark.parametrize("name", operations({}))
+def test_a_fault_at_any_step_leaves_nothing_behind(manual, stored, name, fault, is_late):
+    for number in itertools.count():
+        stored.flushall()
+        stored.mset(OWN)
+        database = {"row": "old", "cold": "cold", "text": "text"}
+        (cache, driver), (other, _) = manual(lease=LEASE, retry_after=0), manual(wait=0)
+        other.get("row", lambda: "old", tags=["t"])
+        operation = operations(database)[name]
+        act = operation(cache) if name == "drain" else lambda: operation(cache)  # noqa: B023
+        struck = interrupt(cache, driver, number, fault, is_late)
+        with contextlib.suppress(type(fault), UnavailableError):
+            act()
+        if not struck:
+            break
+        driver.advance(0.1)
+        other.drain(lambda key, value, _: database.update({key: value}))  # noqa: B023
+        assert not other.backlog(), f"step {number}: the turn of the worker has not ended"
+        for key, value in database.items():  # with ``wait=0``, a lease raises OverloadError
+            assert other.get(key, lambda value=value: value) == value, f"step {number}: {key}"
+        assert stored.mget(OWN) == [*OWN.values()]
+    assert number, "the operation has no step"
