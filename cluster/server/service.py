@@ -113,6 +113,7 @@ class Service(StateMachineComponent):
         self._shard_id = ""  # the shard that the dataset belongs to
         self._primary: KnownNode | None = None  # the node that this replica followed last
         self._followed_ms: int | None = None  # when it became a replica in that shard
+        self._channel_owner: KnownNode | None = None  # of the slots of the shard subscriptions
         self._is_started = False
         engine = self.engine
         self._authenticator = Authenticator(engine) if engine.config.cluster_secret else None
@@ -131,6 +132,7 @@ class Service(StateMachineComponent):
         self._is_started = True
         self._is_complete = self.node.replication.has_history
         self._shard_id, self._primary = self.cluster.myself.shard_id, self.cluster.myself.primary
+        self._channel_owner = self.cluster.myself.shard
         self.schedule()
         actions = self.machine.start(engine.monotonic_ms)
         configuration.check_data(self.cluster)
@@ -304,16 +306,19 @@ class Service(StateMachineComponent):
             self._redirect_waiters()
 
     def _redirect_waiters(self) -> None:
-        """Unblock clients and end shard subscriptions whose slots are no longer served here."""
+        """Unblock clients and end shard subscriptions whose slots have another owner."""
         engine = self.engine
         engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, False)
         for session in list(engine.waiters.for_key):
             error = self.admission.check_blocked(session)
             if error is not None:
                 engine.unblocker.unblock(session, error.text.decode("utf-8", "surrogateescape"))
-        shard = self.cluster.myself.shard
+        # A failover gives all slots another owner. Redis then ends the subscriptions on every node
+        # of the shard (``clusterDelSlot``), so a client must be ready to subscribe again.
+        shard, earlier = self.cluster.myself.shard, self._channel_owner
+        self._channel_owner = shard
         for channel, sessions in list(engine.pubsub.shard_channels.items()):
-            if self.cluster.table.owners[slot_of(channel)] is shard:
+            if self.cluster.table.owners[slot_of(channel)] is shard is earlier:
                 continue
             for session in list(sessions):
                 engine.pubsub.sunsubscribe(session, channel)
