@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis import testing
+from pyredis import local, testing
 from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.client.replies import ReplyReader
 from pyredis.tools.cli import main
@@ -351,3 +351,23 @@ def test_no_command_runs_in_a_database_that_was_not_asked_for(
         session = Session(Target(port=server.port), options)
         session.connect(is_interactive=True).close()
         assert session.prompt == f"127.0.0.1:{server.port}> "
+
+
+@pytest.mark.slow
+def test_pipe_follows_the_redirections_of_a_cluster() -> None:
+    with local.RealCluster([[local.PYREDIS]] * 2) as cluster:
+        source, target = cluster.members
+        target.call("CLUSTER", "SETSLOT", 0, "IMPORTING", source.node.run_id)
+        source.call("CLUSTER", "SETSLOT", 0, "MIGRATING", target.node.run_id)
+        keys = [b"{3560}open", *(b"k%d" % n for n in range(20))]
+        data = b"".join(b"RPUSH %b %d\n" % (key, n) for n in range(3) for key in keys)
+        for member in cluster.members:
+            outcome = run(OURS, "-p", member.port, "-c", "--pipe", stdin=data)
+            assert outcome == (0, b"errors: 0, replies: 63\n", b"")
+        reads = b"".join(b"LRANGE %b 0 -1\n" % key for key in keys)
+        assert run(OURS, "-p", source.port, "-c", stdin=reads)[1] == b"0\n1\n2\n" * 2 * len(keys)
+        # The other node would run the commands of a transaction one by one.
+        status, out, error = run(
+            OURS, "-p", source.port, "-c", "--pipe", stdin=b"MULTI\nDEL a\nEXEC\n"
+        )
+        assert (status, out, error[:6]) == (1, b"errors: 2, replies: 3\n", b"MOVED ")

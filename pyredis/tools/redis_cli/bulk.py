@@ -10,6 +10,7 @@ from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.protocol.requests import ProtocolError, RequestReader
 from pyredis.tools.console import ToolError, chunks
+from pyredis.tools.redis_cli.session import Session
 
 _WITHOUT_ONE_REPLY: Final = frozenset(
     b"subscribe psubscribe ssubscribe monitor sync psync client.reply".split()
@@ -26,16 +27,17 @@ def scan(client: Client, pattern: bytes, count: int, show: Callable[[Reply], byt
             return
 
 
-def pipe(client: Client, source: BinaryIO) -> int:
+def pipe(session: Session, source: BinaryIO) -> int:
     """Send the commands in ``source``, as RESP or one on each line, and print error replies.
 
     Returns 1 if there was one, else 0. Raises ToolError at the first malformed command, after those
     before it have run. Differs from redis-cli, which sends such input and waits for a timeout.
     """
     errors = replies = 0
+    session.connect()
     try:
         for commands in _batches(source):
-            for reply in client.pipeline(commands):
+            for reply in session.pipeline(commands):
                 replies += 1
                 if isinstance(reply, Failure):
                     errors += 1

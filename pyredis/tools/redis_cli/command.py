@@ -80,7 +80,7 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
         options.follows |= group["kind"] == "cluster"  # the user means the whole cluster
     session = Session(target, options)
     if options.pipe:
-        return bulk.pipe(session.connect(), sys.stdin.buffer)
+        return bulk.pipe(session, sys.stdin.buffer)
     if options.scan:
         pattern = os.fsencode("*" if options.pattern is None else options.pattern)
         count = 1000 if options.count is None else options.count

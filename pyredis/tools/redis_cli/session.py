@@ -6,6 +6,7 @@ import argparse
 import re
 import sys
 from collections.abc import Callable
+from itertools import chain, islice
 from typing import Final
 
 from pyredis.protocol.client.blocking import Client, ClientError, Target
@@ -26,6 +27,10 @@ _REDIRECTION: Final = re.compile(r"(MOVED|ASK) (\d+) (.*):(\d+)")
 _REDIRECTIONS_MAX: Final = 16
 
 
+def _redirection(reply: Reply) -> re.Match[str] | None:
+    return _REDIRECTION.fullmatch(reply) if isinstance(reply, Failure) else None
+
+
 class Session:
     """The state of a CLI session. If the connection is lost, the next command reconnects."""
 
@@ -39,6 +44,7 @@ class Session:
         self._database_before = ""  # the database selected before MULTI
         self._in_transaction = False
         self._client: Client | None = None
+        self._others: dict[Target, Client] = {}  # the nodes to which ``pipeline`` was redirected
         self._is_lost = False  # the last command failed because there was no connection
 
     @property
@@ -124,6 +130,39 @@ class Session:
             reply = None  # the end of the connection is the reply
         return reply
 
+    def pipeline(self, commands: list[list[bytes]]) -> list[Reply]:
+        """Run commands without printing, and return their replies. Raises ClientError.
+
+        If redirections are followed, each other node gets its share of the commands in their
+        order, so those on one key keep it. As in ``run``, a transaction is not redirected.
+        """
+        replies = self.connect().pipeline(commands)
+        movable = []  # indexes of the commands
+        for at, words in enumerate(commands):
+            name = words[0].lower()
+            if name in (b"multi", b"exec", b"discard"):
+                self._in_transaction = name == b"multi"
+            elif not self._in_transaction:
+                movable.append(at)
+        for _ in range(self._redirections_max):
+            shares: dict[Target, list[tuple[int, bool]]] = {}
+            for at in movable:
+                if found := _redirection(replies[at]):
+                    shares.setdefault(self._target_of(found), []).append((at, found[1] == "ASK"))
+            for target, share in shares.items():
+                if target not in self._others:
+                    self._others[target] = Client(target, timeout_s=None)
+                requests = [[[b"ASKING"]] * is_ask + [commands[at]] for at, is_ask in share]
+                answers = iter(self._others[target].pipeline(chain.from_iterable(requests)))
+                for (at, _), request in zip(share, requests, strict=True):
+                    *_, replies[at] = islice(answers, len(request))
+            movable = sorted(at for share in shares.values() for at, _ in share)
+        return replies
+
+    def _target_of(self, redirection: re.Match[str]) -> Target:
+        host, port = redirection[3] or self.target.host, int(redirection[4])
+        return self.target._replace(host=host, port=port, unix_path="")
+
     def _request(self, words: list[bytes]) -> Reply:
         client = self.connect()
         reply = client.request(*words)
@@ -138,15 +177,13 @@ class Session:
         Redirections inside a transaction are not followed: the other node would run its commands
         one by one, without MULTI.
         """
-        found = _REDIRECTION.fullmatch(reply) if isinstance(reply, Failure) else None
+        found = _redirection(reply)
         if found is None or self._in_transaction:
             return False
-        word, slot, host, port = found.groups()
+        word, slot = found[1], found[2]
         self.connect().close()
         self._client = None
-        self.target = self.target._replace(
-            host=host or self.target.host, port=int(port), unix_path=""
-        )
+        self.target = self._target_of(found)
         if self._show is pretty:
             print(f"-> Redirected to slot [{slot}] located at {self.target.name}", flush=True)
         if word == "ASK":
