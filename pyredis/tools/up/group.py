@@ -34,6 +34,7 @@ CLOCK_STEP_S: Final = 0.5
 POLL_S: Final = 0.1
 MERGE_S: Final = 0.3
 _KEPT_READY_S: Final = 20.0
+_LINKS_S: Final = 3.0  # several polls; a link that is still down by then is shown as it is
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
 _SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels", "cluster": "cluster"}
 
@@ -227,6 +228,10 @@ class WatchedGroup(Group):
             end_s = self.loop.time() + self._ready_limit_s
             while not all(map(self._is_served, self.layout.nodes)) and self.loop.time() < end_s:
                 self.sleep(POLL_S)
+            # The first table must not show a link as down only because its poll is old.
+            end_s = self.loop.time() + _LINKS_S
+            while any(map(_lacks_link, self.seen.values())) and self.loop.time() < end_s:
+                self.sleep(POLL_S)
             self._ready_us = self.hub.now_us
 
     def _is_served(self, node: Node) -> bool:
@@ -302,6 +307,10 @@ class WatchedGroup(Group):
         if abs(origin_s - self._origin_s) > CLOCK_STEP_S:
             self._origin_s = origin_s
         return self._origin_s + time_us / 1e6
+
+
+def _lacks_link(seen: Observation) -> bool:
+    return isinstance(seen, ServerStatus) and bool(seen.primary) and seen.link != "up"
 
 
 def _polled_state(layout: Layout, seen: ServerStatus) -> Iterator[tuple[str, Any]]:
