@@ -127,8 +127,16 @@ class CoordinatedFailover(PlannedSwitch):
 
     def delay(self, now_ms: int) -> Delay | None:
         # No client waits yet, so there is time to learn a priority that the operator has just set.
-        delay = super().delay(now_ms)
-        return delay and delay._replace(end_ms=self.group.failover.state_ms + self._timeout_ms)
+        # An INFO that was already under way may arrive after the command, with the old priority.
+        group, attempt = self.group, self.group.failover
+        if not self.is_running or attempt.state is not State.SELECT_SLAVE:
+            return None
+        for node in group.replicas.values():
+            is_current = node.has_reported(0) and node.info_asked_ms >= attempt.started_ms
+            if group.is_responsive(now_ms, node) and not is_current:
+                end_ms = attempt.state_ms + self._timeout_ms
+                return Delay(end_ms, f"waiting for the INFO of {node.name}")
+        return None
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         if selection.mode is self.mode:  # a primary hands over only to a replica that it feeds

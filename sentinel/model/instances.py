@@ -99,6 +99,7 @@ class Node(Instance):
         self.report = Report()
         self.info = b""  # the text of the last INFO
         self.info_ms: int | None = None  # when it arrived
+        self.info_asked_ms = 0  # when it was requested
         self.info_requested_ms = DUE_NOW
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary

@@ -40,13 +40,14 @@ def info_due_ms(group: Group, node: Node) -> int:
 def request_info(group: Group, now_ms: int, node: Node) -> None:
     """Send INFO. All that a Sentinel knows of roles, offsets and priorities comes from it."""
     node.info_requested_ms = now_ms
-    node.link.request("INFO", on_reply=partial(_on_info, group, node))
+    node.link.request("INFO", on_reply=partial(_on_info, group, node, now_ms))
 
 
-def _on_info(group: Group, node: Node, now_ms: int, reply: Reply) -> None:
+def _on_info(group: Group, node: Node, asked_ms: int, now_ms: int, reply: Reply) -> None:
     """Record a server's INFO, and act on it. Redis: ``sentinelRefreshInstanceInfo``."""
     if not isinstance(reply, bytes):  # an error reply
         return
+    node.info_asked_ms = asked_ms
     group.record_info(now_ms, node, reply)
     identity.on_info(group, now_ms, node)  # The replicas that a primary lists become members.
     if node in group.replicas.values() and not group.shared.in_tilt:

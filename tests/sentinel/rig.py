@@ -94,6 +94,7 @@ class Rig:
         if "offset" in facts and not facts.get("is_primary"):
             facts["replica_offset"] = facts["offset"]
         node.report, node.info_ms = node.report._replace(**facts), self.now
+        node.info_asked_ms = self.now
 
     def fail_primary(self) -> None:
         """Make the primary SDOWN and ODOWN, with a fresh INFO of each replica."""

@@ -383,6 +383,18 @@ def test_a_handover_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State
     assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF NO ONE"]
 
 
+def test_a_handover_waits_for_an_info_that_was_requested_after_the_command(rig: Rig) -> None:
+    reach(rig, State.SELECT_SLAVE, Mode.COORDINATED)
+    rig.report(rig.b)
+    rig.report(rig.c)
+    rig.c.info_asked_ms -= 1  # the operator may have set its priority since
+    rig.step()
+    assert rig.group.failover.target is None
+    rig.report(rig.c, priority=1)
+    rig.step()
+    assert rig.group.failover.target is rig.c
+
+
 def test_a_late_handover_is_aborted_once_and_then_fails_without_backoff(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
     rig.clear()
