@@ -65,9 +65,14 @@ class QuickRetry(Extension):
             self._check_new_primary(now_ms)
         elif attempt.target is not None and attempt.mode is not Mode.COORDINATED:
             self._check_target(now_ms)
-        if attempt.state is State.SELECT_SLAVE and self.failed and not self._has_replica(now_ms):
+        if attempt.state is State.SELECT_SLAVE and self.failed and not self._eligible(now_ms):
             causes = "; ".join(f"{node.name} {cause}" for node, cause in self.failed.items())
             group.abort(now_ms, AbortReason.ALL_TARGETS_FAILED, causes)
+        if self.lacks_replica and any(node.report.is_synced for node in self._eligible(now_ms)):
+            # A replica that has found its primary again suggests that the primary is back, and
+            # has clients. Our own next attempt to connect must come before an election.
+            self.lacks_replica = False
+            self.retry_ms = now_ms + group.shared.periods.ping_ms + toolkit.TURN_MS
         return self._watch_leader(now_ms)
 
     def delay(self, now_ms: int) -> Delay | None:
@@ -81,7 +86,7 @@ class QuickRetry(Extension):
         if voters < (needed := election.votes_needed(group)):
             count = f"{voters} of {len(group.peers) + 1}"
             return Delay(end_ms, f"{count} Sentinels can vote; {needed} votes are needed")
-        if self.lacks_replica and not self._has_replica(now_ms):
+        if self.lacks_replica and not self._eligible(now_ms):
             return Delay(end_ms, "another attempt would fail like the last")
         return Delay(self.retry_ms, group.failover.outcome or "the last leader has stopped")
 
@@ -159,10 +164,10 @@ class QuickRetry(Extension):
         if group.target is group.primary and group.odown_since_ms is not None:
             group.abandon(now_ms)
 
-    def _has_replica(self, now_ms: int) -> bool:
+    def _eligible(self, now_ms: int) -> list[Node]:
         attempt = self.group.failover
         mode = attempt.mode if attempt.is_active else Mode.AUTOMATIC
-        return bool(selection.select(self.group, now_ms, mode).eligible)
+        return selection.select(self.group, now_ms, mode).eligible
 
     # Another Sentinel's attempt
 

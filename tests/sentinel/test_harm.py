@@ -21,6 +21,11 @@ def test_a_replica_that_lacks_keys_is_not_promoted(kind: str, seed: int) -> None
     assert not harm.harmed_keys(case)
 
 
+def test_a_primary_that_has_just_returned_is_not_replaced() -> None:
+    """It is back at 42.7 s, and its replica connects to it before the Sentinels do."""
+    assert 43_000 in harm.run(harm.draw("sentinel", 271), "all").kept
+
+
 def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def has_taken_over(group: Group, node: Node) -> bool:
         return node.report.is_primary and node is not group.primary
@@ -30,8 +35,8 @@ def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.Monkey
 
 
 def test_a_failover_that_redis_makes_a_second_later_is_excused() -> None:
-    case, harmed, excuse = verdict = harm.judge(harm.draw("sentinel", 46))
-    assert harmed
+    case, excuses = verdict = harm.judge(harm.draw("sentinel", 46))
+    (excuse,) = excuses.values()
     assert excuse is not None
     assert sum(one != other for one, other in zip(case.faults, excuse.faults, strict=True)) == 1
     assert "'none' loses them too with 'pause a'" in "\n".join(harm.describe(verdict, False))

@@ -9,9 +9,9 @@ most Sentinels or nodes name. Every fault is repaired, and the group gets time t
 *harmed* if both runs acknowledged it, and only the run with ``none`` still has it.
 
 An extension changes when things happen, so it can be unlucky where Redis is lucky: a partition
-heals just before Redis would have failed over. Therefore a difference is *excused* if one fault can
-be moved in time so that ``none`` acknowledges and loses all the harmed keys too. There is no other
-exception. The exit status is 1 if a difference has no excuse.
+heals just before Redis would have failed over. Therefore a series of harmed keys is *excused* if
+one fault can be moved in time so that ``none`` acknowledges and loses the whole series too. There
+is no other exception. The exit status is 1 if a series has no excuse.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import count, takewhile
 from random import Random
 from typing import Final, NamedTuple
 
@@ -224,17 +225,16 @@ def _has_converged(simulation: Simulation, case: Case) -> bool:
 
 
 class Verdict(NamedTuple):
-    """The keys that only the extensions have lost, and the case that excuses them, if any."""
+    """For each series of keys that only the extensions lose: the case that excuses it, or None."""
 
     case: Case
-    harmed: frozenset[int]
-    excuse: Case | None
+    excuses: dict[frozenset[int], Case | None]
 
     @property
     def name(self) -> str:
-        if not self.harmed:
+        if not self.excuses:
             return "without a difference"
-        return "excused" if self.excuse else "HARMED"
+        return "excused" if all(self.excuses.values()) else "HARMED"
 
 
 def harmed_keys(case: Case) -> frozenset[int]:
@@ -247,9 +247,19 @@ def harmed_keys(case: Case) -> frozenset[int]:
 
 def judge(case: Case) -> Verdict:
     """Compare the runs with and without extensions, and look for an excuse if they differ."""
-    harmed = harmed_keys(case)
-    excuses = (moved for moved in _moves(case) if harmed <= run(moved, "none").lost)
-    return Verdict(case, harmed, next(excuses, None) if harmed else None)
+    excuses: dict[frozenset[int], Case | None] = dict.fromkeys(_series(harmed_keys(case)))
+    for moved in _moves(case):
+        if all(excuses.values()):
+            break
+        lost = run(moved, "none").lost
+        excuses |= {keys: moved for keys, found in excuses.items() if not found and keys <= lost}
+    return Verdict(case, excuses)
+
+
+def _series(keys: frozenset[int]) -> Iterator[frozenset[int]]:
+    """Yield the keys in groups that were written without a gap."""
+    for first in sorted(key for key in keys if key - WRITE_PERIOD_MS not in keys):
+        yield frozenset(takewhile(keys.__contains__, count(first, WRITE_PERIOD_MS)))
 
 
 def _moves(case: Case) -> Iterator[Case]:
@@ -271,15 +281,18 @@ def _judge_seed(kind: str, seed: int) -> Verdict:
 
 def describe(verdict: Verdict, shows_runs: bool) -> Iterator[str]:
     """Yield the lines that report a difference."""
-    case, harmed, excuse = verdict
-    period = f"from {min(harmed) / 1000:g} s to {max(harmed) / 1000:g} s"
-    yield f"seed {case.seed}: {verdict.name}: only 'all' loses {len(harmed)} keys, written {period}"
-    for fault, moved in zip(case.faults, (excuse or case).faults, strict=True):
-        yield f"  {fault}" + (f"; 'none' loses them too with {moved}" if moved != fault else "")
+    case, excuses = verdict
+    yield f"seed {case.seed}: {verdict.name}"
+    yield from (f"  {fault}" for fault in case.faults)
+    for keys, excuse in excuses.items():
+        period = f"from {min(keys) / 1000:g} s to {max(keys) / 1000:g} s"
+        moved = [each for each in excuse.faults if each not in case.faults] if excuse else []
+        ending = f"'none' loses them too with {moved[0]}" if moved else "no excuse was found"
+        yield f"  only 'all' loses the {len(keys)} keys {period}; {ending}"
     if shows_runs:
         yield f"\n# The run that loses them, with --seed {case.seed}\n{case.scenario('all')}"
-        if excuse:
-            yield f"# Its excuse\n{excuse.scenario('none')}"
+        for excuse in filter(None, excuses.values()):
+            yield f"# An excuse\n{excuse.scenario('none')}"
 
 
 def main() -> int:
@@ -296,7 +309,7 @@ def main() -> int:
     seeds = range(first, last + 1)
     for verdict in map_seeds(partial(_judge_seed, options.kind), seeds, options.jobs):
         counts[verdict.name] += 1
-        if verdict.harmed:
+        if verdict.excuses:
             print(*describe(verdict, options.show), sep="\n", flush=True)
     print(f"{len(seeds)} seeds:", ", ".join(f"{n} {name}" for name, n in counts.most_common()))
     return int("HARMED" in counts)
