@@ -123,6 +123,26 @@ def test_replica_that_has_skipped_commands() -> None:
     assert finding.seen == "Replicated commands have failed on h2:slave."
 
 
+@pytest.mark.parametrize(("lag_s", "is_in_sync"), [(3, True), (4, False)])
+def test_a_replica_that_does_not_acknowledge_is_not_in_sync(lag_s: int, is_in_sync: bool) -> None:
+    primary, replica, other = group()
+    replica.name = "h2:6379"
+    primary.info["slave0"] = f"ip=h2,port=6379,state=online,offset=1,lag={lag_s}"
+    assert copies.is_in_sync(replica, primary) is is_in_sync
+    assert copies.is_in_sync(other, primary)
+
+
+@pytest.mark.parametrize(
+    ("own", "of_primary", "errors"), [(GB, 0, 0), (GB - 1, 0, 1), (1, 2, 1), (1, 1, 0), (0, 1, 0)]
+)
+def test_a_successor_needs_room_for_the_data(own: int, of_primary: int, errors: int) -> None:
+    primary, replica, _ = group()
+    primary.config = replica.config = {}
+    primary.info["maxmemory"], replica.info["maxmemory"] = str(of_primary), str(own)
+    findings = copies.examine_successor(survey.Survey(Target(), ""), primary, replica, [replica])
+    assert len([*findings]) == errors
+
+
 def test_a_lag_of_0_turns_the_required_replicas_off() -> None:
     node = group()[0]
     assert copies.required_replicas(node) == 1

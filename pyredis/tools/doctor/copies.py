@@ -6,6 +6,7 @@ settings for that have never been used, so a mistake in them shows only then.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -16,19 +17,25 @@ from pyredis.tools.doctor.pitfalls import client_limit
 from pyredis.tools.doctor.survey import Survey
 
 _REPLICA_COMMANDS: Final = (("PSYNC", "?", "-1"), ("REPLCONF", "capa", "eof"))
-_PING_SLACK_S: Final = 2
+_LISTED_REPLICA: Final = re.compile(r"ip=(.*?),port=(\d+),state=.*,lag=(\d+)")
+_SLACK_S: Final = 2
 
 
 def is_in_sync(replica: Server, primary: Server) -> bool:
     """Return whether a replica receives a primary's stream.
 
-    A link across a partition stays up until ``repl-timeout``, but the primary's pings are missing.
+    A link across a partition stays up until ``repl-timeout``, but it is silent: the replica
+    misses the primary's pings, and the primary the acknowledgements that are due every second.
     """
+    for line in primary.info.values():
+        listed = _LISTED_REPLICA.match(line)
+        if listed and f"{listed[1]}:{listed[2]}" == replica.name and int(listed[3]) > 1 + _SLACK_S:
+            return False
     period_s = int(primary.config.get("repl-ping-replica-period") or 10)
     return (
         replica.info.get("master_link_status") == "up"
         and replica.info.get("master_replid") == primary.info.get("master_replid")
-        and replica.number("master_last_io_seconds_ago") <= period_s + _PING_SLACK_S
+        and replica.number("master_last_io_seconds_ago") <= period_s + _SLACK_S
     )
 
 
@@ -116,6 +123,15 @@ def examine_successor(
             "The new primary refuses all writes until the old one is back.",
             "Add a replica.",
             "split-brain",
+        )
+    limit, own_limit = successor.number("maxmemory"), primary.number("maxmemory")
+    used = successor.number("used_memory") - successor.number("mem_not_counted_for_evict")
+    if used > limit > 0 and (limit < own_limit or not own_limit):
+        yield error(
+            f"{successor.name} holds more than its maxmemory, which a replica ignores.",
+            "As the new primary it evicts keys, or refuses writes.",
+            f"Give it the maxmemory of {primary.name}.",
+            "maxmemory",
         )
     # Nodes with the same settings are tried together, since a refusal fills the ACL log.
     alike: dict[tuple[str, ...], list[Server]] = {}

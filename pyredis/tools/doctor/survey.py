@@ -134,13 +134,10 @@ class Survey:
         target = self.clients[server].target._replace(user=user, password=password)
         try:
             with Client(target, TIMEOUT_S) as client:
-                client.call("PING")
+                reply = str(client.request("PING"))
         except ResponseError as error:
-            # Any other error of PING shows that the login has succeeded.
-            return (
-                "" if error.reply.startswith(("NOPERM", "MASTERDOWN", "LOADING")) else error.reply
-            )
-        return ""
+            return error.reply
+        return reply if reply.startswith("NOAUTH") else ""  # any other error follows a login
 
     def _identify(self, client: Client) -> Server:
         target, info = client.target, client.info()
