@@ -26,6 +26,7 @@ from pyredis.engine.gates import request_error
 from pyredis.engine.limits import (
     HTTP_COMMANDS,
     TIME_SLICE_NS,
+    WHOLE_PIPELINE_MAX,
     abort_attack,
     abort_replica,
     check_input,
@@ -285,15 +286,16 @@ def feed(engine: Engine, session: Session, data: bytes) -> None:
         limit_bytes = engine.config.client_query_buffer_limit
         if session.has_input and session.reader.held_bytes > limit_bytes:
             check_input(engine, session)  # closes a client that has too much unprocessed input
-        drain(engine, session)
+        drain(engine, session, WHOLE_PIPELINE_MAX)
     engine.queue_output(session)
 
 
-def drain(engine: Engine, session: Session) -> None:
+def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
     """Parse a session's input, and execute one request after the other.
 
     Stops when no complete request is left, when the session blocks or closes, or when its time
-    slice is used up and the other clients have their turn.
+    slice is used up and the other clients have their turn. The slice lasts for at least
+    ``requests_min`` requests.
     """
     reader = session.reader
     bulk_max_bytes = engine.config.proto_max_bulk_len
@@ -302,6 +304,7 @@ def drain(engine: Engine, session: Session) -> None:
     elif session.replica is not None:
         session.replica.acked_ms = engine.monotonic_ms  # any input shows that the replica is alive
     slice_end_ns = engine.clock_ns() + TIME_SLICE_NS
+    slice_end_count = session.requests + requests_min
     while session.blocked is None and not session.closing and not session.is_preempted:
         # The parser accepts only small requests from a client that has yet to authenticate.
         is_authenticated = session.authenticated or not engine.needs_password
@@ -317,7 +320,8 @@ def drain(engine: Engine, session: Session) -> None:
         if engine.client_memory.limit_bytes and not engine.client_memory.may_run(session, argv):
             return  # the client was disconnected, to enforce maxmemory-clients
         execute(engine, session, argv)
-        if engine.clock_ns() > slice_end_ns and reader.has_input and not session.trusted:
+        is_overdue = engine.clock_ns() > slice_end_ns and session.requests >= slice_end_count
+        if is_overdue and reader.has_input and not session.trusted:
             engine.unblocker.end_time_slice(session)
     if session.multi:
         engine.client_memory.update(session)  # the commands queued for EXEC use memory

@@ -27,7 +27,7 @@ from pyredis.engine import general
 from pyredis.engine.client_memory import LARGE_REQUEST_BYTES
 from pyredis.engine.context import without_touch
 from pyredis.engine.gates import MULTI_GATES
-from pyredis.engine.limits import TIME_SLICE_NS, check_output, put_reply
+from pyredis.engine.limits import TIME_SLICE_NS, WHOLE_PIPELINE_MAX, check_output, put_reply
 from pyredis.engine.sessions.session import Block, Session
 from pyredis.protocol.fast_replies import BULK_FRAMES, INTEGERS, SMALL
 from pyredis.protocol.pipelines import LONG_BYTES, Requests, parse, parse_short
@@ -97,7 +97,9 @@ def serve(
             start_ns = clock_ns()
             for argv in requests:
                 if is_pipeline and (
-                    start_ns > end_ns or session.closing or session.blocked is not None
+                    (start_ns > end_ns and len(requests) > WHOLE_PIPELINE_MAX)
+                    or session.closing
+                    or session.blocked is not None
                 ):
                     if not (session.closing or session.blocked is not None or session.trusted):
                         engine.unblocker.end_time_slice(session)

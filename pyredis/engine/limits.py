@@ -13,6 +13,9 @@ if TYPE_CHECKING:
 
 TIME_SLICE_NS: Final = 10_000_000
 """A client's time slice, after which other clients are served. A command is never interrupted."""
+WHOLE_PIPELINE_MAX: Final = 16
+"""A pipeline of up to so many requests is never cut into time slices. Redis runs whatever it has
+read at once, and programs come to rely on that; on a busy host, any request can outlast a slice."""
 HTTP_COMMANDS: Final = (b"post", b"host:")
 """Words that start a line of an HTTP request, which indicates cross-protocol scripting."""
 ATTACK_LOG_MS: Final = 60_000

@@ -49,6 +49,17 @@ def test_other_clients_are_served_during_a_long_pipeline() -> None:
     assert replies[200:] == [b"OK"]
 
 
+@pytest.mark.parametrize("first", ["PING", "MULTI"])  # after MULTI, the general path is taken
+@pytest.mark.parametrize("count", [16, 17])
+def test_a_short_pipeline_is_never_preempted(first: str, count: int) -> None:
+    client = busy_client()
+    client("GET", "key")
+    client(first)
+    client.engine.clock_ns = iter(range(0, 10**15, 10**9)).__next__
+    client.engine.feed(client.session, pipeline(*["GET key"] * count))
+    assert client.session.is_preempted == (count > 16)
+
+
 def test_a_request_does_not_wait_for_two_time_slices() -> None:
     client = busy_client()
     client.engine.feed(client.session, pipeline(*["LRANGE list 0 -1"] * 100))
