@@ -86,7 +86,7 @@ class Error(Exception):
     @property
     def code(self) -> str:
         """The first word, under which INFO errorstats counts the error."""
-        return self.text.split(b" ", 1)[0].decode("latin-1")
+        return self.text.split(b" ", 1)[0].decode("utf-8", "surrogateescape")
 
 
 class SetReply(list[Any]):

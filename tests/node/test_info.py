@@ -274,3 +274,9 @@ def test_the_availability_zone_is_shown_once_it_is_set() -> None:
     client("CONFIG", "SET", "availability-zone", "east-1")
     assert b"\r\navailability_zone:east-1\r\n" in client("INFO", "server")
     assert client("HELLO", 2)[-2:] == [b"availability_zone", b"east-1"]
+
+
+@pytest.mark.parametrize("code", ["äX".encode(), b"\xff\xfeBAD"])
+def test_errorstats_keep_the_bytes_of_a_code(client: EngineClient, code: bytes) -> None:
+    client("EVAL", "return redis.error_reply(ARGV[1])", 0, code + b" text")
+    assert b"errorstat_" + code + b":count=1" in client("INFO", "errorstats")

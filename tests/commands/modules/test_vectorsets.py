@@ -107,6 +107,16 @@ def test_filter_expressions() -> None:
             matches(invalid)
 
 
+def test_a_filter_examines_only_as_many_elements_as_its_effort_allows() -> None:
+    client = new_client()
+    for number in range(5):
+        client("VADD", "v", "VALUES", 2, 1, number, number, "SETATTR", f'{{"n": {number}}}')
+    request = "VSIM", "v", "ELE", 0, "FILTER", ".n == 3"
+    assert client(*request, "FILTER-EF", 3) == []
+    assert client(*request, "FILTER-EF", 4) == [b"3"]
+    assert client(*request, "FILTER-EF", 1, "TRUTH") == client(*request) == [b"3"]
+
+
 def test_absurd_requests_are_refused() -> None:
     client = new_client()
     client("VADD", "v", "VALUES", 1, 1, "a", "SETATTR", "[" * 100_000)

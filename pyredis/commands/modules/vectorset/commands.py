@@ -21,6 +21,7 @@ from pyredis.commands.modules.vectorset.vectors import (
     DIMENSIONS_MAX,
     FLOATS,
     Projection,
+    Vector,
     single,
     singles,
 )
@@ -169,11 +170,12 @@ def vsetattr(ctx: Context, key: bytes, name: bytes, attributes: bytes) -> Reply:
 
 
 class _Search:
-    """The options of VSIM. Those that tune the approximation of Redis are only validated."""
+    """The options of VSIM. EF, which tunes the approximation of Redis, is only validated."""
 
     def __init__(self, words: Sequence[bytes]) -> None:
         self.count, self.epsilon = 10, 1.0
         self.filter: Filter | None = None
+        self.filter_effort: int | None = None  # how many elements the filter may examine
         self.flags: set[bytes] = set()
         rest = iter(words)
         for word in map(bytes.upper, rest):
@@ -198,17 +200,31 @@ class _Search:
                     raise Error(invalid)
             elif word == b"FILTER":
                 self.filter = Filter(c_string(argument))
+            elif word == b"FILTER-EF":
+                self.filter_effort = integer_in(argument, 1, INT64_MAX, invalid)
             else:
-                integer_in(argument, 1, _EF_MAX if word == b"EF" else INT64_MAX, invalid)
+                integer_in(argument, 1, _EF_MAX, invalid)
 
     def run(self, graph: Graph, values: array[float]) -> list[tuple[Node, float]]:
         """Return the nearest elements with their scores, from 1 (equal) to 0 (opposite)."""
-        nodes = self.filter.select(graph.nodes.values()) if self.filter else [*graph.nodes.values()]
-        query, stored = graph.quantization.encode(values), [node.vector for node in nodes]
-        distances = graph.quantization.distances(query, stored, graph.dimensions)
-        nearest = nsmallest(self.count, zip(nodes, distances, strict=True), key=itemgetter(1))
+        query, nodes = graph.quantization.encode(values), [*graph.nodes.values()]
+        if self.filter:
+            if self.filter_effort is not None and b"TRUTH" not in self.flags:
+                # Redis walks outward from the query, and gives up after this many elements.
+                nodes = [node for node, _ in _nearest(graph, query, nodes, self.filter_effort)]
+            nodes = self.filter.select(nodes)
+        nearest = _nearest(graph, query, nodes, self.count)
         farthest = 2 * single(self.epsilon)
         return [(node, 1 - distance / 2) for node, distance in nearest if distance <= farthest]
+
+
+def _nearest(
+    graph: Graph, query: Vector, nodes: list[Node], count: int
+) -> list[tuple[Node, float]]:
+    """Return the ``count`` of ``nodes`` that are nearest to ``query``, with their distances."""
+    stored = [node.vector for node in nodes]
+    distances = graph.quantization.distances(query, stored, graph.dimensions)
+    return nsmallest(count, zip(nodes, distances, strict=True), key=itemgetter(1))
 
 
 def _query(vectors: VectorSet, words: Sequence[bytes]) -> tuple[array[float], Sequence[bytes]]:
