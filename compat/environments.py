@@ -116,8 +116,8 @@ def pytest_outcomes(
     record = cache() / f"record-{os.getpid()}"
     record.unlink(missing_ok=True)
     command = [
-        str(python), "-m", "pytest", "-p", "compat.recorder", "-p", "no:cacheprovider",
-        "-q", "--tb", "native", *arguments,
+        str(python), "-m", "pytest", "-p", "compat.recorder", "-q",
+        "-o", f"cache_dir={cache() / 'pytest'}", "--tb", "native", *arguments,
     ]  # fmt: skip
     variables = {
         **os.environ,

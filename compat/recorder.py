@@ -25,6 +25,11 @@ class Recorder:
         self.file = file
         self.outcome, self.reason = "passed", ""
 
+    def pytest_collectreport(self, report: Any) -> None:
+        """Record a file that cannot be imported as one failed test."""
+        if report.failed:
+            self._write(report.nodeid, "failed", str(report.longrepr).splitlines()[-1])
+
     def pytest_runtest_logreport(self, report: Any) -> None:
         """Process the report of one test phase, and write the outcome after teardown."""
         if hasattr(report, "wasxfail"):
@@ -37,7 +42,9 @@ class Recorder:
             self.outcome = "skipped"
             self.reason = str(report.longrepr[2]).removeprefix("Skipped: ")
         if report.when == "teardown":
-            line = [report.nodeid, self.outcome, " ".join(self.reason.split())[:300]]
-            with self.file.open("a") as file:
-                file.write(json.dumps(line) + "\n")
+            self._write(report.nodeid, self.outcome, self.reason)
             self.outcome, self.reason = "passed", ""
+
+    def _write(self, test: str, outcome: str, reason: str) -> None:
+        with self.file.open("a") as file:
+            file.write(json.dumps([test, outcome, " ".join(reason.split())[:300]]) + "\n")

@@ -3,10 +3,10 @@
     python -m compat.socketless                 both protocols, sync and asyncio tests
     python -m compat.socketless --protocol 3 --kind sync --select pubsub
 
-The tests are those of ``compat.suites``. They run against a ``FakeServer`` inside pytest's process
-(see ``socketless_plugin.py``). Those that fail run a second time, since some depend on timing, and
-then against a pyredis process. The rule: **a test that passes over a socket must pass without
-one**, unless ``ABOUT_SOCKETS`` names it.
+The tests are those of ``compat.suites`` that need only one server. They run against a
+``FakeServer`` inside pytest's process (see ``socketless_plugin.py``). Those that fail run a second
+time, since some depend on timing, and then against a pyredis process. The rule: **a test that
+passes over a socket must pass without one**, unless ``ABOUT_SOCKETS`` names it.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ import argparse
 from collections.abc import Sequence
 from typing import Final
 
-from compat.environments import Outcomes
-from compat.suites import PROTOCOLS, Suite, serving, tests_of
+from compat.environments import Outcomes, new_server
+from compat.suites import PROTOCOLS, Suite
 from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
@@ -30,6 +30,24 @@ ABOUT_SOCKETS: Final[dict[str, str]] = {
     "tests/test_asyncio/test_cwe_404.py": "connects through a TCP proxy",
 }
 """Maps a test file, class or function to what it does with a socket."""
+
+_MARKS: Final = "not (redismod or ssl or cp_integration or onlycluster or replica)"
+_OF_OTHER_SERVERS: Final = (
+    "scenario multidb* http sentinel* cluster* ssl bloom json search* timeseries"
+)
+
+
+def tests_of(kind: str) -> list[str]:
+    """Return the pytest arguments that select the sync or the asyncio tests of one server."""
+    left_out = [
+        f"--ignore-glob=*/test_{name}{end}"
+        for name in _OF_OTHER_SERVERS.split()
+        for end in ("", ".py")
+    ]
+    left_out += ["--deselect=tests/test_cache.py::TestS"]  # Sentinel and SSL
+    if kind == "sync":
+        return ["-m", _MARKS, "tests", "--ignore=tests/test_asyncio", *left_out]
+    return ["-m", _MARKS, "tests/test_asyncio", *left_out]
 
 
 def without_socket(suite: Suite, protocol: str, tests: Sequence[str]) -> Outcomes:
@@ -50,8 +68,8 @@ def check(suite: Suite, protocol: str, kind: str, select: Sequence[str]) -> bool
         found |= without_socket(suite, protocol, failed)
     over_socket: Outcomes = {}
     if failed := with_outcome(found, "failed"):
-        with serving(kind, local.PYREDIS) as url:
-            over_socket = suite.outcomes(url, protocol, failed)
+        with new_server(local.PYREDIS, "--enable-debug-command", "yes") as server:
+            over_socket = suite.outcomes(f"redis://localhost:{server.port}/9", protocol, failed)
     fail_on_both = with_outcome(over_socket, "failed")
     different = [test for test in failed if test not in fail_on_both]
     passed = with_outcome(found, "passed")

@@ -1,21 +1,18 @@
-"""``python -m compat.suites``: run redis-py's test suite against redis-server and pyredis.
+"""``python -m compat.suites``: run redis-py's whole test suite against Redis 8.8 and pyredis.
 
-    python -m compat.suites                     both protocols, sync and asyncio tests
-    python -m compat.suites --protocol 3 --kind sync
+    python -m compat.suites                     both protocols, on servers and on a cluster
+    python -m compat.suites --protocol 3 --kind servers
     python -m compat.suites --select "xadd or xread"
-    python -m compat.suites --fresh             also rerun on redis-server
+    python -m compat.suites --fresh             also rerun on Redis
 
-The tests come from redis-py's source distribution, which is downloaded at the version that this
-project pins and run in its own virtual environment. Each combination of protocol and kind runs
-against a fresh redis-server (once; the outcomes are cached) and a fresh pyredis process. The rule:
-**a test that passes on redis-server must pass on pyredis.** Some tests depend on timing, so those
-that break the rule are run again, and listed as flaky if they then pass.
+The tests come from redis-py's source distribution, and run unchanged in their own virtual
+environment. They expect fixed ports, so this program runs in a network namespace of its own, which
+needs Linux, ``unshare`` and ``ip``. For the kind ``servers``, there is a primary with TLS, its
+replica, three Sentinels and a server for the tests of modules. The kind ``cluster`` runs the tests
+of the cluster clients on six nodes. Redis' outcomes are cached, and ours are left beside them.
 
-Two groups of tests are counted separately: those that redis-py skips on pyredis because of its
-``redis_version`` (they expect an older server), and those that run only on pyredis because it is
-newer than the reference. Failures among the latter are listed for inspection. The tests of Sentinel
-and modules are omitted, since they need other servers. The cluster client tests run against six
-nodes of one implementation.
+The rule: **a test that passes on Redis must pass on pyredis.** Some tests depend on timing, so
+those that break the rule are run again on new servers, and are counted apart if they then pass.
 """
 
 from __future__ import annotations
@@ -23,82 +20,89 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import os
 import re
-import subprocess
 import sys
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from importlib import metadata
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import trustme
+
 from compat.environments import (
+    REFERENCE,
     Outcomes,
     cache,
-    new_server,
     own_requirements,
     pytest_outcomes,
     python_environment,
-    reference_command,
+    redis_server,
     source_distribution,
 )
 from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
+VERSION: Final = "8.2.1"
 REQUIREMENTS: Final = (
     "pytest pytest-asyncio pytest-timeout numpy redis-entraid pybreaker aiohttp xxhash ujson "
-    "mock opentelemetry-api opentelemetry-sdk opentelemetry-exporter-otlp-proto-http"
+    "mock opentelemetry-api opentelemetry-sdk opentelemetry-exporter-otlp-proto-http "
+    "cryptography pyopenssl requests"
 )
-KINDS: Final = ("sync", "asyncio", "cluster", "cluster-asyncio")
+KINDS: Final = ("servers", "cluster")
 PROTOCOLS: Final = ("2", "3")
-TEST_S: Final = 20
-MARKS: Final = "not redismod and not ssl and not cp_integration and not"
-STANDALONE: Final = f"{MARKS} onlycluster and not replica"
-CLUSTERED: Final = f"{MARKS} onlynoncluster"
-OTHER_SERVERS: Final = (
-    "tests/test_cache.py::TestSentinelCache",
-    "tests/test_cache.py::TestSSLCache",
+TEST_S: Final = 30  # the suite's own limit
+
+_PRIMARY, _REPLICA, _OF_MODULES, _TLS = 6379, 6380, 6479, 6666
+_SENTINELS: Final = (26379, 26380, 26381)
+_HAS_OWN_NETWORK: Final = "COMPAT_HAS_OWN_NETWORK"  # an environment variable
+_GROUP: Final = "redis-py-test"
+_COMMON: Final = ('save ""', "enable-debug-command yes", "enable-module-command yes")
+
+BOTH: Final = "pass on both"
+FLAKY: Final = "pass on both, on pyredis at the second attempt"
+BROKEN: Final = "**pass only on Redis**"
+ONLY_HERE: Final = "pass only on pyredis, mostly for modules that this build of Redis lacks"
+NO_SEARCH: Final = "fail on both: they need search (`FT.*`), which pyredis lacks, too"
+NO_SERVICE: Final = "fail on both: they need the internet, Redis Enterprise or further clusters"
+SAME_FAILURE: Final = "fail on both with the same message, for other reasons"
+UNEXPLAINED: Final = "**fail in different ways**"
+TOO_NEW: Final = "skip themselves: they need a later Redis than 8.8"
+TOO_OLD: Final = "skip themselves: they are for an older Redis"
+SKIPPED: Final = "skip themselves for other reasons, such as a missing hiredis"
+REASONS: Final = (
+    *(BOTH, FLAKY, BROKEN, ONLY_HERE, NO_SEARCH, NO_SERVICE, SAME_FAILURE, UNEXPLAINED),
+    *(TOO_NEW, TOO_OLD, SKIPPED),
 )
-ABSENT: Final = (
-    "test_scenario test_multidb test_http test_sentinel.py test_sentinel_managed_connection.py "
-    "test_cluster.py test_cluster_transaction.py test_ssl.py test_multidb_integration.py "
-    "test_bloom.py test_json.py test_search.py test_timeseries.py test_search_aggregation.py "
-    "test_search_querystring.py test_search_result.py"
+_OF_SEARCH: Final = re.compile(r"FT\.CREATE|named search|['@]search")
+_OF_A_SERVICE: Final = re.compile(
+    r"URLError|gaierror|Endpoints config|Cluster cannot be connected|InitialHealthCheckFailed"
 )
 
 
-@dataclass
-class Verdict:
-    """The comparison of one test run on both servers. The lists hold (test, reason)."""
+def reason_of(test: str, reference: Outcomes, ours: Outcomes) -> str:
+    """Return the row of the table to which a case belongs."""
+    on_redis, redis_message = reference.get(test, ("failed", "did not run"))
+    outcome, message = ours.get(test, ("failed", "did not run"))
+    if outcome == "passed":
+        return BOTH if on_redis == "passed" else ONLY_HERE
+    if on_redis == "passed":
+        return BROKEN
+    if outcome == "skipped":
+        if "version required <" in message:
+            return TOO_OLD
+        return TOO_NEW if "version required >=" in message else SKIPPED
+    if on_redis == "failed" and _OF_SEARCH.search(message):
+        return NO_SEARCH
+    if on_redis == "failed" and _OF_A_SERVICE.search(message):
+        return NO_SERVICE
+    is_same = on_redis == "failed" and _without_numbers(message) == _without_numbers(redis_message)
+    return SAME_FAILURE if is_same else UNEXPLAINED
 
-    same: int = 0
-    broken: list[tuple[str, str]] = field(default_factory=list)
-    flaky: list[tuple[str, str]] = field(default_factory=list)
-    skipped_here: list[tuple[str, str]] = field(default_factory=list)
-    passed_here_only: int = 0
-    failed_here_only: list[tuple[str, str]] = field(default_factory=list)
 
-
-def compare(reference: Mapping[str, tuple[str, str]], ours: Outcomes) -> Verdict:
-    """Classify every test by its outcomes on the reference and on pyredis."""
-    verdict = Verdict()
-    for test in {**reference, **ours}:
-        if test.startswith(OTHER_SERVERS):
-            continue
-        on_reference, _ = reference.get(test, ("skipped", ""))
-        on_ours, reason = ours.get(test, ("failed", "did not run"))
-        if on_reference == "passed":
-            if on_ours == "passed":
-                verdict.same += 1
-            elif on_ours == "skipped" and "version" in reason.lower():
-                verdict.skipped_here.append((test, reason))
-            else:
-                verdict.broken.append((test, reason))
-        elif on_ours == "passed":
-            verdict.passed_here_only += 1
-        elif on_ours == "failed" and on_reference == "skipped":
-            verdict.failed_here_only.append((test, reason))
-    return verdict
+def _without_numbers(message: str) -> str:
+    return re.sub(r"0x\w+|\d+", "", message)  # ports and addresses differ
 
 
 @dataclass(frozen=True)
@@ -107,87 +111,139 @@ class Suite:
 
     folder: Path
     python: Path
-    version: str
 
     @classmethod
     def fetch(cls) -> Suite:
         """Download and install the suite unless cached. Raises subprocess.CalledProcessError."""
-        version = metadata.version("redis")
-        folder = source_distribution("redis", version)
-        packages = [*REQUIREMENTS.split(), f"redis=={version}", *own_requirements()]
-        return cls(folder, python_environment("redis-py", packages), version)
+        folder = source_distribution("redis", VERSION)
+        packages = [*REQUIREMENTS.split(), f"redis=={VERSION}", *own_requirements()]
+        suite = cls(folder, python_environment("redis-py", packages))
+        if not suite.certificates.exists():
+            _issue_certificates(suite.certificates)
+        return suite
+
+    @property
+    def certificates(self) -> Path:
+        """The folder in which the tests expect the files for TLS."""
+        return self.folder / "dockers" / "standalone" / "tls"
 
     def outcomes(self, url: str, protocol: str, tests: Sequence[str]) -> Outcomes:
         """Run pytest with the arguments ``tests`` against a server and return the outcomes."""
-        arguments = ["--timeout", str(TEST_S), "--redis-url", url, "--protocol", protocol, *tests]
-        arguments += [f"--deselect={name}" for name in OTHER_SERVERS]
+        arguments = ["--timeout", str(TEST_S), "--redis-url", url, "--protocol", protocol]
+        arguments += ["--continue-on-collection-errors", *tests]
         return pytest_outcomes(self.python, self.folder, arguments)
 
 
+def _issue_certificates(folder: Path) -> None:
+    folder.mkdir(parents=True)
+    rsa = trustme.KeyType.RSA  # some tests ask for ciphers that need it
+    authority = trustme.CA(key_type=rsa)
+    authority.cert_pem.write_to_path(folder / "ca.crt")
+    for name in ("redis", "client", "test_user"):
+        certificate = authority.issue_cert("localhost", "127.0.0.1", common_name=name, key_type=rsa)
+        certificate.cert_chain_pems[0].write_to_path(folder / f"{name}.crt")
+        certificate.private_key_pem.write_to_path(folder / f"{name}.key")
+
+
 def tests_of(kind: str) -> list[str]:
-    """Return the pytest arguments that select redis-py's sync, asyncio or cluster tests."""
-    folder = "tests/test_asyncio" if kind.endswith("asyncio") else "tests"
-    if kind.startswith("cluster"):
-        names = "test_cluster.py test_cluster_transaction.py".split()
-        return ["-m", CLUSTERED, *(f"{folder}/{name}" for name in names)]
-    left_out = [f"--ignore={folder}/{name}" for name in ABSENT.split()]
-    left_out += ["--ignore=tests/test_asyncio"] if kind == "sync" else []
-    return ["-m", STANDALONE, folder, *left_out]
+    """Return the pytest arguments that select the tests of a kind."""
+    if kind == "servers":
+        return ["-m", "not onlycluster", "tests"]
+    folders, names = ("tests", "tests/test_asyncio"), ("cluster", "cluster_transaction")
+    files = [f"{folder}/test_{name}.py" for folder in folders for name in names]
+    return ["-m", "not onlynoncluster and not redismod and not ssl", *files]
 
 
 @contextlib.contextmanager
-def serving(kind: str, program: local.Program) -> Iterator[str]:
-    """Start a fresh server or cluster of ``program``, and yield its URL."""
-    if kind.startswith("cluster"):
-        shards, debug = [(program, program)] * 3, ["enable-debug-command yes"]
-        with local.RealCluster(shards, node_timeout_ms=15_000, directives=debug) as cluster:
+def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
+    """Start new servers of ``program`` for a kind of tests, and yield the URL of the first."""
+    if kind == "cluster":
+        shards = [(program, program)] * 3
+        with local.RealCluster(shards, node_timeout_ms=15_000, directives=_COMMON) as cluster:
             yield f"redis://localhost:{cluster.servers[0].port}/0"
-    else:
-        with new_server(program, "--enable-debug-command", "yes") as server:
-            yield f"redis://localhost:{server.port}/9"
+        return
+    tls = (
+        f"tls-port {_TLS}",
+        f"tls-cert-file {suite.certificates / 'redis.crt'}",
+        f"tls-key-file {suite.certificates / 'redis.key'}",
+        f"tls-ca-cert-file {suite.certificates / 'ca.crt'}",
+        "tls-auth-clients optional",
+        "tls-auth-clients-user CN",
+    )
+    follows = f"replicaof {local.HOST} {_PRIMARY}"
+    monitors = (f"sentinel monitor {_GROUP} {local.HOST} {_PRIMARY} 2",)
+    nodes = [
+        local.Node(program, _PRIMARY, directives=(*_COMMON, *tls, "repl-diskless-sync-delay 0")),
+        local.Node(program, _REPLICA, directives=(*_COMMON, follows)),
+        local.Node(program, _OF_MODULES, directives=_COMMON),
+    ]
+    with contextlib.ExitStack() as cleanup:
+        members = [cleanup.enter_context(local.Member(node)) for node in nodes]
+        local.wait_until(lambda: members[1].info("replication")["master_link_status"] == "up")
+        for port in _SENTINELS:
+            sentinel = local.Member(local.Node(program, port, directives=monitors))
+            if program == local.PYREDIS:
+                sentinel.use(local.PYREDIS_SENTINEL)
+            else:
+                sentinel.command.append("--sentinel")
+            cleanup.enter_context(sentinel)
+        yield f"redis://localhost:{_PRIMARY}/0"
 
 
 def reference_outcomes(
     suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool
 ) -> Outcomes:
-    """Return the results of redis-py's tests on redis-server; full runs are cached by version."""
-    command = reference_command()
-    banner = subprocess.run([*command, "--version"], capture_output=True, text=True, check=True)
-    found = re.search(r"v=(\S+)", banner.stdout)
-    cache_path = (
-        cache() / f"redis-py-{suite.version}-on-{found[1] if found else '?'}-{protocol}-{kind}"
-    )
-    if cache_path.exists() and not fresh:
-        return {
-            name: (outcome, reason) for name, outcome, reason in json.loads(cache_path.read_text())
-        }
-    with serving(kind, reference_command()) as url:
+    """Return the results of redis-py's tests on Redis. Those of a whole run are cached."""
+    path = cache() / f"redis-py-{VERSION}-on-{REFERENCE}-{protocol}-{kind}.json"
+    if path.exists() and not fresh and not select:
+        return {test: tuple(result) for test, result in json.loads(path.read_text()).items()}
+    with serving(suite, kind, (redis_server(),)) as url:
         outcomes = suite.outcomes(url, protocol, [*tests_of(kind), *select])
     if not select:
-        cache_path.write_text(json.dumps([[name, *rest] for name, rest in outcomes.items()]))
+        path.write_text(json.dumps(outcomes))
     return outcomes
 
 
-def judge(suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool) -> Verdict:
-    """Run one part of redis-py's tests on both servers, retry failures, and compare the results."""
+def judge(
+    suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool
+) -> Counter[str]:
+    """Run one kind of tests on both programs, and return the number of cases for each reason.
+
+    Prints each case that is broken, flaky or unexplained.
+    """
     reference = reference_outcomes(suite, protocol, kind, select, fresh)
-    with serving(kind, local.PYREDIS) as url:
+    with serving(suite, kind, local.PYREDIS) as url:
         ours = suite.outcomes(url, protocol, [*tests_of(kind), *select])
-        if select:
-            reference = {name: reference[name] for name in ours if name in reference}
-        passed = [name for name, (outcome, _) in reference.items() if outcome == "passed"]
-        if unseen := [name for name in passed if name not in ours]:  # pytest ended early
-            ours |= suite.outcomes(url, protocol, unseen)
-    verdict = compare(reference, ours)
-    if verdict.broken:
-        names = [test for test, _ in verdict.broken]
-        with serving(kind, local.PYREDIS) as url:
-            again = suite.outcomes(url, protocol, names)
-        for test, reason in list(verdict.broken):
-            if again.get(test, ("", ""))[0] == "passed":
-                verdict.broken.remove((test, reason))
-                verdict.flaky.append((test, reason))
-    return verdict
+    (cache() / f"redis-py-{VERSION}-on-pyredis-{protocol}-{kind}.json").write_text(json.dumps(ours))
+    # A file that only Redis cannot collect, for lack of a module, is no case.
+    cases = [*ours, *(test for test in reference if "::" in test)]
+    reasons = {test: reason_of(test, reference, ours) for test in cases}
+    if broken := [test for test, reason in reasons.items() if reason == BROKEN]:
+        with serving(suite, kind, local.PYREDIS) as url:
+            again = suite.outcomes(url, protocol, broken)
+        reasons |= {test: FLAKY for test in broken if reason_of(test, reference, again) == BOTH}
+    for test, reason in reasons.items():
+        if reason in (BROKEN, FLAKY, UNEXPLAINED):
+            print(f"  {test}: {reason}\n    {ours.get(test, ('', 'did not run'))[1]}", flush=True)
+    return Counter(reasons.values())
+
+
+def table(counts: Mapping[str, Counter[str]]) -> str:
+    """Format the numbers of cases as a Markdown table, with a column for each run."""
+    lines = [f"| cases that | {' | '.join(counts)} |", "|---|" + "---:|" * len(counts)]
+    for reason in REASONS:
+        cells = (f"{each[reason]:,}" for each in counts.values())
+        lines.append(f"| {reason} | {' | '.join(cells)} |")
+    return "\n".join(lines)
+
+
+def enter_own_network() -> None:
+    """Start this program again in a new network namespace, unless that has been done."""
+    if _HAS_OWN_NETWORK not in os.environ:
+        os.environ[_HAS_OWN_NETWORK] = "1"
+        script = 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$@"'
+        unshare = ["unshare", "--map-root-user", "--net", "sh", "-c", script, "sh"]
+        os.execvp("unshare", [*unshare, sys.executable, *sys.orig_argv[1:]])
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -200,41 +256,17 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--fresh", action="store_true", help="run the reference again")
     options = parser.parse_args(arguments)
     suite = Suite.fetch()
-    (cache() / "suite-output").unlink(missing_ok=True)
+    redis_server()  # the last download, while there is a network
+    enter_own_network()
     select = ["-k", options.select] if options.select else []
-    verdicts: dict[str, Verdict] = {}
-    for protocol in options.protocol or PROTOCOLS:
-        for kind in options.kind or KINDS:
-            title = f"RESP{protocol} {kind}"
+    counts: dict[str, Counter[str]] = {}
+    for kind in options.kind or KINDS:
+        for protocol in options.protocol or PROTOCOLS:
+            title = f"{kind}, RESP{protocol}"
             print(f"{title} ...", flush=True)
-            verdict = judge(suite, protocol, kind, select, options.fresh)
-            verdicts[title] = verdict
-            for mark, tests in (
-                ("BROKEN", verdict.broken),
-                ("flaky", verdict.flaky),
-                ("fails, not run on the reference:", verdict.failed_here_only),
-            ):
-                for test, reason in sorted(tests):
-                    print(f"  {mark} {test}\n    {reason}", flush=True)
-    print(f"\nredis-py {suite.version}: tests that pass on the reference, and here\n")
-    print(table(verdicts))
-    return 1 if any(verdict.broken for verdict in verdicts.values()) else 0
-
-
-def table(verdicts: Mapping[str, Verdict]) -> str:
-    """Format the counts as a Markdown table."""
-    lines = [
-        "| | on both | broken here | flaky | left out by version | passes here only "
-        "| fails, not run on the reference |",
-        "|---|---:|---:|---:|---:|---:|---:|",
-    ]
-    for title, verdict in verdicts.items():
-        counts = (
-            verdict.same, len(verdict.broken), len(verdict.flaky), len(verdict.skipped_here),
-            verdict.passed_here_only, len(verdict.failed_here_only),
-        )  # fmt: skip
-        lines.append("| " + " | ".join([title, *map(str, counts)]) + " |")
-    return "\n".join(lines)
+            counts[title] = judge(suite, protocol, kind, select, options.fresh)
+    print(f"\nredis-py {VERSION} on Redis {REFERENCE} and on pyredis\n\n{table(counts)}")
+    return 1 if any(each[BROKEN] or not each[BOTH] for each in counts.values()) else 0
 
 
 if __name__ == "__main__":

@@ -3,46 +3,46 @@
 from __future__ import annotations
 
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
 from compat import command_matrix, programs, specs, suites
-from compat.suites import Verdict
 from pyredis.commands.table import command_table
 
 
 @pytest.mark.parametrize(
-    ("there", "here", "where"),
+    ("there", "here", "reason"),
     [
-        ("passed", "passed", "same"),
-        ("passed", "failed", "broken"),
-        ("passed", "skipped", "broken"),
-        ("passed", None, "broken"),
-        ("passed", "by version", "skipped_here"),
-        ("failed", "failed", ""),
-        ("failed", "passed", "passed_here_only"),
-        ("skipped", "failed", "failed_here_only"),
-        ("skipped", "skipped", ""),
-        (None, "failed", "failed_here_only"),
+        ("passed", "passed", suites.BOTH),
+        ("passed", "failed", suites.BROKEN),
+        ("passed", "skipped", suites.BROKEN),
+        ("passed", None, suites.BROKEN),
+        ("passed", "skipped: Redis version required < 7.2.0", suites.BROKEN),
+        ("passed", "failed: unknown command 'FT.CREATE'", suites.BROKEN),
+        ("failed", "passed", suites.ONLY_HERE),
+        ("failed: port 1", "failed: port 22", suites.SAME_FAILURE),
+        ("failed: one thing", "failed: another", suites.UNEXPLAINED),
+        ("failed", "failed: unknown command 'FT.CREATE'", suites.NO_SEARCH),
+        ("failed", "failed: URLError", suites.NO_SERVICE),
+        ("skipped", "failed", suites.UNEXPLAINED),
+        (None, "failed", suites.UNEXPLAINED),
+        ("skipped", "skipped", suites.SKIPPED),
+        ("skipped", "skipped: Redis version required >= 8.9.0", suites.TOO_NEW),
+        ("skipped", "skipped: Redis version required < 7.2.0", suites.TOO_OLD),
     ],
 )
-def test_each_result_falls_into_one_category(
-    there: str | None, here: str | None, where: str
-) -> None:
-    outcomes = {
-        None: {},
-        "by version": {"test": ("skipped", "Redis version required < 7.2.0")},
-        **{word: {"test": (word, "why")} for word in ("passed", "failed", "skipped")},
-    }
-    verdict = suites.compare(outcomes[there], outcomes[here])
-    counted = {name for name, value in vars(verdict).items() if value}
-    assert counted == ({where} if where else set())
+def test_each_result_has_one_reason(there: str | None, here: str | None, reason: str) -> None:
+    def outcomes(text: str | None) -> dict[str, tuple[str, str]]:
+        return {} if text is None else {"test": text.partition(": ")[::2]}
+
+    assert suites.reason_of("test", outcomes(there), outcomes(here)) == reason
 
 
-def test_verdict_table_counts_the_results() -> None:
-    lines = suites.table({"RESP2 sync": Verdict(same=3, broken=[("a", "b")])}).splitlines()
-    assert lines[-1] == "| RESP2 sync | 3 | 1 | 0 | 0 | 0 | 0 |"
+def test_the_table_counts_the_reasons() -> None:
+    lines = suites.table({"RESP2": Counter({suites.BOTH: 3000})}).splitlines()
+    assert lines[2:4] == ["| pass on both | 3,000 |", f"| {suites.FLAKY} | 0 |"]
 
 
 def test_command_names_are_unique() -> None:
