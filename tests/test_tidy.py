@@ -12,6 +12,7 @@ from pathlib import Path
 import grimp
 import pytest
 
+from pyredis import testing
 from pyredis.commands.table import MODULE_NAMES
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
@@ -258,8 +259,11 @@ def test_type_import_cycles_are_small() -> None:
 def test_every_module_is_imported() -> None:
     used: set[str] = set()
     for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").rglob("*.py")]:
-        used.update(imports(ast.parse(path.read_text())))
+        used.update(imports(ast.parse(text := path.read_text())))
+        used.update(re.findall(r'\bload\("(pyredis[\w.]+)"\)', text))
     used.update(command.module for command in COMMANDS.values())
+    used.add("pyredis.testing.session.child")  # it is run with "python -c"
+    used.update(f"pyredis.testing.{module}" for module in testing._NAMES_BY_MODULE)
     used.add("pyredis.lab.exercises.server")  # it is run with "python -m"
     used.add("pyredis.lab.exercises.clients.library")  # its source is loaded beside a submission
     used.update(f"pyredis.tools.lab.{name}" for name in LAB_MODULES)

@@ -33,7 +33,7 @@ from compat.bugs.reference import RedisCluster, RedisSentinels, RedisServer
 from compat.environments import ROOT, own_requirements, python_environment
 
 PASSES: Final = "passes"
-FINDINGS_MIN: Final = 12
+FINDINGS_MIN: Final = 22
 _REFERENCES: Final = {"server": RedisServer, "sentinel": RedisSentinels, "cluster": RedisCluster}
 _IN_ENVIRONMENT: Final = "COMPAT_BUGS_HAS_LIBRARIES"
 
@@ -89,14 +89,15 @@ def _verdicts_on(kind: str, program: Program, fixed: bool, runs: int) -> Counter
 
 
 class _Results:
-    """A pytest plugin that keeps the message of each test by its parameters; "" if it passes."""
+    """A pytest plugin that keeps the message of each test by its parameters; "" unless it fails."""
 
     def __init__(self) -> None:
         self.messages: dict[str, str] = {}
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "call" or not report.passed:
-            self.messages[report.nodeid.partition("[")[2][:-1]] = report.longreprtext
+            message = report.longreprtext if report.failed else ""
+            self.messages[report.nodeid.partition("[")[2][:-1]] = message
 
 
 def _search(test: str, names: Sequence[str]) -> dict[str, str]:
@@ -110,8 +111,15 @@ def _search(test: str, names: Sequence[str]) -> dict[str, str]:
 
 
 def search_programs(programs: Sequence[Program]) -> bool:
-    """Print what the search finds. Return whether that is enough, with no alarm on a twin."""
+    """Print what the search finds. Return whether that is enough, with no alarm on a twin.
+
+    A program in which the usual faults show no bug is also searched with late replies.
+    """
     messages = _search("test_program", [each.name for each in programs])
+    if missed := [each.name for each in programs if not messages[f"{each.name}-bug"]]:
+        for name, message in _search("test_late_reply", missed).items():
+            name = name.rpartition("-")[0]  # without the delay
+            messages[name] = messages[name] or message
     found = alarms = 0
     for program in programs:
         bug, twin = (messages[f"{program.name}-{each}"] for each in ("bug", "twin"))

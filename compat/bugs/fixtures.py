@@ -1,4 +1,4 @@
-"""The servers and groups of ``pyredis.testing`` as sites, through their public interface alone."""
+"""The servers and groups of ``pyredis.testing`` as sites for the programs."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 from compat.bugs.program import Site
 from pyredis.testing import Cluster, FakeServer, SentinelGroup, Server
+from pyredis.testing.session.parent import SessionServer
 
 
 def url_of(fixture: Any) -> str:
@@ -20,7 +21,7 @@ def url_of(fixture: Any) -> str:
 
 
 class Fixture(Site):
-    """One of ``SINGLE`` in ``program.py``. "shared" is a server that is reset for each test."""
+    """One of ``SINGLE`` in ``program.py``. "shared" is the server of a pytest session."""
 
     def __init__(self, kind: str, cleanup: contextlib.ExitStack) -> None:
         super().__init__("")
@@ -40,15 +41,22 @@ class Fixture(Site):
             else:
                 self._prepare(own)
                 self.url = url_of(self._fixture)
-            self._is_intact = self._kind != "shared"
+            self._is_intact = True
             yield self
             self._fixture.faults.check()
 
     def _prepare(self, own: contextlib.ExitStack) -> None:
         if self._kind == "server":
             self._fixture = own.enter_context(Server())
+        elif self._kind == "shared":
+            if self._fixture is None:
+                self._fixture = SessionServer([], resets=True)
+                self._cleanup.callback(self._fixture.stop)
+            own.enter_context(self._fixture.for_test())
+            own.callback(self._fixture.time.rewind)  # under pytest, the end of the test does that
+            own.callback(self._fixture.faults.clear)
         elif self._fixture is None:
-            kind = {"shared": Server, "sentinel": SentinelGroup, "cluster": Cluster}[self._kind]
+            kind = {"sentinel": SentinelGroup, "cluster": Cluster}[self._kind]
             self._fixture = self._cleanup.enter_context(kind())
         elif self._is_intact:  # this is a hundred times faster
             self._fixture.settle()

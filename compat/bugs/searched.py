@@ -9,7 +9,7 @@ from compat.bugs.fixtures import url_of
 from compat.bugs.libraries import LIBRARIES
 from compat.bugs.program import Program, Site
 
-_OF_ONE_SERVER = ("lost-reply", "dropped-connection", "restart", "late-reply")
+_OF_ONE_SERVER = ("lost-reply", "dropped-connection", "restart")
 
 
 @pytest.fixture
@@ -23,6 +23,20 @@ def site(request: pytest.FixtureRequest, program: Program) -> Site:
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
 def test_program(site: Site, program: Program, fixed: bool) -> None:
     """Search a program or its twin."""
+    program.run(site, fixed)
+
+
+@pytest.mark.parametrize(
+    "delay",
+    [
+        pytest.param(each, marks=pytest.mark.pyredis_search(faults="late-reply", delay=each))
+        for each in (0.15, 1.1)  # just over the programs' timeout, and over what they tolerate
+    ],
+)
+@pytest.mark.parametrize("fixed", [False, True], ids=["bug", "twin"])
+@pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
+def test_late_reply(site: Site, program: Program, fixed: bool, delay: float) -> None:
+    """Search a program or its twin with late replies, which have to be asked for."""
     program.run(site, fixed)
 
 

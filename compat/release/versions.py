@@ -16,7 +16,7 @@ from typing import Final
 from compat.environments import ROOT, run
 from compat.release import UV, requirements
 
-EXTRAS: Final = "caching client json lzf metrics production regex testing".split()
+EXTRAS: Final = "caching client json lzf metrics production regex testing tls".split()
 
 
 def install(folder: Path, python: str, is_oldest: bool, redis: str | None) -> Path:

@@ -1,26 +1,39 @@
-"""Keeps the cyclic garbage collector out of large imports."""
+"""Large and late imports. Whatever a running server imports, it imports through this module."""
 
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import cache
+from importlib import import_module
+from typing import Any, Final
+
+guards: Final[list[Callable[[], AbstractContextManager[None]]]] = []
+"""What encloses each such import. ``pyredis.testing`` adds a guard against the mocks of tests."""
 
 
 @contextmanager
 def importing(freeze: bool = False) -> Iterator[None]:
-    """Pause the garbage collector in a ``with`` block that imports many modules.
+    """Enter the ``guards`` and pause the garbage collector, in a ``with`` block that imports.
 
     Imports create many objects and hardly any garbage, so searching them again and again would be
     a tenth of their cost. ``freeze`` also exempts all objects from later collections, which is for
     a program to decide, never for a library.
     """
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
+    with ExitStack() as stack:
+        for guard in guards:
+            stack.enter_context(guard())
+        if gc.isenabled():
+            gc.disable()
+            stack.callback(gc.enable)
         yield
-    finally:
         if freeze:
             gc.freeze()
-        if was_enabled:
-            gc.enable()
+
+
+@cache
+def load(name: str) -> Any:
+    """Return a module, which the first call imports. Raises ImportError, and then tries again."""
+    with importing():
+        return import_module(name)

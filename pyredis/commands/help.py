@@ -12,6 +12,7 @@ import re
 import textwrap
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.starting import load
 from pyredis.protocol.resp import Reply, Simple
 
 if TYPE_CHECKING:
@@ -37,8 +38,7 @@ def help_reply(ctx: Context, container: str) -> Reply:
 
 
 def _describe(spec: Spec) -> list[str]:
-    from pyredis.protocol.specs.synopsis import plain
-
+    plain = load("pyredis.protocol.specs.synopsis").plain
     word = spec.name.split(" ", 1)[1]
     usage = plain(spec.usage).replace(" | ", "|").replace("<", "(").replace(">", ")")
     usage = _PLACEHOLDER.sub(lambda found: f"<{found[0]}>", usage)

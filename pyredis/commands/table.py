@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import importlib
 from collections.abc import Iterable
 from functools import cache
 from types import ModuleType
 
-from pyredis.base.starting import importing
+from pyredis.base.starting import importing, load
 from pyredis.config.config import encode
 from pyredis.protocol.specs.registry import Catalog, Table, catalog_of
 
@@ -32,7 +31,7 @@ MODULE_NAMES = tuple(
 def command_modules() -> tuple[ModuleType, ...]:
     """Import and return a data node's command modules."""
     with importing():
-        return tuple(importlib.import_module(name) for name in MODULE_NAMES)
+        return tuple(map(load, MODULE_NAMES))
 
 
 def command_catalog() -> Catalog:

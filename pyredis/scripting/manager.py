@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.base.defects import traceback_lines
 from pyredis.base.interfaces.machine import Address
+from pyredis.base.starting import importing, load
 from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, GateOrder, link_down
 from pyredis.engine.memory.eviction import OOM
 from pyredis.engine.sessions.session import Gate, Session
@@ -122,7 +123,8 @@ class Scripting:
     def libraries(self) -> Libraries:
         """The function libraries."""
         if self._libraries is None:
-            from pyredis.scripting.functions import Libraries
+            with importing():
+                from pyredis.scripting.functions import Libraries
 
             self._libraries = Libraries(self)
         return self._libraries
@@ -138,10 +140,11 @@ class Scripting:
         return self._functions
 
     def _new_sandbox(self, for_functions: bool) -> Sandbox:
-        from pyredis.scripting.api import make_api
-        from pyredis.scripting.arithmetic import RandomNumbers
-        from pyredis.scripting.calls import make_calls
-        from pyredis.scripting.sandbox import Sandbox
+        with importing():
+            from pyredis.scripting.api import make_api
+            from pyredis.scripting.arithmetic import RandomNumbers
+            from pyredis.scripting.calls import make_calls
+            from pyredis.scripting.sandbox import Sandbox
 
         if self._random_numbers is None:
             self._random_numbers = RandomNumbers()
@@ -173,9 +176,7 @@ class Scripting:
                 chunk, problem = sandbox.compile(code, b"@user_script")
             if chunk is None:
                 raise Error(b"ERR Error compiling script (new function): " + problem)
-            from hashlib import sha1  # imported lazily, like lupa
-
-            sha = sha1(text).hexdigest().encode()
+            sha = load("pyredis.scripting.api").sha1(text).hexdigest().encode()
             script = CachedScript(sha, False, sandbox, chunk, flags, text)
             self.scripts[sha] = self._by_text[text] = script
             if not keep:
@@ -198,12 +199,6 @@ class Scripting:
         self._by_text = {}
         self._evictable = {}
         self._eval = None
-
-    def close(self) -> None:
-        """Release both Lua states at once. The component cannot run scripts afterwards."""
-        for sandbox in self._eval, self._functions:
-            if sandbox is not None:
-                sandbox.close()
 
     # Running
 

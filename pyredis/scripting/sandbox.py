@@ -15,15 +15,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache, lru_cache
-from importlib.resources import files
 from itertools import islice
 from typing import Any, Final, NoReturn
 
+from pyredis.base.starting import load
 from pyredis.scripting.bytecode import Interrupted, TooManyParameters, adapted
 from pyredis.scripting.run import FAILED, HOOK_INTERVAL, NO_MEMORY, WAITING, Script
 
 MEMORY_MAX_BYTES: Final = 1 << 30
 RESERVE_BYTES: Final = 32 << 20
+CHUNKS: Final = (
+    "base bit boot catching cjson cmsgpack deprecated encode functions math redis sandbox struct "
+    "table wide".split()
+)
+"""The names of the files in ``lua/``."""
 _FEW: Final = 1000  # up to this many keys and arguments are passed directly
 _CACHED_DUMP_MAX_BYTES: Final = 16 << 10
 
@@ -35,16 +40,16 @@ def _no_attributes(target: object, name: object, setting: bool) -> NoReturn:
 @cache
 def _compiled_chunks() -> dict[bytes, bytes]:
     """Return the bytecode of the files in ``lua/`` by name, compiled once for the process."""
-    from lupa.lua51 import LuaRuntime
-
-    compile_ = LuaRuntime(encoding=None).execute(
-        b'return function(text) return string.dump(assert(loadstring(text, "=(redis)"))) end'
+    compile_ = (
+        load("lupa.lua51")
+        .LuaRuntime(encoding=None)
+        .execute(
+            b'return function(text) return string.dump(assert(loadstring(text, "=(redis)"))) end'
+        )
     )
-    return {
-        file.name.removesuffix(".lua").encode(): compile_(file.read_bytes())
-        for file in (files(__package__) / "lua").iterdir()
-        if file.name.endswith(".lua")
-    }
+    # The module's loader reads as an import does, so a test's fake file system has no effect.
+    read, folder = __spec__.loader.get_data, __file__.removesuffix("sandbox.py")  # type: ignore[union-attr]
+    return {name.encode(): compile_(read(f"{folder}lua/{name}.lua")) for name in CHUNKS}
 
 
 @lru_cache(maxsize=256)
@@ -65,9 +70,8 @@ class Sandbox:
         for_functions: bool,
         deprecated_api: bool = False,
     ) -> None:
-        from lupa.lua51 import LuaError, LuaRuntime
-
-        self.lua = LuaRuntime(
+        lupa = load("lupa.lua51")
+        self.lua = lupa.LuaRuntime(
             encoding=None,
             attribute_filter=_no_attributes,
             register_eval=False,
@@ -75,7 +79,7 @@ class Sandbox:
             unpack_returned_tuples=True,
             max_memory=MEMORY_MAX_BYTES,
         )
-        self.errors = LuaError
+        self.errors = lupa.LuaError
         chunks = _compiled_chunks()
         self.table_from = self.lua.table_from
         self.used_bytes: Callable[[], int] = self.lua.get_memory_used
@@ -94,10 +98,6 @@ class Sandbox:
             deprecated_api,
             for_functions,
         )
-
-    def close(self) -> None:
-        """Make the sandbox unusable, and break the reference cycles through Lua's callbacks."""
-        vars(self).clear()
 
     def fits(self, bytes_wanted: int) -> bool:
         """Return whether Lua can allocate this many bytes and keep its safety margin of memory."""

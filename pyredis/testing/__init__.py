@@ -19,13 +19,16 @@ redis-py 4.6 or later (``pip install redis``), or valkey-py.
 
 from __future__ import annotations
 
-import importlib
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pyredis.base.starting import importing
+from pyredis.base.starting import load
+from pyredis.testing import real as real  # it must see the standard library before any patch
+from pyredis.testing.errors import require
 
 if TYPE_CHECKING:
     from pyredis.testing import aioredis as aioredis
+    from pyredis.testing.clock import Time as Time
     from pyredis.testing.errors import MissedFault as MissedFault
     from pyredis.testing.errors import UsageError as UsageError
     from pyredis.testing.fakes.redis_clients import FakeAsyncConnection as FakeAsyncConnection
@@ -51,8 +54,8 @@ if TYPE_CHECKING:
     from pyredis.testing.groups.sentinel import SentinelGroup as SentinelGroup
     from pyredis.testing.history import Call as Call
     from pyredis.testing.history import Command as Command
-    from pyredis.testing.runtime import Time as Time
-    from pyredis.testing.search.run import no_faults as no_faults
+    from pyredis.testing.search.marks import no_faults as no_faults
+    from pyredis.testing.search.marks import retried as retried
     from pyredis.testing.server import Server as Server
 
 __version__ = "2.42.0"
@@ -67,9 +70,9 @@ _NAMES_BY_MODULE = {
     "history": "Call Command",
     "fakes.redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection "
     "FakeRedisConnection FakeAsyncConnection FakeAsyncRedisConnection",
-    "runtime": "Time",
+    "clock": "Time",
     "groups.sentinel": "SentinelGroup",
-    "search.run": "no_faults",
+    "search.marks": "no_faults retried",
     "server": "Server",
     "fakes.valkey_clients": "FakeValkey FakeStrictValkey FakeAsyncValkey",
 }
@@ -81,10 +84,12 @@ __all__ = [name for name, module in _MODULE_OF.items() if module != "fakes.valke
 
 def __getattr__(name: str) -> Any:
     if name == "aioredis":
-        return importlib.import_module(f"{__name__}.aioredis")
+        return import_module(f"{__name__}.aioredis")
     if name not in _MODULE_OF:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    with importing():
-        value = getattr(importlib.import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
-    globals()[name] = value
+    module = _MODULE_OF[name]
+    if module.endswith("_clients"):
+        # The library belongs to the program, so it must get gevent's functions, not the real ones.
+        require(f"{module.removeprefix('fakes.').removesuffix('_clients')}.asyncio", name)
+    value = globals()[name] = getattr(load(f"{__name__}.{module}"), name)
     return value

@@ -1,8 +1,7 @@
 """The names of ``fakeredis.aioredis``. Here, ``FakeRedis`` and ``FakeConnection`` are async."""
 
-from pyredis.testing.fakes.redis_clients import FakeAsyncConnection, FakeAsyncRedisConnection
-from pyredis.testing.fakes.redis_clients import FakeAsyncRedis as FakeRedis
-from pyredis.testing.fakes.server import FakeServer
+from pyredis.testing import FakeAsyncConnection, FakeAsyncRedisConnection, FakeServer
+from pyredis.testing import FakeAsyncRedis as FakeRedis
 
 __all__ = [
     "FakeAsyncConnection",

@@ -9,16 +9,20 @@ a frozen clock, BLPOP would never time out.
 from __future__ import annotations
 
 import contextlib
+import datetime
 import sys
 import time
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from functools import partial
 from types import BuiltinFunctionType
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.testing import current
-from pyredis.testing.errors import require
+from pyredis.testing.errors import UsageError, require
+
+if TYPE_CHECKING:
+    from pyredis.testing.runtime import Runtime
 
 
 def _unpatched_monotonic() -> Callable[[], int]:
@@ -32,6 +36,7 @@ def _unpatched_monotonic() -> Callable[[], int]:
 
 real_ns = _unpatched_monotonic()
 """Return real monotonic time in nanoseconds, even while a test has patched the ``time`` module."""
+_real_time: Final = partial(time.time)
 
 
 def _is_list_mock(function: object) -> bool:
@@ -82,9 +87,9 @@ class _ProcessClock:
         # A clock of our own beside the test's would break the order of time-machine's stack.
         library = require("time_machine", "Moving time")
         if not library.traveller_stack:
-            self._travel = library.travel(time.time_ns() / 1e9, tick=True)
+            self._travel = library.travel(_real_time(), tick=True)
             self._travel.start()
-            time.time_ns()  # it ticks from the first reading on
+            _real_time()  # it ticks from the first reading on
         return library.traveller_stack[-1].shift
 
     def leave(self, mover: MovableClock) -> None:
@@ -95,7 +100,7 @@ class _ProcessClock:
             travel, self._travel = self._travel, None
             if travel is not None:
                 # ``stop`` ends the innermost journey, and the test may have begun one since.
-                stack = sys.modules["time_machine"].traveller_stack
+                stack = require("time_machine", "Moving time").traveller_stack
                 stack.append(stack.pop(0))
                 travel.stop()
 
@@ -106,12 +111,12 @@ _PROCESS_CLOCK: Final = _ProcessClock()
 class MovableClock:
     """A ``ports.system.Clock`` that runs in real time and can also be moved forward."""
 
-    __slots__ = ("_is_private", "monotonic_offset_ns", "wall_offset_us")
-
     def __init__(self) -> None:
-        self.wall_offset_us = 0  # only inside ``privately``
+        self.wall_offset_us = 0  # only while it is private
         self.monotonic_offset_ns = 0
-        self._is_private = False
+        self.is_private = False  # ``advance`` leaves the clock of the program alone
+        self._lead_us: int | None = None  # see ``note_activity``
+        self._is_idle = False
 
     def now_ms(self) -> int:
         """Return the wall clock time in Unix milliseconds."""
@@ -120,13 +125,33 @@ class MovableClock:
     def now_us(self) -> int:
         """Return the wall clock time in Unix microseconds."""
         read = time.time
-        try:
+        if type(read) is BuiltinFunctionType:
+            now_s = read()
+        else:
+            now_s = _real_time()
             # The values of a mock's list are meant for the program, which would miss them.
-            if type(read) is BuiltinFunctionType or not _is_list_mock(read):
-                return int(read() * 1e6 + 0.5) + self.wall_offset_us
-        except Exception:
-            pass  # a replacement that fails must not end the server's thread
-        return time.time_ns() // 1000 + self.wall_offset_us
+            with contextlib.suppress(Exception):  # a failing mock must not end the server's thread
+                if not _is_list_mock(read) and isinstance(mocked_s := read(), int | float):
+                    now_s = mocked_s
+        now_us = int(now_s * 1e6 + 0.5) + self.wall_offset_us
+        if self._is_idle and self._lead_us is not None:
+            return min(now_us, self.monotonic_ns() // 1000 + self._lead_us)
+        return now_us
+
+    def note_activity(self) -> None:
+        """Note how far the wall clock is ahead of the monotonic one, with a second to spare."""
+        self._lead_us = self.now_us() - self.monotonic_ns() // 1000 + 1_000_000
+
+    def while_idle(self, function: Callable[[], object]) -> None:
+        """Call ``function``, during which a patched clock has not leaped since the last activity.
+
+        So a test can visit the future without losing keys, as long as it sends no command there.
+        """
+        self._is_idle = True
+        try:
+            function()
+        finally:
+            self._is_idle = False
 
     def monotonic_ns(self) -> int:
         """Return the monotonic time in nanoseconds."""
@@ -138,7 +163,7 @@ class MovableClock:
 
     def advance(self, duration_ms: int) -> None:
         """Move the monotonic clock and the wall clock of the process forward."""
-        if self._is_private:
+        if self.is_private:
             self.wall_offset_us += duration_ms * 1000
         elif duration_ms:
             _PROCESS_CLOCK.move(self, timedelta(milliseconds=duration_ms))
@@ -151,8 +176,64 @@ class MovableClock:
     @contextlib.contextmanager
     def privately(self) -> Iterator[None]:
         """Let time pass for the nodes alone, while no client can see it, and then take it back."""
-        self._is_private = True
+        self.is_private = True
         try:
             yield
         finally:
-            self._is_private, self.wall_offset_us = False, 0
+            self.is_private, self.wall_offset_us = False, 0
+
+
+class Time:
+    """The clock of a server or a group. It runs in real time, and a test can move it forward."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+
+    def advance(self, duration: timedelta | float = 0, /, **units: float) -> None:
+        """Move the time of the server and of the program forward, without sleeping.
+
+        Give a ``timedelta``, a number of seconds, or the keywords of ``timedelta``::
+
+            server.time.advance(seconds=3600)
+            server.time.advance(days=1, minutes=5)
+
+        When this returns, expired keys have been deleted and their ``expired`` events published,
+        and blocking commands whose timeout has passed have their reply. TTLs, idle times, TIME and
+        new stream IDs reflect the new time. So do ``time.time`` and ``datetime.now`` in this
+        process, until the server is closed or reset, or the pytest test ends; ``time.monotonic``
+        and other processes do not. This needs the package time-machine. A clock that the test has
+        frozen or mocked is moved.
+
+        The resolution is one millisecond. Raises UsageError for a negative duration.
+        """
+        duration_ms = milliseconds(duration, units)
+        with self._runtime.changing():
+            self._runtime.advance(duration_ms)
+
+    def rewind(self) -> None:
+        """Return to real time, as closing the server does. Keys that have expired stay deleted."""
+        with self._runtime.lock:
+            self._runtime.clock.rewind()
+
+    def now(self) -> datetime.datetime:
+        """Return the server's current time, in UTC."""
+        return datetime.datetime.fromtimestamp(self._runtime.clock.now_us() / 1e6, datetime.UTC)
+
+
+def milliseconds(duration: timedelta | float, units: dict[str, float]) -> int:
+    """Convert a ``timedelta`` or seconds, plus ``timedelta`` keywords, to milliseconds.
+
+    Raises UsageError for an invalid duration.
+    """
+    try:
+        if not isinstance(duration, timedelta):
+            duration = timedelta(seconds=duration)
+        total_s = (duration + timedelta(**units)).total_seconds()
+    except (TypeError, ValueError, OverflowError):
+        raise UsageError(
+            "A duration is a timedelta, or numbers of weeks, days, hours, minutes, seconds or "
+            "milliseconds."
+        ) from None
+    if total_s < 0:
+        raise UsageError("A duration cannot be negative.")
+    return round(total_s * 1000)

@@ -1,13 +1,144 @@
-"""What ``client()`` and ``async_client()`` need to know about the clients of redis-py."""
+"""``Endpoint``: the address of a server, and the clients of redis-py that a test gets for it."""
 
 from __future__ import annotations
 
+import contextlib
 import functools
-import inspect
+import weakref
 from collections.abc import AsyncIterator
-from typing import Any
+from inspect import signature
+from typing import TYPE_CHECKING, Any, Self
 
-from pyredis.testing.errors import UsageError
+from pyredis.testing.errors import UsageError, check_faults, require
+
+if TYPE_CHECKING:
+    import redis
+    import redis.asyncio
+
+
+class Clients:
+    """The clients that a server or a group has handed out, and closes in the end."""
+
+    def __init__(self) -> None:
+        self._clients: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._async_clients: list[Any] = []  # kept, because they cannot close when collected
+
+    def _check_open(self) -> None:
+        """Raise UsageError if the server or the group has been closed."""
+
+    def _close_clients(self) -> None:
+        for client in list(self._clients):
+            client.close()
+
+    async def _close_async_clients(self) -> None:
+        for client in self._async_clients:
+            if pool := getattr(client, "connection_pool", None):
+                await pool.disconnect()
+            else:  # of a cluster; redis-py 4 has no aclose
+                await (getattr(client, "aclose", None) or client.close)()
+
+
+class Closing(Clients):
+    """A server or a group that ``with`` and ``async with`` close."""
+
+    _fault_owner: object = None  # see ``check_faults``
+
+    def close(self) -> None:
+        raise NotImplementedError
+
+    def __enter__(self) -> Self:
+        self._check_open()
+        return self
+
+    def __exit__(self, error_type: Any, error: Any, traceback: object) -> None:
+        with contextlib.closing(self):
+            if error is not None:
+                check_faults(self._fault_owner or self, quietly=True)
+
+    async def __aenter__(self) -> Self:
+        return self.__enter__()
+
+    async def __aexit__(self, *exception: Any) -> None:
+        try:
+            await self._close_async_clients()
+        finally:
+            self.__exit__(*exception)
+
+
+class Endpoint(Clients):
+    """What all servers with a port have in common. A subclass sets the four annotated fields."""
+
+    _host: str
+    _port: int
+    _url: str
+    _login: dict[str, Any]  # the options of a client for the password and for TLS
+
+    @property
+    def host(self) -> str:
+        """The IP address at which the server can be reached."""
+        return self._host
+
+    @property
+    def port(self) -> int:
+        """The TCP port. It stays the same across ``restart`` and ``reset``."""
+        return self._port
+
+    @property
+    def url(self) -> str:
+        """The URL, such as ``redis://default:password@127.0.0.1:41234/0``.
+
+        With TLS it starts with ``rediss://``, and a client also needs ``ca_file``.
+        """
+        self._check_open()
+        return self._url
+
+    @property
+    def ca_file(self) -> str | None:
+        """The path of the CA certificate that verifies the server, or None without TLS."""
+        return self._login.get("ssl_ca_certs")
+
+    def client(self, **options: Any) -> redis.Redis:
+        """Return a new ``redis.Redis`` for this server. ``options`` are those of that class.
+
+        It is a plain client on the server's port, with redis-py's defaults, including its timeouts
+        and retries. It logs in with the server's password unless ``username`` or ``password`` is
+        given, and is closed with the server.
+
+        Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
+        """
+        client: redis.Redis = self._new_client("redis.client", options)
+        self._clients.add(client)
+        return client
+
+    def async_client(self, **options: Any) -> redis.asyncio.Redis:
+        """Return a new ``redis.asyncio.Redis`` for this server; see ``client``.
+
+        Its sockets close when their event loop ends, so it needs no closing.
+        """
+        client: redis.asyncio.Redis = self._new_client("redis.asyncio.client", options)
+        self._async_clients.append(close_with_loop(client))
+        return client
+
+    def _new_client(self, module: str, options: dict[str, Any]) -> Any:
+        # The class comes from its own module, because a test may have patched ``redis.Redis``.
+        client_class = require(module, "A client").Redis
+        address = {"host": self._host, "port": self._port}
+        return client_class(**address | self._client_options([client_class], options))
+
+    def _client_options(self, classes: list[Any], options: dict[str, Any]) -> dict[str, Any]:
+        """Check that one of ``classes`` accepts each option, and add the password and TLS."""
+        self._check_open()
+        for name in options:
+            if name in ("host", "port", "unix_socket_path", "connection_pool"):
+                raise UsageError(f"The option {name!r} cannot be given: the server supplies it.")
+            if not any(name in client_parameters(each) for each in classes):
+                raise UsageError(f"The client of redis-py has no option {name!r}.")
+        login = dict(self._login)
+        if options.keys() & {"username", "credential_provider"}:
+            login.pop("password", None)
+        if "ssl_certfile" in options:
+            login.pop("ssl_keyfile", None)
+        return login | options
 
 
 class _ClosedWithLoop:
@@ -31,15 +162,6 @@ class _ClosedWithLoop:
                 await self.disconnect()
 
 
-def check_client_options(classes: list[Any], options: dict[str, Any]) -> None:
-    """Raise UsageError for an option that names an address, or that no class accepts."""
-    for name in options:
-        if name in ("host", "port", "unix_socket_path", "connection_pool"):
-            raise UsageError(f"The option {name!r} cannot be given: the server supplies it.")
-        if not any(name in client_parameters(each) for each in classes):
-            raise UsageError(f"The client of redis-py has no option {name!r}.")
-
-
 def close_with_loop(client: Any) -> Any:
     """Make a new ``redis.asyncio.Redis`` close its sockets when their event loop ends; return it.
 
@@ -54,4 +176,4 @@ def close_with_loop(client: Any) -> Any:
 @functools.cache
 def client_parameters(client_class: Any) -> tuple[str, ...]:
     """Return the names of the arguments of a library's client, in order."""
-    return tuple(inspect.signature(client_class.__init__).parameters)[1:]
+    return tuple(signature(client_class.__init__).parameters)[1:]

@@ -5,8 +5,14 @@ The plugin imports this module in every run of pytest, so it imports nothing of 
 
 from __future__ import annotations
 
-import os
+from collections import deque
 from collections.abc import Callable
+from os import urandom
+from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakValueDictionary
+
+if TYPE_CHECKING:
+    from pyredis.testing.real import Thread
 
 seed: int | None = None
 """The seed of the running test, or None if there is none."""
@@ -17,6 +23,22 @@ shuffled: list[object] = []
 cleanups: list[Callable[[], object]] = []
 """What undoes the faults and the moved time of the running test, whose servers may outlive it."""
 
+log: Final[deque[str]] = deque(maxlen=40)
+"""The last lines that the servers of this process have logged during the running test."""
+
+actions: Final[dict[Thread, object]] = {}
+"""The threads that watch running actions of faults, with their runtimes. Each ends with its action,
+or gives it up."""
+
+actors: Final[list[int]] = []
+"""The identifiers of the threads that are running an action of a fault."""
+
+servers: Final[WeakValueDictionary[int | str, Any]] = WeakValueDictionary()
+"""The running servers by port or path, for clients without a socket that get a URL."""
+
+session: Any = None
+"""The ``SessionServer`` of pytest, once it has been started; otherwise None."""
+
 
 def at_end(cleanup: Callable[[], object]) -> None:
     """Call ``cleanup`` when the running test or fixture has ended, if there is one."""
@@ -24,6 +46,12 @@ def at_end(cleanup: Callable[[], object]) -> None:
         cleanups.append(cleanup)
 
 
+def clean_up() -> None:
+    """Call the ``cleanups``, the last one first."""
+    while cleanups:
+        cleanups.pop()()
+
+
 def random_seed() -> int:
     """Return a new seed. Tests may have seeded the module ``random``, so it is not used."""
-    return int.from_bytes(os.urandom(3))
+    return int.from_bytes(urandom(3))

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import difflib
-import os
 from collections.abc import Iterable, Mapping
+from os import PathLike, fspath
 from typing import Any, Final
 
+from pyredis.base.starting import load
 from pyredis.config.config import BY_NAME, decode, encode
 from pyredis.protocol.quoting import quote, split_args
 from pyredis.protocol.specs.releases import RELEASES, Release, numbers
@@ -82,6 +82,13 @@ def parse_version(version: Version) -> tuple[int, ...]:
         raise UsageError(f"A version looks like 7, '7.4' or (7, 4), not {version!r}.") from None
 
 
+def check_seed(seed: int | None) -> int | None:
+    """Return the option ``seed``. Raises UsageError if it is invalid."""
+    if seed is not None and (type(seed) is not int or not 0 <= seed < 2**63):
+        raise UsageError(f"A seed is an integer of 0 or more, not {seed!r}.")
+    return seed
+
+
 def rules_by_user(users: Mapping[str, str]) -> dict[str, list[str]]:
     """Split the rules of the option ``users`` into words. Raises UsageError for another shape."""
     if not isinstance(users, Mapping) or not all(isinstance(x, str) for x in users.values()):
@@ -129,7 +136,9 @@ def _check_name(name: str) -> None:
         option = name.replace("-", "_")
         raise UsageError(f"{option!r} is an option of a client: pass it to client() instead.")
     if name not in BY_NAME and name not in _REPEATABLE:
-        similar = difflib.get_close_matches(name, [*BY_NAME, "password", "users", "tls"], n=1)
+        similar = load("difflib").get_close_matches(
+            name, [*BY_NAME, "password", "users", "tls"], n=1
+        )
         hint = f"; did you mean {similar[0]!r}?" if similar else "."
         raise UsageError(f"There is no option or directive {name!r}{hint}")
 
@@ -138,8 +147,8 @@ def as_text(value: Any) -> str:
     """Return one word of a directive as text, without quotes."""
     if isinstance(value, bool):
         return "yes" if value else "no"
-    if isinstance(value, os.PathLike):
-        value = os.fspath(value)
+    if isinstance(value, PathLike):
+        value = fspath(value)
     if value is None:
         return ""
     return decode(value) if isinstance(value, bytes) else str(value)

@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-import weakref
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
+from typing import Any, Final, NoReturn
 from urllib.parse import urlsplit
 
 import pytest
+import redis
 
 from pyredis.protocol.quoting import split_args
-from pyredis.testing.connections import check_client_options, close_with_loop
+from pyredis.testing.connections import Closing, Endpoint
 from pyredis.testing.directives import config_text, directive_name, parse_lines, rules_by_user
-from pyredis.testing.errors import UsageError, require
-
-if TYPE_CHECKING:
-    import redis
-    import redis.asyncio
-else:
-    redis = require("redis", "--pyredis-url")
+from pyredis.testing.errors import UsageError
 
 _IN_PROCESS_ONLY: Final = frozenset(
-    "time faults commands log restart kill pause resume seed ca_file".split()
+    "time faults commands log restart kill pause resume seed".split()
 )
 _IN_PROCESS_OPTIONS: Final = frozenset(
     "password requirepass tls host port bind unixsocket seed".split()
@@ -56,23 +50,26 @@ def claim(url: str, *, flush: bool) -> None:
         raise UsageError(f"Cannot use --pyredis-url: {str(error).rstrip('.')}.") from None
 
 
-class ExternalServer:
+class ExternalServer(Endpoint, Closing):
     """One test's use of the server at ``url``. ``close`` flushes it and restores its settings.
 
     ``users`` and the directives are those of ``Server``, and are applied with ACL SETUSER and
     CONFIG SET. What cannot be done to a running server from outside skips the test.
     ``session_lines`` are those of ``pyredis_config``; the URL replaces its address and password.
+    With ``keeps``, the keys that the server holds now return at the end, and so do its scripts.
     """
 
     def __init__(
         self,
         url: str,
         session_lines: Iterable[str] = (),
+        keeps: bool = False,
         *,
         users: Mapping[str, str] | None = None,
         config: Mapping[str, Any] | None = None,
         **directives: Any,
     ) -> None:
+        super().__init__()
         given = {**(config or {}), **directives}
         for option in _IN_PROCESS_OPTIONS & given.keys():
             _skip(f"the option {option}")
@@ -83,42 +80,29 @@ class ExternalServer:
         if "default" in self._users:
             _skip("a change of the default user")  # it could lock the plugin out of the server
         lines = config_text({directive_name(name): value for name, value in given.items()})
-        self.url = url
-        self.host, self.port = urlsplit(url).hostname, urlsplit(url).port or 6379
+        self._url = url
+        self._host, self._port = urlsplit(url).hostname or "", urlsplit(url).port or 6379
+        # A client from ``from_url`` has other defaults than that of a ``Server``: it never retries.
+        self._login = redis.connection.parse_url(url)  # type: ignore[no-untyped-call]
+        self._login.pop("connection_class", None)
+        self._login["unix_socket_path"] = self._login.pop("path", None)
+        self._login["ssl"] = url.startswith("rediss:")
         self._settings = _joined_by_name(lines)
-        self._clients: weakref.WeakSet[redis.Redis] = weakref.WeakSet()
-        self._async_clients: list[Any] = []  # kept, because they cannot close when collected
         self._admin = _administrator(url)
         self._original_settings = self._current_settings()
         self._original_users = self._current_users()
+        self._kept = _commands_to_rebuild(url) if keeps else []
+        self._keeps_scripts = keeps and self._admin.info().get("number_of_cached_scripts", 0) > 0
         try:
             self._configure()
         except BaseException:
             self.close()
             raise
 
-    def client(self, **options: Any) -> redis.Redis:
-        """Return a new ``redis.Redis`` for the server. ``options`` override those in the URL."""
-        client: redis.Redis = self._new_client(redis.Redis, options)
-        self._clients.add(client)
-        return client
-
-    def async_client(self, **options: Any) -> redis.asyncio.Redis:
-        """Return a new ``redis.asyncio.Redis``, whose sockets close when their event loop ends."""
-        from redis.asyncio import Redis
-
-        client: redis.asyncio.Redis = self._new_client(Redis, options)
-        self._async_clients.append(close_with_loop(client))
-        return client
-
-    def _new_client(self, client_class: Any, options: dict[str, Any]) -> Any:
-        # A client from ``from_url`` has other defaults than that of a ``Server``: it never retries.
-        check_client_options([client_class], options)
-        given = redis.connection.parse_url(self.url)  # type: ignore[no-untyped-call]
-        given.pop("connection_class", None)
-        if "path" in given:
-            given["unix_socket_path"] = given.pop("path")
-        return client_class(**given | {"ssl": self.url.startswith("rediss:")} | options)
+    @property
+    def ca_file(self) -> NoReturn:
+        """Skip the test, since the URL names no certificate."""
+        _skip("pyredis_server.ca_file")
 
     def reset(self) -> None:
         """Delete all data, and return to the settings and users that the test started with."""
@@ -131,12 +115,6 @@ class ExternalServer:
             for client in list(self._clients):
                 client.connection_pool.disconnect()
             self._restore()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        self.close()
 
     def __getattr__(self, name: str) -> NoReturn:
         if name in _IN_PROCESS_ONLY:
@@ -169,7 +147,7 @@ class ExternalServer:
         for name, rules in self._original_users.items():
             if users.get(name) != rules:
                 self._admin.execute_command("ACL SETUSER", name, "reset", *rules)
-        _flush(self._admin)
+        _flush(self._admin, self._kept, self._keeps_scripts)
 
     # Hosted services disable CONFIG and ACL. Tests cannot change anything through them either.
 
@@ -192,9 +170,25 @@ def _administrator(url: str) -> Any:
     )
 
 
-def _flush(client: Any) -> None:
-    client.flushall()
-    for command in ("SCRIPT FLUSH", "FUNCTION FLUSH", "CONFIG RESETSTAT"):
+def _commands_to_rebuild(url: str) -> list[tuple[Any, ...]]:
+    commands: list[tuple[Any, ...]] = []
+    with redis.Redis.from_url(url, single_connection_client=True) as client:
+        for database in client.info("keyspace"):
+            commands.append(select := ("SELECT", database.removeprefix("db")))
+            client.execute_command(*select)
+            for key in client.scan_iter(count=1000):
+                if payload := client.dump(key):
+                    commands.append(("RESTORE", key, max(0, client.pttl(key)), payload, "REPLACE"))
+    return commands
+
+
+def _flush(client: Any, kept: Iterable[tuple[Any, ...]] = (), keeps_scripts: bool = False) -> None:
+    transaction = client.pipeline().flushall()  # so a blocked XREADGROUP never misses its group
+    for request in kept:
+        transaction.execute_command(*request)
+    transaction.execute()
+    of_scripts = () if keeps_scripts else ("SCRIPT FLUSH",)
+    for command in (*of_scripts, "FUNCTION FLUSH", "CONFIG RESETSTAT"):
         with contextlib.suppress(redis.ResponseError):  # too old for it, or disabled
             client.execute_command(command)
 
@@ -209,4 +203,4 @@ def _joined_by_name(lines: str) -> dict[str, str]:
 
 
 def _skip(what: str) -> NoReturn:
-    pytest.skip(f"{what} needs a server inside the test process, not --pyredis-url")
+    pytest.skip(f"{what} needs a server of pyredis.testing, not --pyredis-url")

@@ -9,18 +9,17 @@ from __future__ import annotations
 
 import datetime
 import enum
-import functools
 import sys
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator, Sequence
 from contextlib import contextmanager
-from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, Self, TypedDict, Unpack
 
 from pyredis.testing import current
+from pyredis.testing.clock import milliseconds
 from pyredis.testing.directives import as_text
-from pyredis.testing.errors import MissedFault, UsageError
-from pyredis.testing.runtime import milliseconds
+from pyredis.testing.errors import UNCHECKED, MissedFault, UsageError, check_faults, judge
+from pyredis.testing.real import Thread, get_ident
 
 if TYPE_CHECKING:
     from pyredis.testing.history import Call
@@ -29,10 +28,7 @@ if TYPE_CHECKING:
 
 _LISTED_COMMANDS: Final = 12
 _NOT_EXECUTED: Final = ("MOVED ", "ASK ", "TRYAGAIN ")
-_OF_A_CLIENT: Final = ("get_connection", "send_packed_command")  # functions of redis-py
-
-_UNCHECKED: Final[dict[CheckedFault, None]] = {}
-"""The faults of all servers in this process that may still fail a test."""
+_WHERE_LIMIT_S: Final = 3.0
 
 
 class Kind(enum.Enum):
@@ -51,11 +47,6 @@ class Kind(enum.Enum):
     DELAY = "delay"
     NO_MEMORY = "out_of_memory"
     PAUSE = "hang"
-    LOSS = "kill"  # no effect: it notices whether clients need a primary that a cluster has lost
-
-
-_OF_PORTS: Final = (Kind.REFUSE, Kind.IGNORE, Kind.LOSS)
-"""The faults that an attempt to connect fires."""
 
 
 class Aim(TypedDict, total=False):
@@ -63,14 +54,15 @@ class Aim(TypedDict, total=False):
 
     Commands that client libraries send on their own never match, unless ``command`` names them:
     handshakes, health checks (PING, INFO), the loading of scripts, and cluster discovery. Nor does
-    an EVALSHA that gets NOSCRIPT, or a command that a script calls or an action sends.
+    an EVALSHA that gets NOSCRIPT, or a command that a script calls. While an action runs, a fault
+    without ``command``, ``key`` or ``where`` hits nothing, so that the action does not use it up.
 
     Attributes:
         command: A name as it is sent, such as ``"INCRBY"`` or ``"CONFIG GET"``. ``"EVALSHA"``
             includes EVAL.
         key: One of the command's keys.
-        where: A function that gets a ``Call`` and returns whether it matches. It runs inside the
-            server, so it must not use a client.
+        where: A function that gets a ``Call`` and returns whether it matches. The server waits for
+            it, so it must not use a client; the test fails if it takes 3 seconds.
         nth: Begin with the n-th matching command; by default the first.
         times: How many commands to hit; by default one. None means all, until the fault ends.
         optional: Do not fail the test if the fault fires less than ``times`` times, or never.
@@ -85,17 +77,27 @@ class Aim(TypedDict, total=False):
 
 
 class Fault:
-    """A fault that is in effect until it is used up, until ``end``, or until its ``with`` ends.
-
-    Attributes:
-        fired: Whether it has affected a client.
-        hits: The commands that it has hit, oldest first.
-    """
+    """A fault that is in effect until it is used up, until ``end``, or until its ``with`` ends."""
 
     def __init__(self, end: Callable[[Fault], None]) -> None:
         self._end = end
-        self.fired = False
-        self.hits: list[Call] = []
+        self._has_fired = False
+        self._hits: list[Call] = []
+
+    def _update(self) -> None:
+        """Fetch the state of a fault that is in another process."""
+
+    @property
+    def fired(self) -> bool:
+        """Whether it is known to have affected a client."""
+        self._update()
+        return self._has_fired
+
+    @property
+    def hits(self) -> list[Call]:
+        """The commands that it has hit, oldest first."""
+        self._update()
+        return self._hits
 
     @property
     def command(self) -> Call | None:
@@ -112,38 +114,42 @@ class Fault:
     def __exit__(self, error_type: object, *exception: object) -> None:
         self.end()
         if error_type is None:  # otherwise it is judged later, since the test may expect the error
-            _check([each for each in list(_UNCHECKED) if each is self], quietly=False)
+            judge([each for each in list(UNCHECKED) if each is self], quietly=False)
 
 
 class CheckedFault(Fault):
     """A fault that fails the test with the sentence ``complaint``, unless it fires."""
 
     def __init__(
-        self, end: Callable[[Fault], None], runtime: Runtime, optional: bool, complaint: str = ""
+        self, end: Callable[[Fault], None], owner: object, optional: bool, complaint: str = ""
     ) -> None:
         super().__init__(end)
-        self.runtime = runtime
+        self.owner = owner  # the runtime, or the session's server
         self.complaint = complaint
         self.failure: BaseException | None = None  # of ``where`` or of the action
         current.at_end(self.end)
         if not optional:
-            _UNCHECKED[self] = None
+            UNCHECKED[self] = None
 
     @property
     def is_pending(self) -> bool:
         """Whether it may still fail the test."""
-        return self in _UNCHECKED
+        return self in UNCHECKED
 
     def fire(self) -> None:
         """Note that the fault has had its effect."""
-        self.fired = True
+        self._has_fired = True
         if self.failure is None:
-            _UNCHECKED.pop(self, None)
+            self.dismiss()
+
+    def dismiss(self) -> None:
+        """Let it no longer fail the test."""
+        UNCHECKED.pop(self, None)
 
     def fail(self, error: BaseException) -> None:
         """Keep an exception of the test's own code, to raise it in the test's thread."""
         self.failure = self.failure or error
-        _UNCHECKED[self] = None
+        UNCHECKED[self] = None
 
     def problem(self) -> BaseException | None:
         """Return the exception that fails the test, for a fault that is still pending."""
@@ -153,12 +159,11 @@ class CheckedFault(Fault):
 class NodeFault(CheckedFault):
     """A fault of ``Faults``.
 
-    ``effect`` is its error, its delay in milliseconds, its action, whether it resets, or the nodes
-    that have been lost.
+    ``effect`` is its error, its delay in milliseconds, its action, or whether it resets.
     """
 
     def __init__(self, faults: Faults, kind: Kind, effect: Any, aim: Aim) -> None:
-        super().__init__(faults._end, faults._runtime, aim.get("optional", False))
+        super().__init__(faults._end, faults._owner, aim.get("optional", False))
         self.nodes = faults._nodes
         self.kind = kind
         self.effect = effect
@@ -172,7 +177,7 @@ class NodeFault(CheckedFault):
     def takes(self, call: Call) -> bool:
         """Return whether the fault hits ``call``, and count that."""
         try:
-            if self.is_acting or not self._aims_at(call):
+            if self.is_acting or self.failure or not self._aims_at(call):
                 return False
         except Exception as error:
             self.fail(error)
@@ -188,6 +193,8 @@ class NodeFault(CheckedFault):
 
     def _aims_at(self, call: Call) -> bool:
         command, key, where = self.aim.get("command"), self.aim.get("key"), self.aim.get("where")
+        if current.actors and command is None and key is None and where is None:
+            return False
         parts = (call,) if self.kind is Kind.ERROR else (call, *call.queued)
         if command is not None:
             # After NOSCRIPT, some clients send the script itself.
@@ -199,7 +206,7 @@ class NodeFault(CheckedFault):
         if key is not None and not any(key in each.keys for each in parts):
             return False
         if where is not None:
-            return _accepts(where, call)
+            return bool(where(call))
         if self.kind not in (Kind.LOST_REPLY, Kind.LATE_REPLY, Kind.AFTER):
             return True
         if command is None:
@@ -208,7 +215,7 @@ class NodeFault(CheckedFault):
 
     def hit(self, call: Call) -> None:
         """Note that the fault has affected a command."""
-        self.fired = True
+        self._has_fired = True
         self.hits.append(call)
         if len(self.hits) >= (self.aim.get("times") or 1):
             self.fire()
@@ -217,11 +224,8 @@ class NodeFault(CheckedFault):
         """Return the exception that fails the test, for a fault that is still pending."""
         if self.failure is not None:
             return self.failure
-        if self.kind is Kind.LOSS:
-            keyed = [each for each in self.seen if each.keys]
-            if not keyed or any(map(self._aims_at, keyed)):  # one that has not completed
-                return None
-            return MissedFault(self.complaint.format(keyed[-1]))
+        if self.kind in (Kind.REFUSE, Kind.IGNORE) and any(node.ports for node in self.nodes):
+            return None  # the kernel does not report the attempts that it turns away
         if self.kind is Kind.DROP_ALL:
             why = "no client was connected"
         elif self.seen:
@@ -230,8 +234,6 @@ class NodeFault(CheckedFault):
             why = f"the server saw {more}{', '.join(shown)}"
         elif self.last_setup:
             why = f"the server saw only handshakes or health checks, such as {self.last_setup}"
-        elif self.kind in (Kind.REFUSE, Kind.IGNORE):
-            return None  # the kernel does not report the attempts of another process
         else:
             why = "the server saw no command"
         options = ", ".join(
@@ -243,7 +245,7 @@ class NodeFault(CheckedFault):
         return MissedFault(f"The fault {self.kind.value}({options}) {outcome}; {why}.")
 
 
-def call_plainly(function: Callable[..., object], *args: object) -> object:
+def _call_plainly(function: Callable[..., object], *args: object) -> object:
     """Call an action or a ``where``. Raises UsageError if the call has not run its body."""
     if isinstance(result := function(*args), Coroutine):
         result.close()
@@ -253,57 +255,25 @@ def call_plainly(function: Callable[..., object], *args: object) -> object:
     return result
 
 
-def _accepts(where: Callable[[Call], object], call: Call) -> bool:
-    """Call a ``where``. Raises UsageError if it uses a client, which would wait for this thread."""
+def _limited(where: Callable[[Call], object]) -> Callable[[Call], object]:
+    """Return a ``where`` that raises UsageError if it hangs, as it does if it uses a client."""
 
-    def watch(frame: FrameType, event: str, argument: object) -> None:
-        if event == "call" and frame.f_code.co_name in _OF_A_CLIENT:
-            raise UsageError("The function where runs inside the server; it cannot use a client.")
+    def limited(call: Call) -> object:
+        outcome: list[object] = []
 
-    is_own = str(getattr(where, "__module__", "")).startswith("pyredis.")
-    if is_own or sys.getprofile() is not None:  # the search is spared the cost
-        return bool(call_plainly(where, call))
-    sys.setprofile(watch)
-    try:
-        return bool(call_plainly(where, call))
-    finally:
-        sys.setprofile(None)
+        def run() -> None:
+            try:
+                outcome.append(bool(_call_plainly(where, call)))
+            except BaseException as error:
+                outcome.append(error)
 
+        if not Thread(run).join(_WHERE_LIMIT_S):
+            raise UsageError("The server waits for the function where, so it cannot use a client.")
+        if isinstance(outcome[0], BaseException):
+            raise outcome[0]
+        return outcome[0]
 
-def check_faults(runtime: Runtime | None = None, *, quietly: bool = False) -> None:
-    """Raise MissedFault for a fault of this runtime, or of any, that has not fired.
-
-    Also raises the exception of an action. Each fault is judged once. ``quietly`` is for a test
-    that has failed already: a missed fault is not the cause of that, but an action may be.
-    """
-    __tracebackhide__ = True
-    _check([each for each in list(_UNCHECKED) if runtime in (None, each.runtime)], quietly)
-
-
-def _check(faults: list[CheckedFault], quietly: bool) -> None:
-    __tracebackhide__ = True
-    for fault in faults:
-        _UNCHECKED.pop(fault, None)
-    for fault in faults:
-        if problem := fault.failure if quietly else fault.problem():
-            raise problem
-
-
-@functools.cache
-def _observe_connects() -> None:
-    """Notice this process' attempts to connect. The kernel hides those that it does not accept."""
-
-    def observe(event: str, args: tuple[Any, ...]) -> None:
-        if event == "socket.connect":
-            address = args[1][1] if isinstance(args[1], tuple) else args[1]
-            for fault in list(_UNCHECKED):
-                if isinstance(fault, NodeFault) and fault.kind in _OF_PORTS and not fault.has_ended:
-                    nodes = list(fault.effect) if fault.kind is Kind.LOSS else fault.nodes
-                    ports = [port for node in nodes for port in node.ports]
-                    if any(port.name == address and not port.is_filling for port in ports):
-                        fault.fire()
-
-    sys.addaudithook(observe)
+    return limited
 
 
 class Faults:
@@ -324,6 +294,7 @@ class Faults:
     """
 
     def __init__(self, runtime: Runtime, nodes: Sequence[InProcessNode]) -> None:
+        self._owner: object = runtime
         self._runtime = runtime
         self._nodes = nodes
 
@@ -362,7 +333,7 @@ class Faults:
         so the action must not need its connection, or a lock that its caller holds. The test fails
         if the action waits for 15 seconds, or for 3 seconds and until that client gives up.
         """
-        return self._add(Kind.BEFORE, _checked_action(action), aim)
+        return self._add(Kind.BEFORE, action, aim)
 
     # Faults that come after it
 
@@ -398,7 +369,7 @@ class Faults:
 
         See also ``before_next`` and ``lose_next_reply``.
         """
-        return self._add(Kind.AFTER, _checked_action(action), aim)
+        return self._add(Kind.AFTER, action, aim)
 
     def record(self, **aim: Unpack[Aim]) -> Fault:
         """Disturb nothing, but collect all matching commands in ``hits`` as they complete."""
@@ -411,20 +382,16 @@ class Faults:
 
         With ``reset``, the clients get ECONNRESET instead of the end of the stream.
         """
-        with self._changing():
-            fault = self._add_state(Kind.DROP_ALL, None, optional)
-            for node in self._nodes:
-                if node.drop_clients(reset):
-                    fault.fire()
-            fault.end()
+        fault = self._add_state(Kind.DROP_ALL, reset, optional)
+        fault.end()
         return fault
 
     def refuse_connections(self, *, optional: bool = False) -> Fault:
         """Refuse new connections (ECONNREFUSED). Existing ones keep working.
 
-        To make the server unreachable, also call ``drop_connections``. Only attempts through
-        Python's module ``socket`` in this process can be seen. So the fault counts as missed if
-        there was none, and clients went on sending commands.
+        To make the server unreachable, also call ``drop_connections``. The kernel does not tell a
+        server about the attempts on its port. So only a ``FakeServer`` can find that this fault
+        has been missed; otherwise, assert the client's error.
         """
         return self._add_state(Kind.REFUSE, None, optional)
 
@@ -451,8 +418,6 @@ class Faults:
 
         When the fault ends, the server continues with the commands that have arrived meanwhile.
         """
-        if not all(node.is_up for node in self._nodes):
-            raise UsageError("The server is not running, so it cannot hang.")
         return self._add_state(Kind.PAUSE, None, optional)
 
     def out_of_memory(self, *, optional: bool = False) -> Fault:
@@ -474,18 +439,30 @@ class Faults:
 
     def check(self) -> None:
         """Raise MissedFault if a fault has not fired yet, or the exception of an action."""
-        check_faults(self._runtime)
+        check_faults(self._owner)
 
-    def _add_state(self, kind: Kind, effect: Any, optional: bool) -> NodeFault:
+    def _add_state(self, kind: Kind, effect: Any, optional: bool) -> CheckedFault:
         return self._add(kind, effect, {"optional": True} if optional else {})
 
-    def _add(self, kind: Kind, effect: Any, aim: Aim) -> NodeFault:
+    def _add(self, kind: Kind, effect: Any, aim: Aim) -> CheckedFault:
+        if kind in (Kind.BEFORE, Kind.AFTER):
+            effect = _checked_action(effect)
+        return self._arm(kind, effect, self._checked_aim(aim))
+
+    def _arm(self, kind: Kind, effect: Any, aim: Aim) -> CheckedFault:
         with self._changing():
-            fault = NodeFault(self, kind, effect, self._checked_aim(aim))
+            if (name := aim.get("command")) is not None:
+                # The entries are created lazily, those of built-in commands first.
+                entries = self._nodes[0].engine.table.all(with_families=True)
+                if not any(entry.spec.name == name for entry in entries):
+                    raise UsageError(f"There is no command {name!r}.")
+            if kind is Kind.PAUSE and not all(node.is_up for node in self._nodes):
+                raise UsageError("The server is not running, so it cannot hang.")
+            fault = NodeFault(self, kind, effect, aim)
             for node in self._nodes:
                 node.armed.append(fault)
-            if kind in _OF_PORTS and fault.is_pending:
-                _observe_connects()
+                if kind is Kind.DROP_ALL and node.drop_clients(reset=effect):
+                    fault.fire()
         return fault
 
     def _checked_aim(self, aim: Aim) -> Aim:
@@ -502,24 +479,18 @@ class Faults:
             aim["key"] = key.encode()
         if (where := aim.get("where")) is not None and not callable(where):
             raise UsageError(f"The option where must be a function, not {where!r}.")
+        if where is not None and not str(getattr(where, "__module__", "")).startswith("pyredis."):
+            aim["where"] = _limited(where)  # the search is spared the cost of a thread
         if (command := aim.get("command")) is not None:
-            name = aim["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
-            table = self._nodes[0].engine.table
-            # The entries are created lazily, those of built-in commands first.
-            if not any(entry.spec.name == name for entry in table.all(with_families=True)):
-                raise UsageError(f"There is no command {command!r}.")
+            aim["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
         return aim
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        runtime = self._runtime
-        with runtime.lock:
-            runtime.check_open()
-            runtime.catch_up()
+        with self._runtime.changing():
             yield
             for node in self._nodes:
                 node.faults_changed()
-            runtime.run()
 
     def _end(self, fault: Fault) -> None:
         assert isinstance(fault, NodeFault)
@@ -540,4 +511,12 @@ def _delay_ms(duration: datetime.timedelta | float, units: dict[str, float]) -> 
 def _checked_action(action: Callable[[], object]) -> Callable[[], object]:
     if not callable(action):
         raise UsageError("An action is a plain function without arguments, such as server.kill.")
-    return action
+
+    def act() -> None:
+        current.actors.append(get_ident())
+        try:
+            _call_plainly(action)
+        finally:
+            current.actors.remove(get_ident())
+
+    return act

@@ -3,20 +3,20 @@
 One thread serves all sockets of a runtime. It only copies bytes between a socket and a ``Channel``,
 so a socket client and a socket-less client are the same to the node. The thread also drives the
 runtime's timers. It holds the runtime's lock except while it waits in ``select``.
+
+The garbage collector may start in that thread, and run a finalizer that sends a command. The thread
+would then wait for itself, so a second one stands by and looks at the sockets now and then.
 """
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import errno
-import gc
-import os
 import selectors
-import socket
-import ssl
-import threading
-import time
-import weakref
+from _ssl import SSLWantReadError, SSLWantWriteError
+from os import chmod, unlink
+from time import sleep
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from pyredis.base.interfaces.machine import (
@@ -31,28 +31,38 @@ from pyredis.base.interfaces.machine import (
     Resume,
     Send,
 )
+from pyredis.base.starting import importing, load
 from pyredis.base.system import sockets
 from pyredis.engine.host import Line
 from pyredis.protocol.resp import Error
+from pyredis.testing import current
 from pyredis.testing.channel import Channel, joined
 from pyredis.testing.errors import UsageError
-from pyredis.testing.node import InProcessHost
+from pyredis.testing.node import HOST, InProcessHost
+from pyredis.testing.real import Thread, get_ident
 
 if TYPE_CHECKING:
+    import ssl
+
     from pyredis.testing.node import InProcessNode
     from pyredis.testing.runtime import Runtime
 
 _READ_BYTES: Final = 256 * 1024
 _BACKLOG: Final = 511
 _FILLERS: Final = 3  # more connections than any system queues for a backlog of 1
-_THREAD_NAME: Final = "pyredis.testing"
-_HANDICAP_ROUNDS: Final = 60  # of the loop; see ``Listener.handicap``
-_QUIET_ROUNDS: Final = 6  # what a round counts in which nothing arrives for a millisecond
+_STANDBY_S: Final = 0.05
 _NO_TLS: Final = "a server inside a test cannot connect to others with TLS"
-_WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+_WOULD_BLOCK: Final = (BlockingIOError, SSLWantReadError, SSLWantWriteError)
 
-SERVERS: Final[weakref.WeakValueDictionary[int | str, Any]] = weakref.WeakValueDictionary()
-"""The servers of this process by port or path, for clients without a socket that get a URL."""
+
+class Socket(_socket.socket):
+    """A socket of the operating system, which no patch of the module ``socket`` reaches."""
+
+    def __enter__(self) -> Any:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
 
 
 class Listener:
@@ -63,28 +73,26 @@ class Listener:
         self.ports: list[Port] = []
         self.bridges: set[_Bridge] = set()
         self.links: set[_Link] = set()
-        self._selector = sockets.new_selector()
-        self._wake_reader, self._wake_writer = socket.socketpair()
-        self._wake_writer.setblocking(False)
-        self._selector.register(self._wake_reader, selectors.EVENT_READ)
+        with importing():  # for the real functions
+            self._selector = sockets.new_selector()
+        self._alarm = Socket(type=_socket.SOCK_DGRAM)  # it sends to itself, to end a ``select``
+        self._alarm.bind((HOST, 0))
+        self._alarm.connect(self._alarm.getsockname())
+        self._alarm.setblocking(False)
+        self._selector.register(self._alarm, selectors.EVENT_READ)
         self._wakes_ms = 0  # the monotonic time at which ``select`` times out; 0 while awake
-        self.held: _Bridge | None = None  # see ``handicap``
-        self._held_rounds = 0
-        self._known_threads = set(threading.enumerate())
         self._stopped = False
-        self._threads: list[threading.Thread] = []  # the last one serves; see ``_hand_over``
-        self._wake_reader.setblocking(False)
-        gc.callbacks.append(self._hand_over)
+        self._thread = Thread(self._loop)  # it waits for the lock, which the caller holds
+        self._standby = Thread(self._stand_by)
 
     @classmethod
     def of(cls, runtime: Runtime) -> Listener:
         """Return the runtime's listener, starting it if necessary."""
         if runtime.listener is None:
             runtime.listener = cls(runtime)
-            runtime.listener._start_thread()
         return runtime.listener
 
-    def watch(self, sock: socket.socket, events: int, handler: Port | _Bridge | _Link) -> None:
+    def watch(self, sock: Socket, events: int, handler: Port | _Bridge | _Link) -> None:
         """Set the events for which ``handler.on_ready`` is called; 0 removes the socket."""
         with contextlib.suppress(KeyError):
             self._selector.unregister(sock)
@@ -97,18 +105,6 @@ class Listener:
         for node in self.runtime.nodes:
             if node.due_ms < self._wakes_ms and node.is_running:
                 self._wake()
-
-    def handicap(self, bridge: _Bridge) -> None:
-        """Hold a connection's reply back for some 10 ms, if several threads have just started.
-
-        The thread that finds a connection in the pool would otherwise finish before the others
-        have connected, and no race between them could show. The time is counted in rounds of the
-        loop, so that it stretches on a busy machine.
-        """
-        known, self._known_threads = self._known_threads, set(threading.enumerate())
-        started = [each for each in self._known_threads - known if each.name != _THREAD_NAME]
-        if len(started) > 1 and self.held is None:
-            self.held, self._held_rounds = bridge, _HANDICAP_ROUNDS
 
     def serve_nested(self) -> None:
         """Read the sockets during a slow script. Does nothing outside the listener thread."""
@@ -130,8 +126,8 @@ class Listener:
             for bridge in list(self.bridges):
                 bridge.close()
             self._wake()
-        for thread in self._threads:
-            if thread.is_alive() and thread.ident != threading.get_ident():
+        for thread in self._thread, self._standby:
+            if thread.ident != get_ident():
                 thread.join()
         self._close_own()
 
@@ -148,70 +144,55 @@ class Listener:
         self._close_own()
 
     def _close_own(self) -> None:
-        gc.callbacks.remove(self._hand_over)
         self._selector.close()
-        self._wake_reader.close()
-        self._wake_writer.close()
+        self._alarm.close()
 
     def _wake(self) -> None:
         if self._wakes_ms:
             self._wakes_ms = 0
-            self._wake_writer.send(b"!")
-
-    def _start_thread(self) -> None:
-        # A daemon, so that a server that was never closed does not keep the interpreter alive.
-        thread = threading.Thread(target=self._loop, name=_THREAD_NAME, daemon=True)
-        self._threads = [*filter(threading.Thread.is_alive, self._threads), thread]
-        thread.start()
+            self._alarm.send(b"!")
 
     def _is_serving(self) -> bool:
-        return bool(self._threads) and self._threads[-1].ident == threading.get_ident()
-
-    def _hand_over(self, phase: str, info: object) -> None:
-        """Let a new thread serve if the garbage collector starts in the serving one.
-
-        A finalizer may send a command, and would then wait for its own thread. The collector does
-        not start under the lock (``Lock``), so the thread is between two batches.
-        """
-        if phase == "start" and self._is_serving() and not self._stopped:
-            with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
-                self._start_thread()
+        return self._thread.ident == get_ident()
 
     def _loop(self) -> None:
         runtime = self.runtime
         events: list[tuple[selectors.SelectorKey, int]] = []
         while True:
             with runtime.lock:
-                if self._stopped or not self._is_serving():
+                if self._stopped:
                     return
                 self._wakes_ms = 0
-                self._serve(events)
+                if events:
+                    self._serve(events)
+                    runtime.clock.note_activity()
+                else:
+                    runtime.clock.while_idle(runtime.poll)
                 if self._stopped:
                     return  # closed during a slow script
                 idle_s = runtime.idle_s()
-                if (held := self.held) is not None:
-                    idle_s = min(idle_s, 0.001)
-                    self._held_rounds -= 1 if events else _QUIET_ROUNDS
-                    if self._held_rounds <= 0:
-                        self.held = None
-                        held.on_ready(selectors.EVENT_WRITE)
                 self._wakes_ms = runtime.clock.monotonic_ms() + round(idle_s * 1000)
             try:
-                events = self._selector.select(idle_s if self._is_serving() else 0)
+                events = self._selector.select(idle_s)
             except (OSError, ValueError):
                 events = []  # select(2) fails if another thread closes one of its sockets
 
+    def _stand_by(self) -> None:
+        while not self._thread.join(_STANDBY_S) and not self._stopped:
+            with self.runtime.lock:
+                if not self._stopped and self._selector.select(0):
+                    self.runtime.catch_up()
+
     def _serve(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
-        # freezegun gives the real time to calls within five stack frames of ``threading``. Reading
-        # the clock only below this method keeps this thread on the same time as the test.
         for key, mask in events:
             if key.data is None:
                 # Another thread must leave the signal to the one that it is meant to wake.
                 if self._is_serving():
                     with contextlib.suppress(BlockingIOError):
-                        self._wake_reader.recv(4096)
+                        self._alarm.recv(4096)
             else:
                 key.data.on_ready(mask)
+        self.runtime.run()  # first, so that no reply waits for the check of the timers
         self.runtime.poll()
 
 
@@ -226,7 +207,7 @@ class Port:
     def __init__(
         self,
         node: InProcessNode,
-        sock: socket.socket,
+        sock: Socket,
         tls: ssl.SSLContext | None = None,
         owns_address: bool = True,
     ) -> None:
@@ -237,8 +218,7 @@ class Port:
         self._address = sock.getsockname()
         self._is_unix = isinstance(self._address, str)
         self.name: int | str = self._address if self._is_unix else self._address[1]
-        self.is_filling = False  # it is connecting to itself; see ``_fill_backlog``
-        self._fillers: list[socket.socket] = []
+        self._fillers: list[Socket] = []
         self._mode = "refuse"
         self._listener = Listener.of(node.runtime)
         self._listener.ports.append(self)
@@ -257,7 +237,7 @@ class Port:
         self._mode = mode
         if self._is_unix and (permissions := self.node.engine.config.unixsocketperm):
             with contextlib.suppress(FileNotFoundError):  # the server is being closed
-                os.chmod(self._address, permissions)
+                chmod(self._address, permissions)
         if mode == "accept":
             self._sock.setblocking(False)
             self._sock.listen(_BACKLOG)
@@ -265,28 +245,26 @@ class Port:
         elif mode == "ignore":
             self._fill_backlog()
 
-    def _rebind(self) -> socket.socket:
+    def _rebind(self) -> Socket:
         # Without epoll or kqueue, a closed socket keeps its port until the thread leaves select.
         for _ in range(100):
             with contextlib.suppress(UsageError):
                 return bind(*self._address[:2])
-            time.sleep(0.005)
+            sleep(0.005)
         return bind(*self._address[:2])
 
     def _fill_backlog(self) -> None:
         """Listen with a full queue of connections, so that the kernel answers no new one."""
         self._sock.listen(1)
-        self.is_filling = True
         for _ in range(_FILLERS):
-            self._fillers.append(filler := socket.socket(self._sock.family))
+            self._fillers.append(filler := Socket(self._sock.family))
             filler.setblocking(False)
             filler.connect_ex(self._address)
-        self.is_filling = False
 
     def close(self) -> None:
         """Release the port."""
         self._mode = "refuse"
-        SERVERS.pop(self.name, None)
+        current.servers.pop(self.name, None)
         if self._sock.fileno() >= 0:
             self._unbind()
         self.forget()
@@ -296,7 +274,7 @@ class Port:
         self._close_sockets()
         if self._is_unix:
             with contextlib.suppress(FileNotFoundError):
-                os.unlink(self._address)
+                unlink(self._address)
 
     def forget(self) -> None:
         """Close the sockets without touching the selector, which a forked child shares."""
@@ -313,21 +291,19 @@ class Port:
         if self._mode != "accept":
             return
         try:
-            sock, peer = self._sock.accept()
+            descriptor, peer = self._sock._accept()  # type: ignore[attr-defined]
         except OSError:
             return
+        sock = Socket(fileno=descriptor)
         try:
             sock.setblocking(False)
             if self._is_unix:
                 address = Address(f"{self.name}:0", f"{self.name}:0", sock.fileno(), unix=True)
             else:
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
                 own = joined(sock.getsockname())
                 address = Address(joined(peer), own, sock.fileno(), tls=bool(self.tls))
-            if self.tls is not None:
-                # The handshake then happens inside the first reads.
-                sock = self.tls.wrap_socket(sock, server_side=True, do_handshake_on_connect=False)
-            _Bridge(self._listener, sock, self.node.connect(address))
+            _Bridge(self._listener, sock, self.tls, self.node.connect(address))
         except OSError:
             sock.close()
 
@@ -335,8 +311,13 @@ class Port:
 class _Bridge:
     """Copies bytes between an accepted socket and its channel."""
 
-    def __init__(self, listener: Listener, sock: socket.socket, channel: Channel) -> None:
+    def __init__(self, listener: Listener, sock: Socket, tls: Any, channel: Channel) -> None:
         self.sock = sock
+        self._recv, self._send = sock.recv, sock.send
+        if tls is not None:
+            # This is what ``wrap_socket`` uses. The handshake happens inside the first reads.
+            stream = tls._wrap_socket(sock, True)
+            self._recv, self._send = stream.read, stream.write
         self.channel = channel
         self._listener = listener
         self._events = 0
@@ -364,14 +345,13 @@ class _Bridge:
 
     def _read(self) -> None:
         try:
-            data = self.sock.recv(_READ_BYTES)  # more than a TLS record, so none stays buffered
+            data = self._recv(_READ_BYTES)  # more than a TLS record, so none stays buffered
         except _WOULD_BLOCK:
             return
         except OSError:
             self.close()
             return
         if data:
-            self._listener.handicap(self)
             self.channel.write(data)
         else:
             self._reads = False
@@ -380,13 +360,11 @@ class _Bridge:
 
     def _flush(self) -> None:
         channel = self.channel
-        if self._listener.held is self and not channel.eof:
-            return
         if channel.eof and not channel.resets:
             sockets.send_with_close(self.sock)
         try:
             while channel.output:
-                del channel.output[: self.sock.send(channel.output[:_READ_BYTES])]
+                del channel.output[: self._send(channel.output[:_READ_BYTES])]
         except _WOULD_BLOCK:
             pass
         except OSError:
@@ -397,8 +375,7 @@ class _Bridge:
                 self.close()
                 return
             with contextlib.suppress(OSError):
-                # The method of a TLS socket would also end the decryption of input.
-                socket.socket.shutdown(self.sock, socket.SHUT_WR)
+                self.sock.shutdown(_socket.SHUT_WR)
         self._watch()
 
     def _watch(self) -> None:
@@ -421,15 +398,19 @@ class SocketLinks(InProcessHost):
 
     def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
         """Open a blocking connection. Raises LookupError for an unknown host, or OSError."""
-        from pyredis.server.process.host import TcpLine  # few tests need this module
-
         if tls:
             raise Error(f"ERR {_NO_TLS}")
-        step_s = timeout_ms / 1000
+        sock, step_s = _tcp_socket(host), timeout_ms / 1000
         try:
-            return TcpLine(socket.create_connection((host, port), step_s), step_s)
-        except socket.gaierror as error:
-            raise LookupError(host) from error
+            sock.settimeout(step_s)
+            sock.connect((host, port))
+        except OSError as error:
+            sock.close()
+            if isinstance(error, _socket.gaierror):
+                raise LookupError(host) from error
+            raise
+        line: Line = load("pyredis.server.process.host").TcpLine(sock, step_s)  # rarely needed
+        return line
 
     def _perform_all(self) -> None:
         for user in self._node.parts.link_users:
@@ -465,7 +446,7 @@ class _Link:
         self._user = user
         self._number = request.link
         self._is_connected = False
-        self._sock: socket.socket | None = None
+        self._sock: Socket | None = None
         listener = node.runtime.listener
         if request.tls or listener is None:  # a forked child has no listener
             self._report(Lost(self._number, _NO_TLS if request.tls else "Network is unreachable"))
@@ -473,9 +454,9 @@ class _Link:
         self._listener = listener
         listener.links.add(self)
         try:
-            self._sock = socket.socket(socket.AF_INET6 if ":" in request.host else socket.AF_INET)
+            self._sock = _tcp_socket(request.host)
             self._sock.setblocking(False)
-            self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
             with contextlib.suppress(BlockingIOError):
                 self._sock.connect((request.host, request.port))
         except OSError as error:
@@ -494,7 +475,7 @@ class _Link:
             return  # closed by another thread since ``select`` returned
         try:
             if not self._is_connected:
-                if code := sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                if code := sock.getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR):
                     raise OSError(code, sockets.error_text(code))
                 self._is_connected = True
                 address = Address(joined(sock.getpeername()), joined(sock.getsockname()))
@@ -541,9 +522,13 @@ class _Link:
             self._node.engine.run(self._user.deliver, event)
 
 
-def bind(host: str, port: int = 0) -> socket.socket:
+def _tcp_socket(host: str) -> Socket:
+    return Socket(_socket.AF_INET6 if ":" in host else _socket.AF_INET)
+
+
+def bind(host: str, port: int = 0) -> Socket:
     """Return a TCP socket bound to a port, or to a free one. Raises UsageError if it is taken."""
-    sock = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
+    sock = _tcp_socket(host)
     try:
         sockets.allow_rebind(sock)
         sock.bind((host, port))
@@ -554,11 +539,12 @@ def bind(host: str, port: int = 0) -> socket.socket:
     return sock
 
 
-def bind_unix(path: str) -> socket.socket:
+def bind_unix(path: str) -> Socket:
     """Return a Unix socket bound to a path. Raises UsageError if that is taken or impossible."""
     with contextlib.ExitStack() as cleanup:
         try:
-            sock = cleanup.enter_context(sockets.unix_socket())
+            with importing():  # for the real functions
+                sock: Socket = cleanup.enter_context(Socket(fileno=sockets.unix_socket().detach()))
             sock.bind(path)
         except OSError as error:
             raise UsageError(f"Cannot listen on {path}: {error.strerror or error}.") from None

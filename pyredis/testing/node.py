@@ -8,13 +8,15 @@ outlive the engine, so a node can be killed and started again.
 from __future__ import annotations
 
 import errno
-import random
-import time
 from collections import deque
 from collections.abc import Callable
+from io import FileIO
+from random import Random
+from time import sleep
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.base.interfaces.machine import Address, Connect, Lost
+from pyredis.base.starting import importing
 from pyredis.base.system.sockets import error_text
 from pyredis.config.config import Config, ConfigError, encode
 from pyredis.config.file import CommandLine, FatalConfigError
@@ -36,6 +38,7 @@ from pyredis.server.assembly import (
 from pyredis.server.inmemory.children import InlineChildren
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.inmemory.files import MemoryFiles
+from pyredis.testing import current
 from pyredis.testing.channel import Channel
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Faults, Kind, NodeFault
@@ -63,7 +66,16 @@ class InProcessHost(Host):
 
     def sleep(self, duration_s: float) -> None:
         """Block the node, and every client that needs its lock (DEBUG SLEEP)."""
-        time.sleep(duration_s)
+        sleep(duration_s)
+
+
+def read_file(path: Any) -> bytes:
+    """Return the content of a real file. Raises UsageError."""
+    try:
+        with FileIO(path) as file:
+            return file.readall()
+    except OSError as error:
+        raise UsageError(f"Cannot read {path}: {error.strerror}.") from None
 
 
 class _Killed(BaseException):
@@ -98,7 +110,6 @@ class InProcessNode:
         self.blocked: list[Proxy] = []  # those that wait for the reply of a blocking command
         self.log: deque[str] = deque(maxlen=_LOG_LINES)
         self.ports: list[Port] = []  # its real TCP port and Unix socket, if it has any
-        self.owner: object = None  # a weak reference; see ``fakes/disposal.py``
         self.after_batch: list[Callable[[], None]] = [self._refuse_links]
         self.on_stop: list[Callable[[], None]] = []
         self.is_up = False
@@ -111,6 +122,7 @@ class InProcessNode:
         self.files: MemoryFiles
         self._is_installed = False
         self._starts = 0  # since the files were installed
+        self._is_restarted = False  # since ``clear_records``
         self._inbox: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._delayed: dict[Channel, None] = {}  # channels with delayed output
         self._memory_settings: dict[str, str] = {}  # to restore after ``out_of_memory``
@@ -129,11 +141,12 @@ class InProcessNode:
         if not self._is_installed:
             self._install()
         self._starts += 1
+        self._is_restarted = self._starts > 1
         self._inbox.clear()
         kind, config = self.make_kind(), Config("/data")
         ports = Ports(
             self.runtime.clock,
-            random.Random(self.runtime.seed_of(self, self._starts)),
+            Random(self.runtime.seed_of(self, self._starts)),
             self.disk,
             InlineChildren(self.later),
             self.files,
@@ -143,7 +156,8 @@ class InProcessNode:
         )
         try:
             if self.files.find(CONFIG_PATH):
-                load_config(kind, config, self.files, CommandLine(path=CONFIG_PATH))
+                with importing():  # for the real functions of ``os.path``
+                    load_config(kind, config, self.files, CommandLine(path=CONFIG_PATH))
             else:
                 kind.set_defaults(config)
             if config.cluster_enabled and type(kind) is DataKind:
@@ -216,38 +230,45 @@ class InProcessNode:
 
     def reset(self, keep_connections: bool = False) -> None:
         """Become like a new node: without data, faults, history or log."""
-        is_kept = keep_connections and self._starts == 1 and self.is_running
+        is_kept = keep_connections and self.is_intact()
         if not is_kept:
             self.erase()
         self.faults.clear()
-        if is_kept and not self._flush():
+        if is_kept and not self.operate("FLUSHALL SYNC", "SCRIPT FLUSH", "FUNCTION FLUSH"):
             self.erase()
+        self.clear_records()
+        self.start()
+
+    def is_intact(self) -> bool:
+        """Return whether it is running, and only data can have changed since ``clear_records``."""
+        entries = [x for top in self.engine.table.in_use for x in (top, *top.children.values())]
+        used = {each.spec.name for each in entries if each.calls and "admin" in each.spec.flags}
+        return self.is_running and not self._is_restarted and used <= {"CONFIG GET", "CLIENT LIST"}
+
+    def clear_records(self) -> None:
+        """Forget the statistics, the log and the history, and rewind the random choices."""
+        if self.is_up and self.operate("ACL LOG RESET", "CONFIG RESETSTAT"):
+            self.engine.table.entries["CONFIG"].children[b"RESETSTAT"].reset()
+            self.engine.started_ms = self.engine.monotonic_ms
+        self._is_restarted = False
         self.log.clear()
         if self.runtime.order is not None:
             self.runtime.order.rewind()
         if self.history is not None:
             self.history.clear()
-        self.start()
 
-    def _flush(self) -> bool:
-        """Delete data, scripts and statistics. Return False if more than that may have changed."""
+    def operate(self, *requests: str) -> bool:
+        """Execute inline requests with all permissions. Return whether each has replied OK."""
         engine = self.engine
-        entries = [each for top in engine.table.in_use for each in (top, *top.children.values())]
-        used = {each.spec.name for each in entries if each.calls and "admin" in each.spec.flags}
-        if used - {"CONFIG GET", "CLIENT LIST"}:
-            return False
         session = engine.connect(Address(f"{HOST}:0", f"{HOST}:0"))
         session.user, session.authenticated = None, True
         engine.refresh(session)
-        requests = b"FLUSHALL SYNC\nSCRIPT FLUSH\nFUNCTION FLUSH\nACL LOG RESET\nCONFIG RESETSTAT\n"
-        for request in requests.splitlines(keepends=True):  # a pipeline has only a time slice
-            engine.feed(session, request)
+        for request in requests:  # one by one, since a pipeline has only a time slice
+            engine.feed(session, f"{request}\n".encode())
         replies = b"".join(session.out)
         engine.disconnect(session)
-        engine.table.entries["CONFIG"].children[b"RESETSTAT"].reset()
-        engine.started_ms = engine.monotonic_ms
         self.runtime.ready.append(self)
-        return replies == b"+OK\r\n" * 5
+        return replies == b"+OK\r\n" * len(requests)
 
     def pause(self) -> None:
         """Suspend the node, like SIGSTOP. Connections and input are accepted and queued."""
@@ -281,6 +302,7 @@ class InProcessNode:
     def _log(self, config: Config, level: str, text: str) -> None:
         if _LEVELS.index(level) >= _LEVELS.index(config.loglevel):
             self.log.append(text)
+            current.log.append(f"{config.port or config.tls_port}: {text}")
 
     @property
     def commands(self) -> list[Command]:

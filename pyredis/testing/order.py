@@ -10,9 +10,9 @@ The same seed decides what SPOP and similar commands pick, and the random number
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from functools import partial
+from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
 from xxhash import xxh3_64_intdigest
@@ -39,7 +39,7 @@ class Order:
         self.given_seed: int | None = None
         self.has_shuffled = False
         self._own_seed = current.random_seed()
-        self._picker: random.Random | None = None
+        self._picker: Random | None = None
 
     @property
     def seed(self) -> int:
@@ -88,7 +88,7 @@ class Order:
     def _pick(self, handler: Handler, ctx: Context, *args: bytes) -> Any:
         # The node's own generator also serves timers, which run in real time.
         seed, self.has_shuffled = self.seed, True
-        self._picker = self._picker or random.Random(seed)
+        self._picker = self._picker or Random(seed)
         own, ctx.rng = ctx.rng, self._picker
         try:
             return handler(ctx, *args)

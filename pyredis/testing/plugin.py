@@ -9,25 +9,28 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import sys
 from collections.abc import Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from urllib.parse import urlsplit
 
 import pytest
 
+from pyredis import testing
+from pyredis.base.starting import importing, load
 from pyredis.testing import current
+from pyredis.testing.errors import MissedFault, UsageError, check_faults, require
 
 if TYPE_CHECKING:
     import redis
     import redis.asyncio
 
     from pyredis.testing import Cluster, SentinelGroup, Server
-    from pyredis.testing.external import ExternalServer
-    from pyredis.testing.session import SessionServer
+    from pyredis.testing.session.parent import SessionServer
 
 T = TypeVar("T")
 
 _REPORTED_COMMANDS: Final = 20
+_REPORTED_LINES: Final = 40
 _OF_SENTINEL_GROUPS: Final = (
     "sentinels name quorum sentinel-port sentinel-password sentinel-config".split()
 )
@@ -46,11 +49,17 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
         type="linelist",
     )
     parser.addini("pyredis_config", "lines of redis.conf for the session's server", type="linelist")
+    parser.addini(
+        "pyredis_reset",
+        "return the session's server, for each test, to what the fixtures of wider scope have left",
+        type="bool",
+        default=True,
+    )
     group = parser.getgroup("pyredis", "Redis fixtures of pyredis")
     group.addoption(
         "--pyredis-url",
         metavar="URL",
-        help="use the Redis server at this URL instead of one inside the test process; "
+        help="use the Redis server at this URL instead of one of pyredis; "
         "all its databases are flushed after each test",
     )
     group.addoption(
@@ -75,16 +84,31 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 def pytest_load_initial_conftests(early_config: pytest.Config) -> Iterator[None]:
     """Put the URL of the session's server into the environment, before anything is imported."""
     if lines := early_config.getini("pyredis_env"):
-        from pyredis.testing.errors import UsageError
-        from pyredis.testing.session import export
-
-        early_config.add_cleanup((cleanup := contextlib.ExitStack()).close)
+        early_config.add_cleanup((patches := pytest.MonkeyPatch()).undo)
         try:
-            url = early_config.known_args_namespace.pyredis_url
-            export(lines, url or _session_server(early_config).url, cleanup)
+            url = early_config.known_args_namespace.pyredis_url or _session_server(early_config).url
         except UsageError as error:
             raise pytest.UsageError(str(error)) from None
+        for line in lines:
+            patches.setenv(*_variable(line, url))
     yield
+
+
+def _variable(line: str, url: str) -> tuple[str, str]:
+    """Return the name and the value for a line of ``pyredis_env``.
+
+    A line is ``NAME``, which gets the URL, or ``NAME=text`` with ``{url}``, ``{host}`` or
+    ``{port}``. There, the URL has no database, so that one can follow.
+    """
+    parts = urlsplit(url)
+    fields = {"url": f"{parts.scheme}://{parts.netloc}", "host": parts.hostname}
+    name, has_text, text = (part.strip() for part in line.partition("="))
+    with contextlib.suppress(LookupError, ValueError):
+        if name.isidentifier():
+            return name, text.format(**fields, port=parts.port or 6379) if has_text else url
+    raise pytest.UsageError(
+        f"A line of pyredis_env looks like REDIS_URL or BROKER={{url}}/1, not {line!r}."
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -96,8 +120,8 @@ def pytest_configure(config: pytest.Config) -> None:
     )
     config.addinivalue_line(
         "markers",
-        "pyredis_search(accept=(), faults=None, max_runs=200, timeout=None): repeat the test with "
-        "each fault at each of its Redis commands",
+        "pyredis_search(accept=(), faults=None, max_runs=200, timeout=None, delay=0.5): repeat the "
+        "test with each fault at each of its Redis commands",
     )
 
 
@@ -111,18 +135,24 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
                 pytest.mark.skip("the search cannot run on the server of --pyredis-url")
             )
     elif searched:
-        from pyredis.testing.search.plugin import Search
-
-        config.pluginmanager.register(Search())
+        config.pluginmanager.register(load("pyredis.testing.search.plugin").Search())
     elif config.getoption("pyredis_fault") is not None:
         raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_search.")
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, Any] | None:
+    """Show an inconclusive search under that name. To other tools, it is a skipped test."""
+    if report.skipped and getattr(report, "pyredis_is_inconclusive", False):
+        return "inconclusive", "?", ("INCONCLUSIVE", {"yellow": True})
+    return None
+
+
 def pytest_terminal_summary(terminalreporter: Any) -> None:
-    """Report how many runs each search has made."""
+    """Report the verdict of each search, and how many of its runs have reached the end."""
     lines = [
         f"{report.nodeid}: {value}"
-        for outcome in ("passed", "failed", "xfailed", "xpassed")
+        for outcome in ("passed", "failed", "inconclusive", "xfailed", "xpassed")
         for report in terminalreporter.stats.get(outcome, ())
         for name, value in getattr(report, "user_properties", ())
         if name == "pyredis_search"
@@ -153,14 +183,15 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     # Under xdist only the controller checks, because a worker could see the keys of another.
     if url is None or hasattr(config, "workerinput") or config.option.collectonly:
         return
-    from pyredis.testing.errors import UsageError
-
     try:
-        from pyredis.testing.external import claim
-
-        claim(url, flush=flush)
+        _external().claim(url, flush=flush)
     except (UsageError, ImportError) as error:
         raise pytest.UsageError(str(error)) from None
+
+    @config.add_cleanup
+    def delete_what_fixtures_have_left() -> None:
+        with contextlib.suppress(UsageError):
+            _external().claim(url, flush=True)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -176,6 +207,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
 def pytest_runtest_setup(item: Any) -> None:
     """Have the session's server reset before the test's first fixture of function scope."""
     current.shuffled.clear()
+    current.log.clear()
     if hasattr(item, "_fixtureinfo") and _shares_server(item):
         # An autouse fixture would slow down the tests of all who do not use this plugin.
         names, definitions = item.fixturenames, item._fixtureinfo.name2fixturedefs
@@ -185,11 +217,17 @@ def pytest_runtest_setup(item: Any) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Iterator[None]:
-    """Let the faults and the moved time of a fixture with a wider scope last as long as that."""
-    start = len(current.cleanups)
-    yield
-    while fixturedef.scope != "function" and len(current.cleanups) > start:
+    """Let the data, faults and moved time of a fixture with a wider scope outlast the test."""
+    if fixturedef.scope == "function":
+        yield
+        return
+    start, session = len(current.cleanups), current.session
+    with session.for_wide_fixture() if session else contextlib.nullcontext():
+        yield
+    while len(current.cleanups) > start:
         request.addfinalizer(current.cleanups.pop(start))
+    if session := current.session:
+        request.addfinalizer(lambda: setattr(session, "is_saved", False))
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -204,52 +242,65 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, Any, None]:
-    """Fail a test whose fault never fired, and add the last commands to a failure's report."""
-    is_subtest = "_pyredis_is_running" in vars(item)
-    # The server is not imported unless the tests use it.
-    faults = None if is_subtest else sys.modules.get("pyredis.testing.faults")
-    if faults is not None and call.when == "teardown":
-        sys.modules["pyredis.testing.runtime"].await_actions()
-    if faults is not None and (call.when != "setup" or call.excinfo):
-        check = functools.partial(faults.check_faults, quietly=call.excinfo is not None)
-        if failure := type(call).from_call(check, call.when).excinfo:
-            call.excinfo = failure
+    """Fail a test whose fault never fired, and add the servers' records to a failure's report."""
+    if "_pyredis_is_running" not in vars(item) and (call.when != "setup" or call.excinfo):
+        check = functools.partial(_end_phase, call.when, has_failed=call.excinfo is not None)
+        call.excinfo = type(call).from_call(check, call.when).excinfo or call.excinfo
     # A unittest.TestCase closes its servers without telling them that it has failed or is skipped.
-    if faults is not None and (outcomes := getattr(item, "_excinfo", None)):
-        outcomes[1:] = [each for each in outcomes[1:] if not each.errisinstance(faults.MissedFault)]
+    if outcomes := getattr(item, "_excinfo", None):
+        outcomes[1:] = [each for each in outcomes[1:] if not each.errisinstance(MissedFault)]
     report = (yield).get_result()
-    error, errors = call.excinfo and call.excinfo.value, sys.modules.get("pyredis.testing.errors")
-    is_own = errors is not None and isinstance(error, errors.MissedFault | errors.UsageError)
-    if (is_own or getattr(error, _MISUSE, False)) and vars(report).pop(
-        "wasxfail", None
-    ) is not None:
+    error = call.excinfo and call.excinfo.value
+    is_own = isinstance(error, MissedFault | UsageError) or getattr(error, _MISUSE, False)
+    if is_own and vars(report).pop("wasxfail", None) is not None:
         report.outcome = "failed"  # the test has not shown the bug that its xfail stands for
     if report.failed and not hasattr(report, "pyredis_is_of_search"):  # that shows another run
-        for name, server in _histories(item).items():
-            if commands := server.commands[-_REPORTED_COMMANDS:]:
-                report.sections.append((f"Last commands of {name}", "\n".join(map(str, commands))))
-        if current.shuffled:
-            advice = f"The servers have made random choices: --pyredis-seed={current.seed}"
-            report.sections.append(("Seed of pyredis", advice))
+        try:
+            report.sections.extend(_records(item))
+        except Exception as problem:  # an exception of a hook would end the whole run
+            report.sections.append(("Records of pyredis", f"They are not available: {problem!r}"))
     if report.when == "teardown":
         _histories(item).clear()  # pytest keeps all items until the end of the session
-        while current.cleanups:
-            current.cleanups.pop()()
+
+
+def _end_phase(phase: str, has_failed: bool) -> None:
+    __tracebackhide__ = True
+    with contextlib.ExitStack() as afterwards:
+        if phase == "teardown":
+            afterwards.callback(current.clean_up)
+            for thread in list(current.actions):  # so that their own test gets their errors
+                thread.join()
+        check_faults(quietly=has_failed)
+
+
+def _records(item: pytest.Item) -> Iterator[tuple[str, str]]:
+    """Yield the titles and the texts of the sections for a failure's report."""
+    log, has_shuffled = list(current.log), bool(current.shuffled)
+    for name, server in _histories(item).items():
+        if commands := server.commands[-_REPORTED_COMMANDS:]:
+            yield f"Last commands of {name}", "\n".join(map(str, commands))
+        if server is current.session:
+            log += (f"{server.port}: {line}" for line in server.log[-_REPORTED_LINES:])
+            has_shuffled |= server.call("describe", "has_shuffled")
+    if log:
+        yield "Log of the servers, by port", "\n".join(log)
+    if has_shuffled:
+        advice = f"The servers have made random choices: --pyredis-seed={current.seed}"
+        yield "Seed of pyredis", advice
 
 
 @pytest.fixture(scope="session")
-def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Server | ExternalServer]:
-    """One ``Server`` with a stable URL, for fixtures that outlive a test.
+def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Any]:
+    """One server in a child process, with a stable URL, for fixtures that outlive a test.
 
-    It is reset for each test that depends on it, and is that test's ``pyredis_server``.
+    It has the interface of ``Server``, and is the ``pyredis_server`` of each test that depends on
+    it. Each such test starts from the state that the fixtures of wider scope have left.
     """
     if (url := request.config.getoption("pyredis_url")) is None:
         yield _plainly(lambda: _session_server(request.config))
     else:
-        from pyredis.testing.external import ExternalServer
-
         with _exclusive(request):
-            external = ExternalServer(url)
+            external = _external().ExternalServer(url, keeps=True)
         yield external
         with _exclusive(request):
             external.close()
@@ -266,20 +317,17 @@ def pyredis_server(_pyredis_server: Server) -> Server:
 
 
 @pytest.fixture
-def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Server | ExternalServer]:
+def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Any]:
     """The server of ``pyredis_server``, under a name that no project overrides."""
     url = request.config.getoption("pyredis_url")
     kind: Callable[..., Any]
     if url is not None:
-        from pyredis.testing.external import ExternalServer
-
-        kind = functools.partial(ExternalServer, url, request.config.getini("pyredis_config"))
+        lines, keeps = request.config.getini("pyredis_config"), _shares_server(request.node)
+        kind = functools.partial(_external().ExternalServer, url, lines, keeps)
     elif _shares_server(request.node):
         kind = _plainly(lambda: _session_server(request.config)).for_test
     else:
-        from pyredis.testing import Server
-
-        kind = Server
+        kind = testing.Server
     with contextlib.ExitStack() as stack:
         if url is not None:
             stack.enter_context(_exclusive(request))
@@ -310,17 +358,13 @@ def pyredis_async_client(
 @pytest.fixture
 def pyredis_sentinel(request: pytest.FixtureRequest) -> Iterator[SentinelGroup]:
     """A new ``pyredis.testing.SentinelGroup``, configured by the ``pyredis`` marker."""
-    from pyredis.testing import SentinelGroup
-
-    yield from _group(SentinelGroup, request)
+    yield from _group(testing.SentinelGroup, request)
 
 
 @pytest.fixture
 def pyredis_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """A new ``pyredis.testing.Cluster``, configured by the ``pyredis`` marker."""
-    from pyredis.testing import Cluster
-
-    yield from _group(Cluster, request)
+    yield from _group(testing.Cluster, request)
 
 
 def _group(kind: Callable[..., Any], request: pytest.FixtureRequest) -> Iterator[Any]:
@@ -345,13 +389,19 @@ def _shares_server(item: Any) -> bool:
 
 def _session_server(config: pytest.Config) -> SessionServer:
     """Return the session's server, which the first call starts."""
-    from pyredis.testing.session import SessionServer
-
     if "_pyredis_server" not in vars(config):
-        vars(config)["_pyredis_server"] = started = SessionServer(config.getini("pyredis_config"))
-        config.add_cleanup(super(SessionServer, started).close)
+        kind = load("pyredis.testing.session.parent").SessionServer
+        started = kind(config.getini("pyredis_config"), config.getini("pyredis_reset"))
+        vars(config)["_pyredis_server"] = current.session = started
+        config.add_cleanup(started.stop)
+        config.add_cleanup(lambda: setattr(current, "session", None))
     server: SessionServer = vars(config)["_pyredis_server"]
     return server
+
+
+def _external() -> Any:
+    require("redis", "--pyredis-url")
+    return load("pyredis.testing.external")
 
 
 def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest) -> T:
@@ -376,8 +426,9 @@ def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest
 
 def _fixtures_that_take(option: str) -> tuple[str, ...]:
     """Return the only fixtures to which an option applies, or () if it is for all servers."""
-    from pyredis.sentinel.configuration import DIRECTIVES
-    from pyredis.testing.directives import OF_CLIENTS, directive_name
+    with importing():
+        from pyredis.sentinel.configuration import DIRECTIVES
+        from pyredis.testing.directives import OF_CLIENTS, directive_name
 
     name = directive_name(option)
     if name in OF_CLIENTS and name != "username":  # a user would need a password, too
@@ -395,8 +446,6 @@ def _fixtures_that_take(option: str) -> tuple[str, ...]:
 
 def _plainly(create: Callable[[], T]) -> T:
     """Return ``create()``, and report bad use as one sentence without a traceback."""
-    from pyredis.testing.errors import UsageError
-
     try:
         return create()
     except (UsageError, ImportError) as error:

@@ -6,21 +6,21 @@ command at a time, so that it can act before and after each, and see what each h
 
 from __future__ import annotations
 
-import threading
 from collections import deque
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyredis.node.node import DataNode
+from pyredis.protocol.pipelines import parse
 from pyredis.protocol.requests import ProtocolError, RequestReader
 from pyredis.protocol.resp import Error
 from pyredis.protocol.specs.registry import NOT_QUEUED
 from pyredis.protocol.specs.secrets import redacted
-from pyredis.testing import rivals
+from pyredis.testing import current
 from pyredis.testing.errors import UsageError
-from pyredis.testing.faults import Kind, NodeFault, call_plainly
-from pyredis.testing.history import Call
-from pyredis.testing.runtime import ACTION_THREAD, ACTIONS
+from pyredis.testing.faults import Kind, NodeFault
+from pyredis.testing.history import Call, History
+from pyredis.testing.real import Thread
 
 if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
@@ -67,7 +67,7 @@ class Proxy:
         if node.history is None:
             self._reader = None
         else:
-            self._split(data)
+            self._record(node.history, data)
         node.execute(self._session, data)
 
     def proceed(self) -> None:
@@ -88,6 +88,15 @@ class Proxy:
         if self._steps is None and (blocked := self._session.blocked) is not None:
             self._steps = self._serve(self._describe(blocked.argv))
             self.proceed()
+
+    def _record(self, history: History, data: bytes) -> None:
+        if self._reader is None or not self._reader.unfinished_bytes:
+            requests, rest = parse(data)  # several times faster than the reader
+            for argv in requests:
+                history.record(self._session.id, argv)
+            data = rest
+        if data:
+            self._split(data)
 
     def _split(self, data: bytes) -> list[tuple[bytes, list[bytes] | None]]:
         """Cut input at the ends of requests, and add those to the history."""
@@ -126,8 +135,6 @@ class Proxy:
         entry = table.find_shown(argv)
         if entry is None or not entry.arity_min <= len(argv) <= entry.arity_max:
             return None
-        if rivals.is_rival(self._channel):
-            return None  # faults are meant for the program
         name = entry.spec.name
         if name in ("EVALSHA", "EVALSHA_RO") and self._session.multi is None:
             assert isinstance(node.parts, DataNode)
@@ -213,7 +220,7 @@ class Proxy:
     def _conclude(self, call: Call, start: int) -> bool:
         """Apply the faults that follow a command. Return whether actions have been started."""
         node, channel = self._node, self._channel
-        for fault in node.armed_of(Kind.RECORD, Kind.LOSS):
+        for fault in node.armed_of(Kind.RECORD):
             fault.takes(call)
         # A reply that is lost already must not use up another fault.
         if channel.sendable_chunks is None and (
@@ -249,39 +256,33 @@ class _Actions:
         self._runtime = proxy._node.runtime
         self._ticks = 0  # for which they have run
         self._is_released = False
-        # In a thread of its own and without the lock, an action can do all that a test can.
-        self._actor = threading.Thread(target=self._act, name=ACTION_THREAD, daemon=True)
 
     def start(self) -> None:
         self._proxy.is_held = True
         self._proxy._channel.in_flight = []
         for fault in self._faults:
             fault.is_acting = True
-        self._actor.start()
-        watcher = threading.Thread(target=self._watch, name="pyredis.testing", daemon=True)
-        watcher.start()
-        ACTIONS[watcher] = self._runtime
+        # In a thread of its own and without the lock, an action can do all that a test can.
+        self._actor = Thread(self._act)
+        self._watcher = Thread(self._watch)
+        current.actions[self._watcher] = self._runtime
 
     def _act(self) -> None:
         with self._runtime.lock:
             pass  # the batch of the command has ended
         for fault in self._faults:
             try:
-                with rivals.acting():
-                    call_plainly(fault.effect)
+                fault.effect()
             except BaseException as error:  # pytest.fail raises no Exception
                 fault.fail(error)
         self._release()
 
     def _watch(self) -> None:
-        while self._ticks < _STUCK_TICKS:
-            self._actor.join(_TICK_S)
+        while self._ticks < _STUCK_TICKS and not self._actor.join(_TICK_S):
             with self._runtime.lock:  # so work in the server, such as a failover, is not counted
-                if not self._actor.is_alive():
-                    break
                 self._ticks += 1
         self._release()
-        del ACTIONS[threading.current_thread()]
+        del current.actions[self._watcher]
 
     def _release(self) -> None:
         proxy, node = self._proxy, self._proxy._node

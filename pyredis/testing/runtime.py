@@ -1,4 +1,4 @@
-"""The scheduler of in-process nodes: one lock, one clock, and at most one thread.
+"""The scheduler of in-process nodes: one lock, one clock, and threads only for real ports.
 
 There is no event loop. A caller takes the lock, queues work for a node (``InProcessNode.later``)
 and calls ``run``, which executes batches until no node has work left. So a command runs in the
@@ -11,22 +11,26 @@ thread for all of them (``listener.py``), which polls in the same way.
 
 from __future__ import annotations
 
-import datetime
-import gc
+import contextlib
 import os
-import threading
 import weakref
+from _thread import RLock
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from gc import get_threshold, set_threshold
+from os import urandom
+from threading import Condition
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from pyredis.testing.clock import MovableClock, real_ns
+from pyredis.testing import current
+from pyredis.testing.clock import MovableClock, Time, real_ns
 from pyredis.testing.errors import UsageError
-from pyredis.testing.order import Order
+from pyredis.testing.real import get_ident
 
 if TYPE_CHECKING:
     from pyredis.testing.listener import Listener
     from pyredis.testing.node import InProcessNode
+    from pyredis.testing.order import Order
 
 IDLE_MAX_MS: Final = 100
 """The longest sleep between two polls. A patched wall clock is noticed within this time."""
@@ -46,8 +50,8 @@ class Lock:
     _threshold: ClassVar[list[int]] = [0]  # to restore; assigning to a class would be slow
 
     def __init__(self) -> None:
-        self.bare = threading.RLock()  # faster, for code that creates no object with references
-        self.changed = threading.Condition(self.bare)
+        self.bare = RLock()  # faster, for code that creates no object with references
+        self.changed = Condition(self.bare)  # under gevent, waiting lets other greenlets run
 
     def __enter__(self) -> None:
         self.stop_collector()
@@ -65,17 +69,17 @@ class Lock:
     def stop_collector() -> None:
         """Keep the collector from starting until the matching ``allow_collector``."""
         Lock._holders.append(None)
-        if (threshold := gc.get_threshold()[0]) != _NEVER:
+        if (threshold := get_threshold()[0]) != _NEVER:
             Lock._threshold[0] = threshold
-            gc.set_threshold(_NEVER)
+            set_threshold(_NEVER)
 
     @staticmethod
     def allow_collector() -> None:
         """Undo ``stop_collector``."""
-        is_stopped = gc.get_threshold()[0] == _NEVER  # otherwise the test has set its own
+        is_stopped = get_threshold()[0] == _NEVER  # otherwise the test has set its own
         Lock._holders.pop()
         if is_stopped and not Lock._holders:
-            gc.set_threshold(Lock._threshold[0])
+            set_threshold(Lock._threshold[0])
 
 
 class Runtime:
@@ -84,13 +88,13 @@ class Runtime:
     Unless stated otherwise, methods of the runtime and of its nodes require ``lock``.
     """
 
-    def __init__(self, shuffles: bool = True) -> None:
+    def __init__(self, order: Order | None = None) -> None:
         self.lock = Lock()
         self.clock = MovableClock()
         self.nodes: list[InProcessNode] = []
         self.ready: deque[InProcessNode] = deque()  # nodes with queued work; may repeat
         self.listener: Listener | None = None
-        self.order = Order() if shuffles else None
+        self.order = order  # None: replies are not shuffled
         self.closed = False
         self._changed = self.lock.changed
         self._sleepers = 0
@@ -107,13 +111,22 @@ class Runtime:
         if self.closed:
             raise UsageError("This server has been closed.")
 
+    @contextlib.contextmanager
+    def changing(self) -> Iterator[None]:
+        """Take the lock for a step of the test, which follows what clients have already sent."""
+        with self.lock:
+            self.check_open()
+            self.catch_up()
+            yield
+            self.run()
+
     def run(self) -> None:
         """Run batches until no node has queued work. A nested call returns at once."""
         if self._running:
             return
         ready = self.ready
         try:
-            self._running = threading.get_ident()
+            self._running = get_ident()
             while ready:
                 ready.popleft().run_batch()
         finally:
@@ -140,7 +153,7 @@ class Runtime:
 
     def seed_of(self, node: InProcessNode, starts: int) -> bytes:
         """Return the seed for a node's IDs and timers. Servers must not share a replication ID."""
-        return os.urandom(8)
+        return urandom(8)
 
     def notice_input(self, node: InProcessNode, data: bytes) -> None:
         """Look at what a client sends to a node. Only a group has a use for that."""
@@ -166,7 +179,7 @@ class Runtime:
             self.poll()
             if is_done():
                 return True
-            if self._running == threading.get_ident() and timeout_s != 0:
+            if self._running == get_ident() and timeout_s != 0:
                 # Only this thread could produce the reply, so waiting would be a deadlock.
                 raise UsageError(
                     "A finalizer or signal handler that interrupts the server cannot wait for it."
@@ -225,74 +238,10 @@ class Runtime:
             self.listener = None
 
 
-class Time:
-    """The clock of a server or a group. It runs in real time, and a test can move it forward."""
-
-    def __init__(self, runtime: Runtime) -> None:
-        self._runtime = runtime
-
-    def advance(self, duration: datetime.timedelta | float = 0, /, **units: float) -> None:
-        """Move the time of the server and of the program forward, without sleeping.
-
-        Give a ``timedelta``, a number of seconds, or the keywords of ``timedelta``::
-
-            server.time.advance(seconds=3600)
-            server.time.advance(days=1, minutes=5)
-
-        When this returns, expired keys have been deleted and their ``expired`` events published,
-        and blocking commands whose timeout has passed have their reply. TTLs, idle times, TIME and
-        new stream IDs reflect the new time. So do ``time.time`` and ``datetime.now`` in this
-        process, until the server is closed or reset, or the pytest test ends; ``time.monotonic``
-        and other processes do not. This needs the package time-machine. A clock that the test has
-        frozen or mocked is moved.
-
-        The resolution is one millisecond. Raises UsageError for a negative duration.
-        """
-        duration_ms = milliseconds(duration, units)
-        runtime = self._runtime
-        with runtime.lock:
-            runtime.check_open()
-            runtime.catch_up()
-            runtime.advance(duration_ms)
-
-    def rewind(self) -> None:
-        """Return to real time, as closing the server does. Keys that have expired stay deleted."""
-        with self._runtime.lock:
-            self._runtime.clock.rewind()
-
-    def now(self) -> datetime.datetime:
-        """Return the server's current time, in UTC."""
-        return datetime.datetime.fromtimestamp(self._runtime.clock.now_us() / 1e6, datetime.UTC)
-
-
-def milliseconds(duration: datetime.timedelta | float, units: dict[str, float]) -> int:
-    """Convert a ``timedelta`` or seconds, plus ``timedelta`` keywords, to milliseconds.
-
-    Raises UsageError for an invalid duration.
-    """
-    try:
-        if not isinstance(duration, datetime.timedelta):
-            duration = datetime.timedelta(seconds=duration)
-        total_s = (duration + datetime.timedelta(**units)).total_seconds()
-    except (TypeError, ValueError, OverflowError):
-        raise UsageError(
-            "A duration is a timedelta, or numbers of weeks, days, hours, minutes, seconds or "
-            "milliseconds."
-        ) from None
-    if total_s < 0:
-        raise UsageError("A duration cannot be negative.")
-    return round(total_s * 1000)
-
-
-ACTIONS: Final[dict[threading.Thread, Runtime]] = {}
-"""The threads that watch running actions of faults. Each ends with its action, or gives it up."""
-ACTION_THREAD: Final = "pyredis.testing action"
-
-
 def await_actions(runtime: Runtime | None = None) -> None:
     """Wait for the actions of this runtime, or of all, so that their own test gets their errors."""
-    if threading.current_thread().name != ACTION_THREAD:  # an action may close its server
-        for thread, owner in list(ACTIONS.items()):
+    if get_ident() not in current.actors:  # an action may close its server
+        for thread, owner in list(current.actions.items()):
             if runtime in (None, owner):
                 thread.join()
 
@@ -301,17 +250,17 @@ def await_actions(runtime: Runtime | None = None) -> None:
 # holds: the thread does not exist in the child. So all locks are held across the fork.
 
 RUNTIMES: Final[weakref.WeakSet[Runtime]] = weakref.WeakSet()
-_forking = threading.local()
+_forking: Final[dict[int, list[Runtime]]] = {}  # the locked ones, by the thread that forks
 
 
 def _before_fork() -> None:
-    _forking.runtimes = list(RUNTIMES)
-    for runtime in _forking.runtimes:
+    _forking[get_ident()] = runtimes = list(RUNTIMES)
+    for runtime in runtimes:
         runtime.lock.__enter__()
 
 
 def _after_fork(in_child: bool) -> None:
-    for runtime in vars(_forking).pop("runtimes", ()):
+    for runtime in _forking.pop(get_ident(), ()):
         if in_child:
             runtime._after_fork_in_child()
         runtime.lock.__exit__()

@@ -4,154 +4,79 @@ from __future__ import annotations
 
 import contextlib
 import os
-import socket
-import ssl
-import tempfile
-import weakref
 from collections.abc import Callable, Mapping
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any
 from urllib.parse import quote
 
+from pyredis.base.starting import importing, load
 from pyredis.node.node import Node
 from pyredis.server.assembly import DataKind, NodeKind
-from pyredis.server.net.tls import TLSError, server_context
 from pyredis.testing import current
-from pyredis.testing.connections import check_client_options, close_with_loop
-from pyredis.testing.directives import config_text, settings_of
+from pyredis.testing.clock import Time
+from pyredis.testing.connections import Closing, Endpoint
+from pyredis.testing.directives import check_seed, config_text, settings_of
 from pyredis.testing.errors import UsageError, require
-from pyredis.testing.faults import Fault, Faults, Kind, check_faults
+from pyredis.testing.faults import Fault, Faults, Kind
 from pyredis.testing.history import Command
-from pyredis.testing.listener import SERVERS, Port, SocketLinks, bind, bind_unix
-from pyredis.testing.node import HOST, InProcessNode
-from pyredis.testing.runtime import Runtime, Time
-
-if TYPE_CHECKING:
-    import redis
-    import redis.asyncio
-
-    from pyredis.testing.order import Order
+from pyredis.testing.listener import Port, Socket, SocketLinks, bind, bind_unix
+from pyredis.testing.node import HOST, InProcessNode, read_file
+from pyredis.testing.order import Order
+from pyredis.testing.runtime import Runtime
 
 
-class ServerHandle:
+class ServerHandle(Endpoint):
     """The public interface of a node with a real port: of a ``Server``, or of a group's node."""
 
     def __init__(
         self,
         runtime: Runtime,
-        sock: socket.socket,
+        sock: Socket,
         host: str,
         settings: Mapping[str, Any],
         make_kind: Callable[[], NodeKind[Node]] = DataKind,
     ) -> None:
         """Configure a node for ``sock``, which is bound to ``host``. ``_start`` boots it."""
+        super().__init__()
         self._runtime = runtime
         self._sock = sock
         self._host = HOST if host in ("0.0.0.0", "", "localhost") else host
-        self._port: int = sock.getsockname()[1]
-        self._clients: weakref.WeakSet[redis.Redis] = weakref.WeakSet()
-        self._async_clients: list[Any] = []  # kept, because they cannot close when collected
+        self._port = sock.getsockname()[1]
         self._uses_tls = "tls-cert-file" in settings
         settings = {**settings, "bind": host or "*", "port": self._port}
         if self._uses_tls:
             settings = {"tls-auth-clients": "no", **settings, "port": 0, "tls-port": self._port}
         self._node = InProcessNode(runtime, config_text(settings), make_kind)
         if acl_file := settings.get("aclfile"):
-            self._node.initial_files[str(acl_file)] = _read(acl_file)
+            self._node.initial_files[str(acl_file)] = read_file(acl_file)
 
     def _start(self) -> None:
         node = self._node
         with self._runtime.lock:
             node.start()
             config = node.engine.config
-            self._password: str | None = config.requirepass or None
-            self._ca_file: str | None = (self._uses_tls and config.tls_ca_cert_file) or None
-            context: ssl.SSLContext | None = None
+            self._login = {"password": config.requirepass or None}
+            context = None
             if self._uses_tls:
+                tls = load("pyredis.server.net.tls")
                 try:
-                    context = server_context(config)
-                except TLSError as error:
+                    context = tls.server_context(config)
+                except tls.TLSError as error:
                     raise UsageError(f"{str(error).rstrip('!.')}.") from None
+                self._login |= {"ssl": True, "ssl_ca_certs": config.tls_ca_cert_file or None}
+                if config.show("tls-auth-clients") == "yes":
+                    # Like a replica, a client presents the server's own certificate.
+                    self._login["ssl_certfile"] = config.tls_cert_file
+                    self._login["ssl_keyfile"] = config.tls_key_file
             Port(node, self._sock, context).set_mode("accept")
-            SERVERS[self._port] = self
-
-    # Address
-
-    @property
-    def host(self) -> str:
-        """The IP address at which the server can be reached."""
-        return self._host
-
-    @property
-    def port(self) -> int:
-        """The TCP port. It stays the same across ``restart`` and ``reset``."""
-        return self._port
-
-    @property
-    def url(self) -> str:
-        """The URL, such as ``redis://default:password@127.0.0.1:41234/0``.
-
-        With TLS it starts with ``rediss://``, and a client also needs ``ca_file``.
-        """
-        self._runtime.check_open()
+            current.servers[self._port] = self
         scheme = "rediss" if self._uses_tls else "redis"
         # Without a user name, redis-cli 7.0 would log in as the user "".
-        login = f"default:{quote(self._password, safe='')}@" if self._password else ""
+        login = f"default:{quote(config.requirepass, safe='')}@" if config.requirepass else ""
         host = f"[{self._host}]" if ":" in self._host else self._host
-        return f"{scheme}://{login}{host}:{self._port}/0"
+        self._url = f"{scheme}://{login}{host}:{self._port}/0"
 
-    @property
-    def ca_file(self) -> str | None:
-        """The path of the CA certificate that verifies the server, or None without TLS."""
-        return self._ca_file
-
-    # Clients
-
-    def client(self, **options: Any) -> redis.Redis:
-        """Return a new ``redis.Redis`` for this server. ``options`` are those of that class.
-
-        It is a plain client on the server's port, with redis-py's defaults, including its timeouts
-        and retries. It logs in with the server's password unless ``username`` or ``password`` is
-        given, and is closed with the server.
-
-        Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
-        """
-        client: redis.Redis = self._new_client("redis.client", options)
-        self._clients.add(client)
-        return client
-
-    def async_client(self, **options: Any) -> redis.asyncio.Redis:
-        """Return a new ``redis.asyncio.Redis`` for this server; see ``client``.
-
-        Its sockets close when their event loop ends, so it needs no closing.
-        """
-        client: redis.asyncio.Redis = self._new_client("redis.asyncio.client", options)
-        self._async_clients.append(close_with_loop(client))
-        return client
-
-    def _new_client(self, module: str, options: dict[str, Any]) -> Any:
-        # The class comes from its own module, because a test may have patched ``redis.Redis``.
-        client_class = require(module, "A client").Redis
-        options = self._client_options([client_class], options)
-        return client_class(host=self._host, port=self._port, **options)
-
-    def _client_options(self, classes: list[Any], options: dict[str, Any]) -> dict[str, Any]:
-        """Check that one of ``classes`` accepts each option, and add the password and TLS."""
+    def _check_open(self) -> None:
         self._runtime.check_open()
-        check_client_options(classes, options)
-        defaults: dict[str, Any] = {}
-        if options.keys().isdisjoint(("username", "credential_provider")):
-            defaults["password"] = self._password
-        if self._uses_tls:
-            defaults |= {"ssl": True, "ssl_ca_certs": self._ca_file}
-            config = self._node.engine.config
-            if config.show("tls-auth-clients") == "yes" and "ssl_certfile" not in options:
-                # Like a replica, the client presents the server's own certificate.
-                defaults["ssl_certfile"] = config.tls_cert_file
-                defaults["ssl_keyfile"] = config.tls_key_file
-        return defaults | options
-
-    # Control
 
     @property
     def time(self) -> Time:
@@ -187,9 +112,7 @@ class ServerHandle:
         loaded again; without, the server comes back empty. After SHUTDOWN or ``kill``, it loads
         what is on its disk.
         """
-        with self._runtime.lock:
-            self._runtime.check_open()
-            self._runtime.catch_up()
+        with self._runtime.changing():
             if not keep_data:
                 self._node.erase()
             self._node.restart()
@@ -199,21 +122,11 @@ class ServerHandle:
 
         Only what the server has persisted survives: the last snapshot, or the append-only file.
         """
-        with self._runtime.lock:
-            self._runtime.check_open()
-            self._runtime.catch_up()
+        with self._runtime.changing():
             self._node.kill()
 
-    def _close_clients(self) -> None:
-        for client in list(self._clients):
-            client.close()
 
-    async def _close_async_clients(self) -> None:
-        for client in self._async_clients:
-            await client.connection_pool.disconnect()
-
-
-class Server(ServerHandle):
+class Server(ServerHandle, Closing):
     """A server in the process of the test. It runs from its creation until ``close``.
 
     Use it in ``with`` or ``async with``::
@@ -225,14 +138,14 @@ class Server(ServerHandle):
             assert client.get("session") is None
 
     Subprocesses and programs in other languages reach the same data at ``url``. The server's files
-    (RDB, AOF, redis.conf) are in memory. One background thread serves the port. REPLICAOF and
+    (RDB, AOF, redis.conf) are in memory. A background thread serves the port. REPLICAOF and
     MIGRATE reach other servers over TCP, without TLS; for failovers, see ``SentinelGroup``.
 
     Args:
         password: The password of the default user. ``client()`` and ``url`` include it.
         users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS, with a temporary certificate for 127.0.0.1 and localhost that
-            ``ca_file`` verifies. This needs the package trustme. To use your own certificate, give
+            ``ca_file`` verifies. This needs the extra ``tls``. To use your own certificate, give
             ``tls_cert_file``, ``tls_key_file`` and ``tls_ca_cert_file`` instead. Clients need no
             certificate unless ``tls_auth_clients`` is given.
         host: The address to listen on.
@@ -269,30 +182,26 @@ class Server(ServerHandle):
             raise UsageError(f"A server listens on one address, not on {host!r}.")
         if isinstance(port, str) and port.isdecimal():
             port = int(port)
-        if seed is not None and (type(seed) is not int or not 0 <= seed < 2**63):
-            raise UsageError(f"A seed is an integer of 0 or more, not {seed!r}.")
+        self._order = Order()
+        self._order.given_seed = check_seed(seed)
         with contextlib.ExitStack() as cleanup:
             sock = cleanup.enter_context(bind(host, port))
             if tls and "tls-cert-file" not in settings:
                 settings |= issue_certificate(cleanup, host)
-            super().__init__(Runtime(), sock, host, settings)
+            super().__init__(Runtime(self._order), sock, host, settings)
+            self._fault_owner = self._runtime
             self._node.host = SocketLinks(self._node)
             cleanup.callback(self._close_clients)
             cleanup.callback(self._runtime.close)
             with self._runtime.lock:
                 self._start()
                 if path := settings.get("unixsocket"):
-                    path = os.path.abspath(os.fsdecode(path))
+                    with importing():  # for the real functions
+                        path = os.path.abspath(os.fsdecode(path))
                     Port(self._node, bind_unix(path)).set_mode("accept")
-                    SERVERS[path] = self
+                    current.servers[path] = self
                 self._runtime.run()
             self._cleanup = cleanup.pop_all()
-        self._order.given_seed = seed
-
-    @property
-    def _order(self) -> Order:
-        assert self._runtime.order is not None
-        return self._runtime.order
 
     @property
     def seed(self) -> int:
@@ -318,12 +227,9 @@ class Server(ServerHandle):
 
         Raises MissedFault afterwards if a fault has never fired.
         """
-        with self._runtime.lock:
-            self._runtime.check_open()
-            self._runtime.catch_up()
+        with self._runtime.changing():
             self._runtime.clock.rewind()
             self._node.reset(keep_connections)
-            self._runtime.run()
         self.faults.check()
 
     def close(self) -> None:
@@ -334,25 +240,10 @@ class Server(ServerHandle):
         self._cleanup.close()
         self.faults.check()
 
-    def __enter__(self) -> Self:
-        self._runtime.check_open()
-        return self
-
     def __exit__(self, error_type: Any, error: Any, traceback: object) -> None:
         if isinstance(error, AssertionError) and self._order.has_shuffled and current.seed is None:
             error.add_note(f"Server(seed={self.seed}) repeats the order of unordered replies.")
-        with contextlib.closing(self):
-            if error is not None:
-                check_faults(self._runtime, quietly=True)
-
-    async def __aenter__(self) -> Self:
-        return self.__enter__()
-
-    async def __aexit__(self, *exception: Any) -> None:
-        try:
-            await self._close_async_clients()
-        finally:
-            self.__exit__(*exception)
+        super().__exit__(error_type, error, traceback)
 
     def __repr__(self) -> str:
         state = "closed" if self._runtime.closed else f"{self._host}:{self._port}"
@@ -361,17 +252,12 @@ class Server(ServerHandle):
 
 def issue_certificate(cleanup: contextlib.ExitStack, host: str) -> dict[str, Any]:
     """Return the directives for a new certificate, in temporary files that ``cleanup`` removes."""
-    authority = require("trustme", "The option tls=True").CA()
-    folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-")))
-    ca_file, own_file = folder / "ca.pem", folder / "server.pem"
-    authority.cert_pem.write_to_path(ca_file)
-    certificate = authority.issue_cert(*{HOST, "localhost", host or HOST})
-    certificate.private_key_and_cert_chain_pem.write_to_path(own_file)
+    with importing():  # for the real functions
+        authority = require("trustme", "The option tls=True").CA()
+        folder = load("tempfile").mkdtemp(prefix="pyredis-")
+        cleanup.callback(importing()(load("shutil").rmtree), folder)
+        ca_file, own_file = (os.path.join(folder, name) for name in ("ca.pem", "server.pem"))
+        authority.cert_pem.write_to_path(ca_file)
+        certificate = authority.issue_cert(*{HOST, "localhost", host or HOST})
+        certificate.private_key_and_cert_chain_pem.write_to_path(own_file)
     return {"tls-cert-file": own_file, "tls-key-file": own_file, "tls-ca-cert-file": ca_file}
-
-
-def _read(path: Any) -> bytes:
-    try:
-        return Path(path).read_bytes()
-    except OSError as error:
-        raise UsageError(f"Cannot read {path}: {error.strerror}.") from None

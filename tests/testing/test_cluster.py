@@ -87,7 +87,7 @@ def test_a_paused_primary_is_replaced(cluster: Cluster) -> None:
 def test_a_shard_without_a_replica_cannot_recover() -> None:
     with Cluster(replicas=0, cluster_node_timeout=5000) as cluster:
         with pytest.raises(UsageError, match="no replica has replaced node2"):
-            cluster.failover("node2", optional=True)
+            cluster.failover("node2")
         cluster.node("node2").restart()
         cluster.settle()
         assert cluster.primaries[0].client().set("b", 1)

@@ -19,6 +19,7 @@ from redis.retry import Retry
 
 from pyredis.testing import FakeRedis, FakeServer, Fault, MissedFault, Server, UsageError, proxy
 from pyredis.testing.channel import Channel
+from pyredis.testing.runtime import await_actions
 from tests.testing.helpers import wait_until_blocked
 
 INCREMENT = "return redis.call('INCR', KEYS[1])"
@@ -73,8 +74,6 @@ def test_a_lost_reply_counts_twice(
         (lambda s: s.faults.drop_next(nth=3), "drop_next(nth=3)"),
         (lambda s: s.faults.delay_next_reply(), "delay_next_reply()"),
         (lambda s: s.faults.after_next(s.kill, where=lambda c: False), "after_next(where=...)"),
-        (lambda s: s.faults.refuse_connections(), "refuse_connections()"),
-        (lambda s: s.faults.ignore_connections(), "ignore_connections()"),
         (lambda s: s.faults.out_of_memory(), "out_of_memory()"),
     ],
 )
@@ -118,13 +117,22 @@ def test_an_expected_error_does_not_hide_a_missed_fault(server: Server) -> None:
         server.faults.check()
 
 
-@pytest.mark.parametrize("method", ["fail_next", "refuse_connections"])
-def test_a_fault_that_saw_only_health_checks_says_so(
-    server: Server, client: redis.Redis, method: str
-) -> None:
+def test_a_fault_that_saw_only_health_checks_says_so(server: Server, client: redis.Redis) -> None:
     client.ping()
-    with pytest.raises(MissedFault, match="such as PING"), getattr(server.faults, method)():
+    with pytest.raises(MissedFault, match="such as PING"), server.faults.fail_next():
         client.ping()
+
+
+@pytest.mark.parametrize("method", ["refuse_connections", "ignore_connections"])
+def test_only_a_server_without_a_port_knows_that_nobody_has_connected(
+    server: Server, method: str
+) -> None:
+    with getattr(server.faults, method)():
+        pass
+    client = FakeRedis(server=(fake := FakeServer()))
+    client.ping()
+    with pytest.raises(MissedFault, match="saw GET n"), getattr(fake.faults, method)():
+        client.get("n")
 
 
 async def nothing(*args: object) -> None:
@@ -154,7 +162,10 @@ def test_a_fault_must_fire_as_often_as_the_test_says(server: Server, client: red
         client.set("key", 1)
 
 
-def test_where_cannot_use_a_client(server: Server, client: redis.Redis) -> None:
+def test_where_cannot_use_a_client(
+    server: Server, client: redis.Redis, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyredis.testing.faults._WHERE_LIMIT_S", 0.01)
     rival = server.client(socket_timeout=5, retry=None)
     fault = server.faults.drop_next(where=lambda call: rival.exists("key"))
     with pytest.raises(UsageError, match="cannot use a client"), fault:
@@ -237,11 +248,11 @@ def test_a_hang_affects_a_client_that_waits_already(server: Server, command: byt
 
 def test_a_hang_can_begin_at_a_command(server: Server) -> None:
     paused = queue.Queue()
-    server.faults.before_next(lambda: paused.put((server.pause(), threading.current_thread())))
+    server.faults.before_next(lambda: paused.put(server.pause()))
     with socket.create_connection((server.host, server.port)) as sock:
         sock.sendall(b"INCR n\r\n")
-        fault, thread = paused.get(timeout=60)
-        thread.join()
+        fault = paused.get(timeout=60)
+        await_actions()
         assert fault.fired
 
 
@@ -516,8 +527,7 @@ def test_the_commands_of_an_action_use_up_no_fault(transport: str) -> None:
             server.client(retry=None).set("own", 1)
         assert str(fault.command) == "SET own 1"
         with server.faults.fail_next(), pytest.raises(redis.ResponseError):
-            rival.get("rival")  # its connection is exempt only during the action
-    assert "sendall" not in vars(socket.socket)
+            rival.get("rival")
 
 
 def test_faults_hit_other_threads_while_an_action_runs(server: Server) -> None:
@@ -536,14 +546,14 @@ def test_a_reset_that_keeps_connections_restarts_the_uptime(server: Server) -> N
     assert server.client().info("server")["uptime_in_days"] == 0
 
 
-def test_a_connection_that_an_action_has_returned_to_its_pool_meets_faults(server: Server) -> None:
+def test_an_aimed_fault_hits_while_an_action_runs(server: Server) -> None:
     shared, both = server.client(), threading.Barrier(2, timeout=10)
     server.faults.before_next(lambda: (shared.incr("rival"), both.wait(), both.wait()))
     other = threading.Thread(target=server.client().get, args=["key"])
     other.start()
     both.wait()
     try:
-        with server.faults.fail_next(), pytest.raises(redis.ResponseError):
+        with server.faults.fail_next(key="own"), pytest.raises(redis.ResponseError):
             shared.incr("own")
     finally:
         both.wait()

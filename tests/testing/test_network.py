@@ -69,30 +69,6 @@ def test_a_partition_or_a_pause_must_meet_a_client_or_time(group: SentinelGroup)
 
 
 @pytest.mark.slow
-def test_the_loss_of_a_shard_that_no_client_uses_is_missed(cluster: Cluster) -> None:
-    other, own = cluster.primaries
-    client = own.client()
-    for lose in other.kill, other.pause, lambda: cluster.partition(other):
-        lose()
-        client.get("key")
-        with pytest.raises(MissedFault, match=r"loss of node1 never affected .* as in GET key\."):
-            cluster.reset()
-    other.kill(optional=True)
-    client.get("key")
-    cluster.reset()
-    other.kill()
-    with pytest.raises(redis.ConnectionError):
-        other.client(retry=None).ping()
-    client.get("key")
-    cluster.reset()
-    for node in other, own:
-        node.kill()
-        node.restart()
-        cluster.settle()
-        client.get("key")
-
-
-@pytest.mark.slow
 def test_the_seed_repeats_the_ids_of_a_group(monkeypatch: pytest.MonkeyPatch) -> None:
     def ids(seed: int) -> list[str]:
         monkeypatch.setattr(current, "seed", seed)

@@ -91,7 +91,8 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
         def test_modules():
             ours = {name for name in sys.modules if name.startswith(("pyredis", "redis", "lupa"))}
             light = {"pyredis", "pyredis.base", "pyredis.base.version", "pyredis.testing"}
-            assert ours - light == {PLUGIN, "pyredis.testing.current", "pyredis.base.starting"}
+            small = [f"pyredis.testing.{name}" for name in ("current", "errors", "real")]
+            assert ours - light == {PLUGIN, "pyredis.base.starting", *small}
     """
     assert " 1 passed in " in run_pytest(source).stdout
 
@@ -138,7 +139,7 @@ def test_url_of_a_server_with_keys_is_refused_unless_flush_is_given(
 
     output = run_pytest_here(ISOLATED, f"--pyredis-url={server.url}", "--pyredis-flush").stdout
     assert " 6 passed, 3 skipped in " in output
-    assert "pyredis_server.time needs a server inside the test process" in output
+    assert "pyredis_server.time needs a server of pyredis.testing" in output
     client = server.client()
     assert client.info("keyspace") == {}
     assert client.config_get("maxmemory") == {"maxmemory": "0"}
@@ -267,7 +268,7 @@ def test_reset_and_close_of_an_external_server_restore_users_and_settings(server
 @pytest.mark.parametrize(
     ("options", "outcome", "text"),
     [
-        ({"password": "other"}, pytest.skip.Exception, "the option password needs a server inside"),
+        ({"password": "other"}, pytest.skip.Exception, "the option password needs a server of"),
         ({"users": {"default": "off"}}, pytest.skip.Exception, "a change of the default user"),
         ({"hz": 20, "databases": 2}, pytest.skip.Exception, "does not accept databases"),
         ({"hz": 20, "users": {"bob": "nonsense"}}, UsageError, "Invalid user 'bob': "),

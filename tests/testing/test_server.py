@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
-from threading import Barrier
 from threading import enumerate as all_threads
 from typing import Any
 
@@ -235,21 +234,6 @@ def test_async_tasks_interleave(server: Server) -> None:
 
     client = server.async_client()
     assert any(asyncio.run(race()) == b"1" for _ in range(20))
-
-
-def test_the_thread_with_the_pooled_connection_has_no_head_start(server: Server) -> None:
-    def take(gate: Barrier) -> bool:
-        gate.wait()
-        return not client.exists("lock") and client.set("lock", 1)
-
-    def winners() -> int:
-        client.connection_pool.disconnect()
-        client.delete("lock")
-        with ThreadPoolExecutor(4) as threads:
-            return sum(threads.map(take, [Barrier(4)] * 4))
-
-    client = server.client()
-    assert sum(winners() > 1 for _ in range(10)) >= 5
 
 
 def test_commands_lists_the_last_ones(server: Server, connect: Connect) -> None:

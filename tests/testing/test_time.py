@@ -71,6 +71,20 @@ def test_socket_clients_see_the_patched_clock(freeze: Freezer) -> None:
         assert client.get("key") is None
 
 
+def test_a_visit_to_the_future_without_a_command_expires_nothing() -> None:
+    with Server(hz=500) as server:
+        client = server.client()
+        client.set("key", 1, ex=3600)
+        with server._runtime.lock:
+            ticks = []
+            server._node.after_batch.append(lambda: ticks.append(None))
+        with freezegun.freeze_time("2040-01-01"):
+            ticks.clear()
+            while len(ticks) < 3:
+                time.sleep(0.001)
+        assert client.get("key") == b"1"
+
+
 def test_the_server_takes_no_value_from_the_list_of_a_mock() -> None:
     with Server() as server, mock.patch("time.time", side_effect=[1, 2]):
         client = FakeRedis(server=server)

@@ -51,19 +51,19 @@ def unix_socket(kind: int = socket.SOCK_STREAM) -> socket.socket:
     return socket.socket(socket.AF_UNIX, kind)
 
 
-def allow_rebind(sock: socket.socket) -> None:
+def allow_rebind(sock: socket.SocketType) -> None:
     """Let a socket bind a port that has connections in TIME_WAIT, but not one with a listener."""
     if NEEDS_REUSE_ADDRESS:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
 
 
-def reset_on_close(sock: socket.socket) -> None:
+def reset_on_close(sock: socket.SocketType) -> None:
     """Make ``close`` send a reset (RST) instead of ending the stream in order."""
     linger = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
 
-def send_with_close(sock: socket.socket) -> None:
+def send_with_close(sock: socket.SocketType) -> None:
     """Let the last bytes and the end of the stream arrive together. Only for TCP on Linux."""
     if sys.platform == "linux" and sock.family != socket.AF_UNIX and sock.fileno() >= 0:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)

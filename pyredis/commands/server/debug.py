@@ -15,6 +15,7 @@ from binascii import crc_hqx
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+from pyredis.base.starting import importing
 from pyredis.commands.args import INT64_MAX, integer, integer_in
 from pyredis.commands.server.config import allowed, rewrite
 from pyredis.config.kinds import decode
@@ -397,7 +398,8 @@ def _aof_flush_sleep(ctx: DataContext, duration_us: bytes) -> Reply:
 @_sub("DIGEST")
 def _digest(ctx: Context) -> Reply:
     """Return a digest of the whole dataset. Equal datasets have equal digests."""
-    from pyredis.data.keyspace.digest import data_digest
+    with importing():
+        from pyredis.data.keyspace.digest import data_digest
 
     return Simple(data_digest(ctx.ks.dbs, ctx.engine.release).hex().encode())
 
@@ -405,8 +407,9 @@ def _digest(ctx: Context) -> Reply:
 @_sub("DIGEST-VALUE", 0, 1 << 40, usage="<key> [<key> ...]")
 def _digest_value(ctx: Context, *keys: bytes) -> Reply:
     """Return a digest of the value of each key."""
-    from pyredis.data.datatypes.digest import ZERO
-    from pyredis.data.keyspace.digest import value_digest
+    with importing():
+        from pyredis.data.datatypes.digest import ZERO
+        from pyredis.data.keyspace.digest import value_digest
 
     digests: list[Reply] = []
     for key in keys:

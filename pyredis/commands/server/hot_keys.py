@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from pyredis.base.starting import importing
 from pyredis.commands.args import INT32_MAX, integer_in, syntax_error
 from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
@@ -39,7 +40,8 @@ def hotkeys_start(
     ctx: Context, *args: bytes, slot_of: Callable[[bytes], int] | None = None
 ) -> Reply:
     """Starts tracking, and discards earlier results. All commands are slower until it stops."""
-    from pyredis.engine.hot_keys import HotKeys, Options
+    with importing():
+        from pyredis.engine.hot_keys import HotKeys, Options
 
     if _is_active(ctx):
         raise Error("ERR hotkey tracking session already in progress")

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.base.starting import importing
+from pyredis.base.starting import importing, load
 from pyredis.commands.args import syntax_error
 from pyredis.commands.help import help_reply
 from pyredis.engine.acl.rules import CATEGORIES
@@ -296,8 +296,7 @@ def _make_docs(ctx: DataContext, entry: Entry) -> Reply:
     if spec.history:
         reply[b"history"] = SetReply([a.encode(), b.encode()] for a, b in spec.history)
     if spec.usage:
-        from pyredis.protocol.specs.synopsis import arguments
-
+        arguments = load("pyredis.protocol.specs.synopsis").arguments
         reply[b"arguments"] = [_argument(argument) for argument in arguments(spec)]
     if entry.children:
         children = _children(ctx, entry)

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from functools import cache
 from typing import Final
 
+from pyredis.base.starting import load
+
 _POLYNOMIAL: Final = 0x95AC9329AC4BC9B5
 
 
@@ -32,10 +34,9 @@ def table_crc64(data: bytes | memoryview, crc: int) -> int:
 @cache
 def _fastest() -> Callable[[bytes | memoryview, int], int]:
     try:
-        from anycrc import Model
+        return load("anycrc").Model("CRC64-REDIS").calc  # type: ignore[no-any-return]
     except ImportError:
         return table_crc64
-    return Model("CRC64-REDIS").calc  # type: ignore[no-any-return]
 
 
 def crc64(data: bytes | memoryview, crc: int = 0) -> int:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from importlib import import_module
 from typing import Any, Final
 
+from pyredis.base.starting import load
 from pyredis.data.codec import codes
 from pyredis.data.codec.encoding import Source, Unsupported
 from pyredis.data.codec.module_data import module_name, module_version
@@ -64,7 +64,7 @@ def find_module_type(module_id: int) -> ModuleType[Any] | None:
     """Return the data type for a module ID, importing it if necessary; None if there is none."""
     name = module_name(module_id)
     if name not in BY_MODULE_NAME and name in MODULE_PATHS:
-        import_module(MODULE_PATHS[name])
+        load(MODULE_PATHS[name])
     return BY_MODULE_NAME.get(name)
 
 
@@ -78,7 +78,7 @@ def _decode_module_value(source: Source, limits: Limits) -> Any:
 
 def _decode_array(source: Source, limits: Limits) -> Any:
     """Read an array. Its type is imported on first use, like those of modules."""
-    import_module(ARRAYS.path)
+    load(ARRAYS.path)
     record = next(each for each in BY_CLASS.values() if codes.ARRAY in each.decoders)
     return record.decoders[codes.ARRAY](source, limits)
 

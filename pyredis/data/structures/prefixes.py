@@ -20,6 +20,8 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Any, Final
 
+from pyredis.base.starting import load
+
 _LIST_MAX: Final = 1000
 
 
@@ -68,9 +70,7 @@ class Prefixes:
             return
         insort(self._order, prefix)
         if len(self._order) > _LIST_MAX:
-            from sortedcontainers import SortedList  # imported lazily: 0.5 MB, rarely needed
-
-            self._order = SortedList(self._order)
+            self._order = load("sortedcontainers").SortedList(self._order)  # 0.5 MB, rarely needed
 
     def remove(self, prefix: bytes) -> None:
         """Remove a member. O(log n)."""

@@ -5,10 +5,9 @@ The package xxhash computes it. It is imported on first use, and does not exist 
 
 from __future__ import annotations
 
-from functools import cache
-from importlib import import_module
 from typing import Any
 
+from pyredis.base.starting import load
 from pyredis.protocol.resp import Error
 
 
@@ -23,9 +22,8 @@ def xxh3_128(data: bytes) -> tuple[int, int]:
     return low, high
 
 
-@cache
 def _library() -> Any:
     try:
-        return import_module("xxhash")
+        return load("xxhash")
     except ImportError:
         raise Error("ERR this command needs the package xxhash on the server") from None

@@ -14,9 +14,11 @@ Source: redis.io, "ACL" and "ACL SETUSER".
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.base.starting import importing
 from pyredis.engine.acl.rules import (
     READ,
     Denial,
@@ -48,11 +50,18 @@ class UnmatchedParenthesis(RuleError):
     """A selector without a closing parenthesis. The message is the one ACL SETUSER gives."""
 
 
+@cache
+def _hash_functions() -> tuple[Callable[[bytes], Any], Callable[[bytes, bytes], bool]]:
+    with importing():  # late, here and elsewhere, because hashlib costs half a megabyte
+        from hashlib import sha256
+        from hmac import compare_digest
+    return sha256, compare_digest
+
+
 def hash_password(password: bytes) -> bytes:
     """Return the stored form of a password: its SHA-256 digest in hexadecimal."""
-    import hashlib  # imported lazily, here and elsewhere: it costs half a megabyte
-
-    return hashlib.sha256(password).hexdigest().encode()
+    sha256, _ = _hash_functions()
+    return bytes(sha256(password).hexdigest(), "ascii")
 
 
 class User:
@@ -194,11 +203,10 @@ class User:
         """Return whether the user is enabled and the password valid. Compares in constant time."""
         if self.nopass or not self.enabled:
             return self.enabled
-        import hmac
-
+        _, compare_digest = _hash_functions()
         hashed, matches = hash_password(password), 0
         for own in self.passwords:
-            matches += hmac.compare_digest(hashed, own)
+            matches += compare_digest(hashed, own)
         return matches > 0
 
     def _tests_for(self, entry: Entry) -> list[Matcher] | None:

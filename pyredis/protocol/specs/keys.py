@@ -31,6 +31,8 @@ from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.starting import importing
+
 if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import KeySpec, Spec
 
@@ -155,7 +157,8 @@ _COMPARISONS: Final = frozenset((b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE"))
 
 @cache
 def _token_sizes(usage: str) -> Mapping[bytes, int]:
-    from pyredis.protocol.specs.synopsis import token_sizes  # most servers never parse a synopsis
+    with importing():  # most servers never parse a synopsis
+        from pyredis.protocol.specs.synopsis import token_sizes
 
     return token_sizes(usage)
 

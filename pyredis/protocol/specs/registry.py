@@ -20,10 +20,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from importlib import import_module
 from types import ModuleType
 from typing import Any, Final, TypeVar
 
+from pyredis.base.starting import load
 from pyredis.protocol.specs.families import Family, wire_name
 from pyredis.protocol.specs.keys import KeyPosition, key_position, keys_at
 from pyredis.protocol.specs.releases import NEWEST
@@ -317,7 +317,7 @@ class Catalog:
         """
         if name in self.built_in:
             return self.built_in[name]
-        return catalog_of(import_module(self.family_of[name].path)).built_in[name]
+        return catalog_of(load(self.family_of[name].path)).built_in[name]
 
     def new_entry(self, name: str) -> Entry:
         """Return a new entry for a top-level name. Raises KeyError."""

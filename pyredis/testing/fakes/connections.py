@@ -8,22 +8,21 @@ are discovered from the installed version's signatures.
 from __future__ import annotations
 
 import functools
-import inspect
-import sys
 from collections.abc import Callable, Collection
+from importlib import import_module
+from inspect import signature
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
-from pyredis.testing.connections import client_parameters
+from pyredis.testing import current
+from pyredis.testing.connections import Endpoint, client_parameters
 from pyredis.testing.directives import Version
 from pyredis.testing.errors import UsageError
 from pyredis.testing.fakes.server import FakeServer
 from pyredis.testing.fakes.transport import MemorySocket, MemoryStream
-from pyredis.testing.listener import SERVERS
 
 if TYPE_CHECKING:
     from pyredis.testing.channel import Channel
     from pyredis.testing.node import InProcessNode
-    from pyredis.testing.server import ServerHandle
 
 _EMULATED_ERROR: Final = "FakeRedis is emulating a connection error."
 
@@ -121,6 +120,8 @@ class AsyncTransport(_Connection):
 class ToFakeServer(_Connection):
     """Connects to a ``FakeServer``, and accepts the arguments of fakeredis' connections."""
 
+    host: str
+    port: int
     username: Any
     password: Any
     credential_provider: Any
@@ -128,7 +129,7 @@ class ToFakeServer(_Connection):
     def __init__(
         self,
         *args: Any,
-        server: FakeServer | ServerHandle | None = None,
+        server: FakeServer | Endpoint | None = None,
         version: Version = None,
         server_type: str = "redis",
         connected: bool = True,
@@ -146,17 +147,22 @@ class ToFakeServer(_Connection):
         if path is not None:
             self.path = path
         if server is None and (path or self.host in ("127.0.0.1", "localhost", "::1")):
-            server = SERVERS.get(path or self.port)
+            server = current.servers.get(path or self.port)
         if server is None:
             server = FakeServer.at(path or f"{self.host}:{self.port}", version, server_type)
             server.connected = connected  # as in fakeredis, so an outage ends with its client
-        self.server: FakeServer | ServerHandle = server
+        self.server: FakeServer | Endpoint = server
         self._credentials = self.username, self.password, self.credential_provider
 
-    def _node(self) -> InProcessNode:
+    def _node(self) -> InProcessNode | None:
         self._check_reachable()
-        server = self.server
-        node = server.started_node() if isinstance(server, FakeServer) else server._node
+        server: Any = self.server
+        if not hasattr(server, "_node"):  # it is in another process
+            self.host, self.port = server.host, server.port
+            return None
+        node: InProcessNode = (
+            server.started_node() if isinstance(server, FakeServer) else server._node
+        )
         if any(self._credentials):
             # Programs pass their production credentials in tests, and fakeredis accepts them. So
             # the handshake omits them while the server has neither users nor a password.
@@ -184,7 +190,7 @@ class FakeClient:
     def __init__(
         self,
         *args: Any,
-        server: FakeServer | ServerHandle | None = None,
+        server: FakeServer | Endpoint | None = None,
         version: Version = None,
         server_type: str = "redis",
         lua_modules: set[str] | None = None,
@@ -203,7 +209,7 @@ class FakeClient:
         ``lua_modules`` is not needed: cjson, cmsgpack, struct and bit are always available, and as
         in Redis no others can be loaded.
         """
-        if not (server is None or hasattr(server, "_node")):
+        if not isinstance(server, FakeServer | Endpoint | None):
             raise UsageError(f"The option server must be a FakeServer or a Server, not {server!r}.")
         names = client_parameters(self.library_client)
         if len(args) > len(names) or not options.keys().isdisjoint(names[: len(args)]):
@@ -295,12 +301,12 @@ def _set_default_driver_info(
 
 
 def _no_maintenance_notifications() -> Any:
-    return sys.modules["redis.maint_notifications"].MaintNotificationsConfig(enabled=False)
+    return import_module("redis.maint_notifications").MaintNotificationsConfig(enabled=False)
 
 
 @functools.cache
 def _driver_info_factory(package: str) -> Callable[[], Any]:
-    info_class = sys.modules[f"{package}.driver_info"].DriverInfo
+    info_class = import_module(f"{package}.driver_info").DriverInfo
     return functools.partial(info_class, lib_version=info_class().lib_version)
 
 
@@ -310,7 +316,7 @@ def _init_parameters(mro: tuple[type, ...]) -> frozenset[str]:
     names: set[str] = set()
     for each in mro[mro.index(ToFakeServer) + 1 :]:
         if "__init__" in vars(each):
-            parameters = inspect.signature(vars(each)["__init__"]).parameters.values()
+            parameters = signature(vars(each)["__init__"]).parameters.values()
             names.update(parameter.name for parameter in parameters)
             if not any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
                 break

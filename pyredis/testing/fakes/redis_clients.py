@@ -3,18 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
-
-from pyredis.testing.errors import require
-from pyredis.testing.fakes.connections import (
-    AsyncTransport,
-    FakeClient,
-    SyncTransport,
-    ToFakeServer,
-)
-
-if not TYPE_CHECKING:
-    require("redis", "A client of pyredis.testing")
 
 # These come from their own modules, because a test may have patched ``redis.Redis``.
 from redis import VERSION
@@ -24,6 +12,13 @@ from redis.asyncio.connection import ConnectionPool as AsyncConnectionPool
 from redis.client import Redis
 from redis.connection import Connection, ConnectionPool
 from redis.exceptions import ConnectionError
+
+from pyredis.testing.fakes.connections import (
+    AsyncTransport,
+    FakeClient,
+    SyncTransport,
+    ToFakeServer,
+)
 
 
 class FakeRedisConnection(ToFakeServer, SyncTransport, Connection):

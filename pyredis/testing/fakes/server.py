@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-import os
+import contextlib
 import socketserver
 import threading
 import weakref
 from collections.abc import Mapping
-from pathlib import Path
+from os import fsdecode, urandom
 from typing import Any, ClassVar, Final
 
+from pyredis.base.starting import load
 from pyredis.base.system.sockets import NEEDS_REUSE_ADDRESS
 from pyredis.protocol.specs.releases import NEWEST, numbers
+from pyredis.testing.clock import Time
 from pyredis.testing.directives import (
     Version,
     config_text,
@@ -19,11 +21,10 @@ from pyredis.testing.directives import (
     parse_version,
     release_for,
 )
-from pyredis.testing.fakes.disposal import dispose_with
+from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Fault, Faults
-from pyredis.testing.listener import Port
-from pyredis.testing.node import InProcessNode
-from pyredis.testing.runtime import Runtime, Time
+from pyredis.testing.node import InProcessNode, read_file
+from pyredis.testing.runtime import Runtime
 
 _KEY_VERSION: Final = 7  # fakeredis' default, which is part of the key of a shared server
 
@@ -56,15 +57,15 @@ class FakeServer:
         self.server_type = server_type
         announced = "" if release is NEWEST else f"announced-version {release.name}\n"
         text = announced + config_text(config or {})
-        self._node = InProcessNode(Runtime(shuffles=False), text, records=False)
-        dispose_with(self, self._node)
+        self._node = InProcessNode(Runtime(), text, records=False)
+        weakref.finalize(self, self._node.runtime.clock.rewind)
         self._has_booted = False
         self._outage: Fault | None = None
         for name, value in (config or {}).items():
             if directive_name(name) == "aclfile":  # as in fakeredis, it need not exist
-                path = Path(os.fsdecode(value))
-                content = path.read_bytes() if path.exists() else b""
-                self._node.initial_files[os.fsdecode(value)] = content
+                self._node.initial_files[fsdecode(value)] = b""
+                with contextlib.suppress(UsageError):
+                    self._node.initial_files[fsdecode(value)] = read_file(value)
         if config:
             self.started_node()  # report a mistake here, not at the first command
 
@@ -131,7 +132,7 @@ class FakeServer:
     @classmethod
     def anonymous(cls, port: int, version: Version, server_type: str) -> tuple[FakeServer, str]:
         """Return a new server, and a unique host name under which ``at`` finds it."""
-        host = os.urandom(16).hex()
+        host = urandom(16).hex()
         server = _ANONYMOUS[f"{host}:{port}"] = cls(version, server_type)
         return server, host
 
@@ -170,7 +171,9 @@ class TcpFakeServer(socketserver.TCPServer):
         try:
             with node.runtime.lock:
                 if not self._stop.is_set():
-                    Port(node, self.socket.dup(), owns_address=False)
+                    listener = load("pyredis.testing.listener")  # few tests need it
+                    sock = listener.Socket(fileno=self.socket.dup().detach())
+                    listener.Port(node, sock, owns_address=False)
                     node.faults_changed()
             self._stop.wait()
         finally:

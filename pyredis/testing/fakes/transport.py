@@ -9,14 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import threading
 import time
 from collections.abc import Callable, Generator, Iterable
+from time import sleep
 from types import BuiltinFunctionType, coroutine
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.system.sockets import error_text
-from pyredis.testing import rivals
+from pyredis.testing.real import Thread
 
 if TYPE_CHECKING:
     from pyredis.testing.channel import Channel
@@ -57,7 +57,6 @@ class _Transport:
         self._check_reachable()
         if channel.eof and channel.session is None:
             return  # as with TCP, the first write succeeds and the next read fails
-        rivals.note(channel)
         with runtime.lock:
             channel.write(data)
             runtime.run()
@@ -208,7 +207,8 @@ class MemoryStream(_Transport):
                 await alarm.future
             finally:
                 channel.on_output = None
-                alarm.timer.cancel()
+                if alarm.timer is not None:
+                    alarm.timer.cancel()
 
 
 class _Alarm:
@@ -217,13 +217,16 @@ class _Alarm:
     def __init__(self, delay_s: float) -> None:
         self._loop = asyncio.get_running_loop()
         self.future: asyncio.Future[None] = self._loop.create_future()
-        self.timer: asyncio.TimerHandle | threading.Timer
+        self.timer: asyncio.TimerHandle | None = None
         if isinstance(time.monotonic, BuiltinFunctionType):
             self.timer = self._loop.call_later(delay_s, self._complete)
         else:
             # freezegun has stopped the loop's clock, so the loop's own timers would never fire.
-            self.timer = threading.Timer(delay_s, self.ring)
-            self.timer.start()
+            Thread(self._ring_after, delay_s)
+
+    def _ring_after(self, delay_s: float) -> None:
+        sleep(delay_s)
+        self.ring()
 
     def ring(self) -> None:
         with contextlib.suppress(RuntimeError):  # the loop was closed with this task still waiting

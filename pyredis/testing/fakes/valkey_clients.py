@@ -2,25 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from pyredis.testing.errors import require
-from pyredis.testing.fakes.connections import (
-    AsyncTransport,
-    FakeClient,
-    SyncTransport,
-    ToFakeServer,
-)
-
-if not TYPE_CHECKING:
-    require("valkey", "FakeValkey")
-
 from valkey.asyncio.client import Valkey as AsyncValkey
 from valkey.asyncio.connection import Connection as AsyncConnection
 from valkey.asyncio.connection import ConnectionPool as AsyncConnectionPool
 from valkey.client import Valkey
 from valkey.connection import Connection, ConnectionPool
 from valkey.exceptions import ConnectionError
+
+from pyredis.testing.fakes.connections import (
+    AsyncTransport,
+    FakeClient,
+    SyncTransport,
+    ToFakeServer,
+)
 
 
 class FakeValkeyConnection(ToFakeServer, SyncTransport, Connection):

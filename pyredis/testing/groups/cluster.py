@@ -13,7 +13,6 @@ from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import decode, encode
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError, require
-from pyredis.testing.faults import Kind, NodeFault
 from pyredis.testing.groups.group import Group, GroupNode, check_count, ports_from
 from pyredis.testing.node import HOST
 
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.server.assembly import Ports
     from pyredis.testing.groups.network import Links
-    from pyredis.testing.history import Call
-    from pyredis.testing.node import InProcessNode
 
 _NODES_CONF: Final = "nodes.conf"
 _FIRST_BUS_PORT: Final = 16379
@@ -52,10 +49,6 @@ class Cluster(Group):
     ``GroupNode``. The slots are divided evenly. Unless a fault is in the way, a write has reached
     the replicas before the next command runs. The cluster bus is in memory, so other servers cannot
     join. The nodes use Redis' algorithms, unless ``ha_extensions`` is given.
-
-    It is easy to hit the wrong shard. So a test that kills, pauses or cuts off primaries fails with
-    ``MissedFault`` if its clients then use only the keys of other shards, and notice nothing. To
-    test just that, pass ``optional=True``.
 
     Args:
         shards: The number of primaries. A failover needs at least three.
@@ -88,8 +81,6 @@ class Cluster(Group):
         check_count("shards", shards, 1)
         check_count("replicas", replicas, 0)
         self._shards = shards
-        self._loss: NodeFault | None = None
-        self._lost_ports: set[int] = set()  # of all nodes in the shards of that fault
         self._ports = ports_from("port", port, shards * (1 + replicas))
         settings = settings_of(password, users, {**(config or {}), **directives})
         super().__init__(settings, tls, speed)
@@ -107,7 +98,6 @@ class Cluster(Group):
     def _form(self) -> None:
         """Create the cluster with the commands that ``redis-cli --cluster create`` sends."""
         nodes, shards = self._nodes, self._shards
-        self._loss = None  # after a reset
         for index, node in enumerate(nodes[:shards]):
             first, end = (round(each * SLOTS / shards) for each in (index, index + 1))
             node._call("CLUSTER", "ADDSLOTSRANGE", first, end - 1)
@@ -187,52 +177,27 @@ class Cluster(Group):
 
     # Failovers and resharding
 
-    def failover(self, primary: GroupNode | str, *, optional: bool = False) -> GroupNode:
+    def failover(self, primary: GroupNode | str) -> GroupNode:
         """Kill a primary, and advance time until it has been replaced. Return the new primary.
 
         This is ``primary.kill()`` and ``settle()``: about 16 simulated seconds by default.
         """
         with self._changing():
-            slot = self._kill_primary(primary, optional)
+            slot = self._kill_primary(primary)
             self.settle()
             return self.primary_of(slot)
 
-    async def async_failover(
-        self, primary: GroupNode | str, *, optional: bool = False
-    ) -> GroupNode:
+    async def async_failover(self, primary: GroupNode | str) -> GroupNode:
         """Like ``failover``, but the event loop runs meanwhile, as it does in production."""
-        slot = self._kill_primary(primary, optional)
+        slot = self._kill_primary(primary)
         await self.async_settle()
         return self.primary_of(slot)
 
-    def _kill_primary(self, primary: GroupNode | str, optional: bool) -> int:
+    def _kill_primary(self, primary: GroupNode | str) -> int:
         """Kill a primary, and return one of its slots."""
         old = self._primary(primary)
-        old.kill(optional=optional)
+        old.kill()
         return self._owners()[old].bit_length() - 1
-
-    def _lose(self, nodes: Iterable[GroupNode]) -> None:
-        owners, loss = self._owners(), self._loss
-        if not (lost := [each for each in nodes if each in owners]):
-            return
-        # One fault stands for all losses, since a test may well go through all primaries.
-        if loss is None or loss.has_ended or not (loss.fired or loss.is_pending):
-            self._lost_ports.clear()
-            loss = self._loss = self.faults._add(Kind.LOSS, {}, {"where": self._meets_loss})
-        for node in lost:
-            self._lost_ports.update(each.port for each in (node, *self.replicas_of(node)))
-            loss.effect[node._node] = node.name
-        loss.complaint = (
-            f"The loss of {', '.join(loss.effect.values())} never affected a client; "
-            "they have used only other shards, as in {}."
-        )
-
-    def _meets_loss(self, call: Call) -> bool:
-        return call.port in self._lost_ports or (call.error or "").startswith("CLUSTERDOWN")
-
-    def _notice_client(self, node: InProcessNode) -> None:
-        if self._loss is not None and node in self._loss.effect:
-            self._loss.fire()
 
     def switch_primary(
         self, primary: GroupNode | str, to: GroupNode | str | None = None
@@ -409,8 +374,6 @@ class SlotMove:
             (each for each in cluster.primaries if self.target in cluster.replicas_of(each)),
             self.target,
         )
-        if cluster._loss and cluster._lost_ports & {self.source.port, self.target.port}:
-            cluster._loss.fire()  # clients may find the keys of that shard elsewhere
         for action in ("NODE", "IMPORTING"):
             self.target._call("CLUSTER", "SETSLOT", self.slot, action, _id(self.source))
         self.source._call("CLUSTER", "SETSLOT", self.slot, "MIGRATING", _id(self.target))

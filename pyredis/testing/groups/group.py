@@ -6,11 +6,10 @@ import asyncio
 import contextlib
 import datetime
 import re
-import secrets
-import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, Self
+from os import urandom
+from typing import Any, Final
 
 from pyredis.config.config import encode
 from pyredis.node.node import DataNode, Node
@@ -19,17 +18,16 @@ from pyredis.protocol.resp import encode_command
 from pyredis.replication.attached_replica import Phase
 from pyredis.server.assembly import DataKind, NodeKind
 from pyredis.server.inmemory.disk import SimDisk
-from pyredis.testing.clock import real_ns
-from pyredis.testing.errors import UsageError
-from pyredis.testing.faults import CheckedFault, Fault, Faults, check_faults
+from pyredis.testing.clock import Time, milliseconds, real_ns
+from pyredis.testing.connections import Closing
+from pyredis.testing.errors import UsageError, check_faults
+from pyredis.testing.faults import CheckedFault, Fault, Faults
 from pyredis.testing.groups.network import FOREVER_MS, Lag, Links, Network, primary_address
-from pyredis.testing.listener import bind
+from pyredis.testing.listener import Socket, bind
 from pyredis.testing.node import HOST, InProcessNode
-from pyredis.testing.runtime import Runtime, Time, milliseconds
+from pyredis.testing.order import Order
+from pyredis.testing.runtime import Runtime
 from pyredis.testing.server import ServerHandle, issue_certificate
-
-if TYPE_CHECKING:
-    import socket
 
 _MANAGED: Final = (
     "port tls-port bind replicaof slaveof cluster-enabled cluster-port cluster-config-file "
@@ -59,7 +57,7 @@ class GroupRuntime(Runtime):
     """
 
     def __init__(self, group: Group, speed: int) -> None:
-        super().__init__()
+        super().__init__(Order())
         self.group = group
         self._speed = speed
         self._lookups = 0  # of a failed primary, since the test last acted on the group
@@ -84,7 +82,6 @@ class GroupRuntime(Runtime):
     def notice_input(self, node: InProcessNode, data: bytes) -> None:
         """Begin to hurry if a client looks for a primary again, or waits for a paused one."""
         self._fire_cuts()
-        self.group._notice_client(node)
         is_lookup = node.is_running and _DISCOVERY.search(data)
         if self._speed > 1 and (is_lookup or not node.is_running) and self.group._why_down():
             self._lookups += 1
@@ -166,13 +163,14 @@ class GroupNode(ServerHandle):
         self,
         group: Group,
         name: str,
-        sock: socket.socket,
+        sock: Socket,
         settings: dict[str, Any],
         make_kind: Callable[[Links], NodeKind[Node]],
     ) -> None:
         super().__init__(group._runtime, sock, HOST, settings, lambda: make_kind(self._links))
         self._name = name
         self._group = group
+        self._clients, self._async_clients = group._clients, group._async_clients
         self._pauses: list[Fault] = []
         self._links = Links(group._network, self._node)
         group._network.client_ports[self.port] = self._links
@@ -197,16 +195,6 @@ class GroupNode(ServerHandle):
         if engine.mode == "sentinel":
             return "sentinel"
         return "primary" if engine.role == "master" else "replica"
-
-    def kill(self, *, optional: bool = False) -> None:
-        """Crash the node. It refuses connections until ``restart``.
-
-        Only what it has persisted survives. For ``optional``, see ``Cluster``.
-        """
-        with self._runtime.lock:
-            super().kill()
-            if not optional:
-                self._group._lose([self])
 
     def pause(self, *, optional: bool = False) -> Fault:
         """Suspend the node, like SIGSTOP, until ``resume`` or the end of the returned fault.
@@ -314,7 +302,7 @@ class GroupNode(ServerHandle):
         return f"<{self.name} {self.host}:{self.port}>"
 
 
-class Group:
+class Group(Closing):
     """Nodes in the process of the test, with one clock and a network between them."""
 
     def __init__(self, settings: dict[str, Any], tls: bool, speed: int) -> None:
@@ -322,12 +310,11 @@ class Group:
         check_directives(settings)
         check_count("speed", speed, 1)
         settings.setdefault("ha-extensions", "none")  # a program must work with Redis' algorithms
-        self._runtime = GroupRuntime(self, speed)
+        super().__init__()
+        self._fault_owner = self._runtime = GroupRuntime(self, speed)
         self._network = self._runtime.network
         self._nodes: list[GroupNode] = []
         self._cleanup = contextlib.ExitStack()
-        self._clients: weakref.WeakSet[Any] = weakref.WeakSet()
-        self._async_clients: list[Any] = []  # kept, because they cannot close when collected
         self._faults: set[Fault] = set()  # those that have not ended
         self._credentials = _add_credentials(settings)
         try:
@@ -364,12 +351,6 @@ class Group:
     def _why_unsettled(self) -> str:
         """Return what ``settle`` still has to wait for, or ""."""
         raise NotImplementedError
-
-    def _lose(self, nodes: Iterable[GroupNode]) -> None:
-        """Note that the test has killed, paused or cut off these nodes."""
-
-    def _notice_client(self, node: InProcessNode) -> None:
-        """Note that a client has sent something to a node."""
 
     def _login(self, node: GroupNode) -> tuple[str, ...]:
         """Return the arguments of AUTH for an operator of a node; empty if it needs none."""
@@ -424,13 +405,10 @@ class Group:
     @contextlib.contextmanager
     def _changing(self) -> Iterator[None]:
         """Hold the lock while nodes or faults change, then run the work that this has queued."""
-        with self._runtime.lock:
-            self._runtime.check_open()
-            self._runtime.catch_up()
+        with self._runtime.changing():
             self._runtime.stop_hurrying()
             yield
             self._network.release()
-            self._runtime.run()
 
     def _fault(self, undo: _Undo, optional: bool, complaint: str) -> CheckedFault:
         def end(_: Fault) -> None:
@@ -450,8 +428,6 @@ class Group:
         why = "no client has sent anything meanwhile, and no time has passed"
         fault = self._fault(undo, optional, f"The {what} of {names} never fired; {why}.")
         self._runtime.unfelt[fault] = self._runtime.clock.monotonic_ms()
-        if not optional:
-            self._lose(nodes)
         return fault
 
     # Nodes
@@ -573,34 +549,11 @@ class Group:
         """
         with self._cleanup:
             self._runtime.close()
-            for client in list(self._clients):
-                client.close()
-            for node in self._nodes:
-                node._close_clients()
+            self._close_clients()
         check_faults(self._runtime)
 
-    def __enter__(self) -> Self:
+    def _check_open(self) -> None:
         self._runtime.check_open()
-        return self
-
-    def __exit__(self, error_type: object, *exception: object) -> None:
-        with contextlib.closing(self):
-            if error_type is not None:
-                check_faults(self._runtime, quietly=True)
-
-    async def __aenter__(self) -> Self:
-        return self.__enter__()
-
-    async def __aexit__(self, *exception: object) -> None:
-        try:
-            for client in self._async_clients:
-                await (
-                    getattr(client, "aclose", None) or client.close
-                )()  # redis-py 4 has no aclose
-            for node in self._nodes:
-                await node._close_async_clients()
-        finally:
-            self.__exit__(*exception)
 
     def __repr__(self) -> str:
         state = "closed" if self._runtime.closed else f"of {len(self._nodes)} nodes"
@@ -637,7 +590,7 @@ def _add_credentials(settings: dict[str, Any]) -> tuple[str, ...]:
         return str(settings["masteruser"]), str(settings.get("masterauth", ""))
     if any(str(line).split()[:1] == ["default"] for line in users):
         # The test restricts the default user, so the nodes need a user of their own.
-        password = secrets.token_hex(16)
+        password = urandom(16).hex()
         settings["user"] = [*users, f"{_INTERNAL_USER} on >{password} ~* &* +@all"]
         settings |= {"masteruser": _INTERNAL_USER, "masterauth": password}
         return _INTERNAL_USER, password

@@ -1,5 +1,5 @@
 """The search for a fault that breaks a test: ``@pytest.mark.pyredis_search``.
 
-``plugin.py`` repeats the test and reports. ``run.py`` records the commands of one run, or injects
-one fault into it. ``waits.py`` lets the program's timeouts pass without waiting for them.
+``plugin.py`` repeats the test and gives the verdict. ``run.py`` records the commands of one run, or
+injects one fault into it. ``marks.py`` has what a test says about its own parts.
 """

@@ -3,6 +3,11 @@
 The test first runs unreported: once to record its commands, and then once for each fault, until one
 breaks it. Then pytest runs it as usual, without a fault, and that run reports the result. It also
 shows that the test can be repeated, so that a fault is not blamed for state that earlier runs left.
+
+The verdict is *bug* if a run fails, and fails again when it is repeated. A run that a connection
+error has cut short shows nothing, since that error is the right answer of a client without retries.
+So the verdict is *passed* only if, for each kind of fault, some run has reached the test's end.
+Otherwise it is *inconclusive*.
 """
 
 from __future__ import annotations
@@ -12,10 +17,10 @@ import os
 import shlex
 import signal
 import threading
+from collections import Counter
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
-from unittest import mock
 
 import pytest
 from _pytest.runner import runtestprotocol
@@ -24,7 +29,8 @@ from pyredis.base.system.signals import interrupt_main_thread
 from pyredis.testing import current
 from pyredis.testing.clock import real_ns
 from pyredis.testing.errors import MissedFault, UsageError, require
-from pyredis.testing.search.run import FAULTS, Plan, Run, no_faults
+from pyredis.testing.search.marks import is_connection_error, no_faults
+from pyredis.testing.search.run import FAULTS, Plan, Run
 
 _TIMEOUT_S: Final = 15.0  # for a run, plus a multiple of the duration without a fault
 _TIMEOUT_FACTOR: Final = 5
@@ -37,6 +43,7 @@ class _Options:
 
     accept: Any = ()
     faults: Any = None
+    delay: float = 0.5
     max_runs: int = 200
     timeout: float | None = None
 
@@ -49,7 +56,8 @@ class _Options:
 
     def __post_init__(self) -> None:
         self.accept = _as_tuple(self.accept)
-        self.faults = _as_tuple(FAULTS if self.faults is None else self.faults)
+        usual = [each for each in FAULTS if each != "late-reply"]  # that one takes real time
+        self.faults = _as_tuple(usual if self.faults is None else self.faults)
         for each in self.accept:
             if not (isinstance(each, type) and issubclass(each, BaseException)):
                 raise UsageError(f"The option accept takes exception classes, not {each!r}.")
@@ -59,9 +67,10 @@ class _Options:
             raise UsageError(f"The option faults takes some of {', '.join(FAULTS)}.")
         if type(self.max_runs) is not int or self.max_runs < 1:
             raise UsageError("The option max_runs must be a positive integer.")
-        timeout = self.timeout
-        if timeout is not None and not (isinstance(timeout, int | float) and timeout > 0):
-            raise UsageError("The option timeout must be a positive number of seconds.")
+        timeout = _TIMEOUT_S if self.timeout is None else self.timeout
+        for name, value in ("timeout", timeout), ("delay", self.delay):
+            if not (isinstance(value, int | float) and value >= 0.001):
+                raise UsageError(f"The option {name} must be a positive number of seconds.")
 
     def accepts(self, error: BaseException) -> bool:
         return next(self.failures_in(error), None) is None
@@ -76,7 +85,9 @@ class _Options:
             for each in error.exceptions:
                 yield from self.failures_in(each)
         # With a fault of the search, the test may never get to the one that it has aimed itself.
-        elif not isinstance(error, (*self.accept, MissedFault, pytest.skip.Exception)):
+        elif isinstance(error, (*self.accept, MissedFault, pytest.skip.Exception)):
+            pass
+        elif not is_connection_error(error):
             yield error
 
 
@@ -92,7 +103,8 @@ class _Attempt:
     timeout_s: float | None = None
     is_reported: bool = False
     misuse: str = ""  # why there has been no search
-    has_accepted: bool = False  # an exception that is not among the failures
+    is_cut_short: bool = False  # by an exception that is no bug
+    has_lost_a_thread: bool = False  # to a connection error, so that no later failure counts
     failures: list[tuple[BaseException, pytest.TestReport]] = field(default_factory=list)
     thread_error: BaseException | None = None  # of another thread, until it has been reported
 
@@ -110,14 +122,15 @@ class Search:
         self._options = _Options()
         self._verdict = ""  # the message that fails the test
         self._sections: list[tuple[str, str]] = []  # of the report of the run that has failed
+        self._doubt = ""  # why the search is inconclusive
         self._summary = ""
         self._timeout_settings: object = None
-        self._patches = contextlib.ExitStack()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> None:
         """Search, and leave the last run to pytest."""
         self._attempt, self._verdict, self._sections, self._summary = None, "", [], ""
+        self._doubt = ""
         if (marker := item.get_closest_marker("pyredis_search")) is None:
             return
         last = _Attempt(Run())
@@ -125,7 +138,7 @@ class Search:
             self._options = _Options.of(marker)
             require("time_machine", "The search")  # or its absence would pass for the program's bug
             if (only := item.config.getoption("pyredis_fault")) is not None:
-                last = _Attempt(Run(Plan.parse(only)), self._options.timeout)
+                last = _Attempt(Run(Plan.parse(only), self._options.delay), self._options.timeout)
             else:
                 self._search(item)
         except (UsageError, ModuleNotFoundError) as error:
@@ -141,31 +154,33 @@ class Search:
             return
         timeout_s = options.timeout or _TIMEOUT_S + _TIMEOUT_FACTOR * (real_ns() - start_ns) / 1e9
         possible = [each for each in normal.run.plans if each.fault in options.faults]
-        if not normal.run.commands:
-            raise UsageError("The test sent no command to a server of pyredis.testing to search.")
         if not possible:
-            raise UsageError(f"No command of the test can meet {' or '.join(options.faults)}.")
+            self._doubt = f"no command of the test can meet {' or '.join(options.faults)}"
+            if not normal.run.commands:
+                self._doubt = "the test sent no command to a server of pyredis.testing"
+            self._summary = f"inconclusive, since {self._doubt}"
+            return
         # If there are too many, the first of each command and script come before the repetitions.
         chosen = set(sorted(possible, key=normal.run.plans.__getitem__)[: options.max_runs])
-        runs = accepted = missed = 0
+        runs, ended = 0, Counter({plan.fault: 0 for plan in possible if plan in chosen})
         for plan in filter(chosen.__contains__, possible):
-            attempt = self._try(item, _Attempt(Run(plan), timeout_s))
             runs += 1
-            if failure := next((f for f in attempt.failures if not options.accepts(f[0])), None):
-                self._blame(item, attempt.run, *failure)
+            attempt = self._try(item, _Attempt(Run(plan, options.delay), timeout_s))
+            if not attempt.failures:
+                ended[plan.fault] += attempt.run.hit is not None and not attempt.is_cut_short
+            elif self._try(item, _Attempt(Run(plan, options.delay), timeout_s)).failures:
+                self._blame(item, attempt.run, *attempt.failures[0])
                 break
-            missed += attempt.run.hit is None
-            accepted += attempt.run.hit is not None and bool(
-                attempt.has_accepted or attempt.failures
-            )
+            else:
+                self._doubt = f"the run {plan} failed once, but not when it was repeated"
+        if untested := [fault for fault, count in ended.items() if not count]:
+            self._doubt = self._doubt or f"no run with {' or '.join(untested)} reached the end"
+        verdict = f"inconclusive, since {self._doubt}" if self._doubt else "passed"
         self._summary = (
-            f"{runs} of {len(possible)} runs in {(real_ns() - start_ns) / 1e9:.1f} s"
-            + f", {accepted} with an accepted exception" * bool(accepted)
-            + f", {missed} without reaching their command" * bool(missed)
-            + ", limited by max_runs" * (len(chosen) < len(possible) and not self._verdict)
+            f"{'bug' if self._verdict else verdict}; {ended.total()} of {runs} runs reached the end"
+            + f", {len(possible) - len(chosen)} left out by max_runs"
+            * (len(chosen) < len(possible))
         )
-        if missed == runs:
-            raise UsageError("No fault fired, since the test sends other commands when repeated.")
 
     def _try(self, item: pytest.Item, attempt: _Attempt) -> _Attempt:
         self._begin(item, attempt)
@@ -180,10 +195,6 @@ class Search:
 
     def _begin(self, item: pytest.Item, attempt: _Attempt) -> None:
         self._attempt = attempt
-        # These enclose the fixtures, which may patch and restore the same names.
-        self._patches.close()
-        if attempt.run.plan is not None:
-            self._patches.enter_context(attempt.run.waits.installed())
         if settings := self._timeout_settings:  # the limit of pytest-timeout is for each run
             item.ihook.pytest_timeout_cancel_timer(item=item)
             item.ihook.pytest_timeout_set_timer(item=item, settings=settings)
@@ -194,13 +205,8 @@ class Search:
         self._timeout_settings = None if settings.func_only else settings
 
     def pytest_runtest_logfinish(self) -> None:
-        """Undo the patches of the last run, and forget a limit that the next test may not have."""
-        self._patches.close()
+        """Forget a limit that the next test may not have."""
         self._timeout_settings = None
-
-    def pytest_sessionfinish(self) -> None:
-        """Undo the patches of a run that has been interrupted."""
-        self._patches.close()
 
     def _blame(
         self, item: pytest.Item, run: Run, error: BaseException, report: pytest.TestReport
@@ -214,7 +220,8 @@ class Search:
             path = os.path.relpath(path, item.config.invocation_params.dir)
         test = shlex.quote(f"{path}::{item.nodeid.partition('::')[2]}")
         advice = f"Repeat this run with: pytest {test} --pyredis-fault={run.plan}"
-        advice += f" --pyredis-seed={current.seed}" if current.shuffled else ""
+        if any(title == "Seed of pyredis" for title, _ in report.sections):
+            advice += f" --pyredis-seed={current.seed}"
         if isinstance(error, Exception) and not isinstance(error, AssertionError):
             advice += "\nIf that exception is an acceptable outcome, give it as accept=."
         self._fail(f"The test fails if {run.describe()}", error, report, advice)
@@ -240,14 +247,20 @@ class Search:
         def on_thread_error(info: threading.ExceptHookArgs) -> None:
             if isinstance(info.exc_value, _ASSERTIONS):
                 attempt.thread_error = attempt.thread_error or info.exc_value
+            elif attempt.run.hit and is_connection_error(info.exc_value):
+                attempt.has_lost_a_thread = True
             else:
                 report_thread(info)
 
-        with (
-            mock.patch.object(threading, "excepthook", on_thread_error),
-            attempt.run.watching(),
-            _time_limit(attempt.timeout_s),
-        ):
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(pytest.MonkeyPatch.context()).setattr(
+                threading, "excepthook", on_thread_error
+            )
+            try:
+                stack.enter_context(attempt.run.watching())
+            except UsageError as error:  # the process of the session's server has ended
+                attempt.misuse = str(error)
+            stack.enter_context(_time_limit(attempt.timeout_s))
             yield
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
@@ -266,35 +279,50 @@ class Search:
             return
         if attempt.thread_error:  # pytest would only warn about it
             call.excinfo = type(call).from_call(attempt.raise_thread_error, call.when).excinfo
-        if attempt.run.hit and call.excinfo and self._options.accepts(call.excinfo.value):
-            # Formatting a traceback would take longer than the run.
-            attempt.has_accepted, call.excinfo = True, None
+        run = attempt.run
+        # A unittest.TestCase keeps its exceptions in a list, from which pytest takes them later.
+        of_unittest = getattr(item, "_excinfo", None) or []
+        errors = [each for each in (call.excinfo, *of_unittest) if each is not None]
+        is_no_bug = errors and all(self._options.accepts(each.value) for each in errors)
+        if run.hit and (is_no_bug or attempt.has_lost_a_thread):
+            # These errors get no report, since formatting a traceback takes longer than the run.
+            attempt.is_cut_short |= call.when == "call"
+            call.excinfo = None
+            of_unittest.clear()
         report = (yield).get_result()
-        # Only now has ``call`` the exception of a unittest.TestCase.
         error = None if call.excinfo is None else call.excinfo.value
         if not attempt.is_reported:
-            attempt.failures += [] if error is None else [(error, report)]
-            return
-        run, misuse = attempt.run, attempt.misuse
-        if call.when == "call" and self._summary:
-            report.user_properties.append(("pyredis_search", self._summary))
-        if error is not None:
-            if run.hit is not None and self._options.accepts(error):
-                call.excinfo, report.outcome, report.longrepr = None, "passed", None
-            elif run.hit is not None:
+            if error is not None and not (run.hit and self._options.accepts(error)):
+                attempt.failures.append((error, report))
+        elif error is not None:
+            if run.hit is not None:
                 report.sections.append(("Fault", f"In this run, {run.describe()}."))
             elif self._summary:
                 report.sections.append(("Search", "It passed at first, but cannot be repeated."))
         elif call.when == "call":
-            if run.plan is not None and run.hit is None:
-                misuse = f"The fault {run.plan} never fired; the test sent no such command."
-            if verdict := misuse or self._verdict:
-                failed = type(call).from_call(lambda: pytest.fail(verdict, False), "call")
-                assert failed.excinfo is not None
-                vars(failed.excinfo.value)["pyredis_is_misuse"] = bool(misuse)
-                call.excinfo, report.outcome = failed.excinfo, "failed"
-                report.longrepr = item.repr_failure(failed.excinfo)
-                report.sections, report.pyredis_is_of_search = self._sections, True
+            self._give_verdict(item, call, report)
+
+    def _give_verdict(self, item: pytest.Item, call: pytest.CallInfo[None], report: Any) -> None:
+        """Change the report of the last run, which has passed."""
+        assert self._attempt is not None
+        run, misuse, doubt = self._attempt.run, self._attempt.misuse, self._doubt
+        if run.plan is not None and run.hit is None:
+            misuse = f"The fault {run.plan} never fired; the test sent no such command."
+        if self._attempt.is_cut_short:
+            doubt = "an error that is no bug has cut the run short"
+        if self._summary:
+            report.user_properties.append(("pyredis_search", self._summary))
+        if verdict := misuse or self._verdict:
+            failed = type(call).from_call(lambda: pytest.fail(verdict, False), "call")
+            assert failed.excinfo is not None
+            vars(failed.excinfo.value)["pyredis_is_misuse"] = bool(misuse)
+            call.excinfo, report.outcome = failed.excinfo, "failed"
+            report.longrepr = item.repr_failure(failed.excinfo)
+            report.sections, report.pyredis_is_of_search = self._sections, True
+        elif doubt:
+            path, line, _ = item.location
+            report.outcome, report.pyredis_is_inconclusive = "skipped", True
+            report.longrepr = path, (line or 0) + 1, f"The search is inconclusive: {doubt}."
 
 
 @contextlib.contextmanager

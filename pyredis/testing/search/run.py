@@ -7,62 +7,38 @@ arguments or its position, that stays the same if keys are random or if threads 
 from __future__ import annotations
 
 import contextlib
-import inspect
-import threading
+from _thread import RLock
 from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.testing import current
 from pyredis.testing.errors import UsageError
 from pyredis.testing.groups.cluster import Cluster
 from pyredis.testing.groups.group import GroupRuntime
 from pyredis.testing.node import InProcessNode
 from pyredis.testing.runtime import RUNTIMES
-from pyredis.testing.search.waits import Waits
+from pyredis.testing.search.marks import exemptions
 
 if TYPE_CHECKING:
     from pyredis.testing.faults import Fault
     from pyredis.testing.groups.group import GroupNode
     from pyredis.testing.history import Call
+    from pyredis.testing.session.parent import SessionServer
+
+    Target = InProcessNode | SessionServer
 
 FAULTS: Final = {
     "lost-reply": "the reply to {} is lost",
     "dropped-connection": "the connection drops before {} is executed",
     "restart": "the server restarts after {}",
-    "late-reply": "the reply to {} comes after the client's timeout",
+    "late-reply": "the reply to {} comes late",
     "failover": "the primary dies after {}, before that write is replicated",
     "slot-move": "the slot moves to another node during {}",
 }
-"""The faults that are tried, by name, and the clause that describes each."""
+"""The faults that can be tried, by name, and the clause that describes each."""
 
 _SHOWN_MAX: Final = 100  # characters of a transaction; of a longer one only the names are shown
-_LATE_S: Final = 60  # the delay of a late reply, for a client that does not give up
-_LATE_REAL_S: Final = 10  # the same in real time, for a client whose waits cannot be shortened
-
-_exemptions: Final[list[None]] = []  # one for each open ``no_faults``; a list changes atomically
-
-
-class _Exemption(contextlib.ContextDecorator):
-    def __enter__(self) -> None:
-        _exemptions.append(None)
-
-    def __exit__(self, *exception: object) -> None:
-        _exemptions.pop()
-
-    def __call__(self, function: Any) -> Any:
-        kinds = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
-        if any(is_kind(function) for is_kind in kinds):  # its body runs after the call
-            raise UsageError("In a coroutine or a generator, write `with no_faults():` instead.")
-        return super().__call__(function)
-
-
-def no_faults() -> _Exemption:
-    """Exempt the commands of all clients from the search, for the duration of a ``with`` block.
-
-    Use it for what a test marked ``pyredis_search`` sends to prepare or to check its data. The
-    commands of fixtures are always exempt. Faults that the test injects itself still apply.
-    """
-    return _Exemption()
 
 
 class Plan(NamedTuple):
@@ -87,30 +63,28 @@ class Plan(NamedTuple):
 
 
 class Run:
-    """The commands that all servers of this process receive during ``watching``.
+    """The commands that the test's servers receive during ``watching``.
+
+    ``delay_s`` is how long a late reply is held back, in real time.
 
     Attributes:
         plans: If the run has no plan, every fault that applies to each of its commands, and how
             often that command, or that script, has been sent until then.
         commands: The number of commands.
         hit: The command at which the fault was injected, or None.
-        waits: The program's time, which must be installed if the run has a plan.
     """
 
-    def __init__(self, plan: Plan | None = None) -> None:
+    def __init__(self, plan: Plan | None = None, delay_s: float = 0) -> None:
         self.plan = plan
+        self._delay_s = delay_s
         self.plans: dict[Plan, int] = {}
         self.commands = 0
         self.hit: Call | None = None
         self._position = 0  # of ``hit`` among all commands
         self._counts: Counter[str] = Counter()
         self._repetitions: Counter[tuple[str, bytes]] = Counter()
-        self._faults: dict[InProcessNode, list[Fault]] = {}
-        self._owners: list[object] = []  # a ``FakeServer`` dismantles its node when it is freed
-        self._cleanup = contextlib.ExitStack()
-        self._acting = threading.Lock()
-        self._has_moved_on = False  # the client has sent more without its late reply
-        self.waits = Waits(self._is_late)
+        self._faults: dict[Target, list[Fault]] = {}
+        self._acting = RLock()
 
     def describe(self) -> str:
         """Return the clause that says which fault has hit which command."""
@@ -125,8 +99,7 @@ class Run:
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
         """Watch the servers that are running, and those that start meanwhile."""
-        with self._cleanup as cleanup:
-            cleanup.callback(self._owners.clear)
+        with contextlib.ExitStack() as cleanup:
             cleanup.callback(self._end_faults)
             InProcessNode.on_any_start.append(self._watch)
             cleanup.callback(InProcessNode.on_any_start.remove, self._watch)
@@ -134,6 +107,8 @@ class Run:
                 with runtime.lock:
                     for node in list(runtime.nodes):
                         self._watch(node)
+            if current.session is not None:
+                self._faults[current.session] = self._arm(current.session)
             yield
 
     def _end_faults(self) -> None:
@@ -147,10 +122,9 @@ class Run:
             return
         if self.hit is not None or any(each in node.armed for each in self._faults.get(node, ())):
             return  # a restart keeps the faults, unlike a reset
-        self._owners.append(node.owner() if callable(node.owner) else None)
         self._faults[node] = self._arm(node)
 
-    def _arm(self, node: InProcessNode) -> list[Fault]:
+    def _arm(self, node: Target) -> list[Fault]:
         faults = node.faults
         if self.plan is None:
             return [faults.record(where=lambda call: self._record(node, call))]
@@ -163,7 +137,7 @@ class Run:
 
         def around(steps: Iterator[None]) -> list[Fault]:
             """Run ``steps`` up to its ``yield`` before the command, and the rest after it."""
-            step = self._action(lambda: next(steps, None))
+            step = self._action(node, lambda: next(steps, None))
             return [
                 faults.before_next(step, where=is_target, optional=True),
                 faults.after_next(step, where=is_hit, optional=True),
@@ -175,28 +149,24 @@ class Run:
             case "dropped-connection":
                 return [faults.drop_next(where=is_target, optional=True)]
             case "restart":
-                restart = self._action(lambda: _restart(node))
+                restart = self._action(node, lambda: _restart(node))
                 return [faults.after_next(restart, where=is_target, optional=True)]
             case "late-reply":
-                return [
-                    faults.delay_next_reply(_LATE_S, where=is_target, optional=True),
-                    faults.record(where=lambda call: self._notice_progress(node, call)),
-                ]
-            case "failover":
-                return around(_fail_over(node))
-            case _:
-                return around(self._move_slot(node))
+                return [faults.delay_next_reply(self._delay_s, where=is_target, optional=True)]
+        if not isinstance(node, InProcessNode):
+            return []  # the other faults need a group
+        return around(_fail_over(node) if self.plan.fault == "failover" else self._move_slot(node))
 
     def _count(self, call: Call) -> tuple[str, int] | None:
         """Return the name and the number of a command, or None if it is exempt."""
-        if _exemptions:
+        if exemptions or current.actors:
             return None
         name = call.full_name.replace(" ", "-")
         self.commands += 1
         self._counts[name] += 1
         return name, self._counts[name]
 
-    def _record(self, node: InProcessNode, call: Call) -> bool:
+    def _record(self, node: Target, call: Call) -> bool:
         if identity := self._count(call):
             kind = identity[0], call.args[1] if call.name.startswith(("EVAL", "FCALL")) else b""
             self._repetitions[kind] += 1
@@ -204,42 +174,22 @@ class Run:
             self.plans |= dict.fromkeys(plans, self._repetitions[kind])
         return False
 
-    def _is_target(self, node: InProcessNode, call: Call) -> bool:
+    def _is_target(self, node: Target, call: Call) -> bool:
         assert self.plan is not None
         if self.hit is not None or self._count(call) != self.plan[1:]:
             return False
         if not _is_possible(self.plan.fault, node, call):
             return False
-        self.hit, self._position, self._hit_node = call, self.commands, node
-        self.waits.runtime = node.runtime
-        if self.plan.fault == "late-reply":
-            limit = threading.Timer(_LATE_REAL_S, self._end_faults)
-            limit.start()
-            self._cleanup.callback(limit.cancel)
+        self.hit, self._position = call, self.commands
         return True
 
-    def _action(self, act: Callable[[], object]) -> Callable[[], None]:
+    def _action(self, node: Target, act: Callable[[], object]) -> Callable[[], None]:
         def action() -> None:
-            with self._acting, self.waits.stopped():
-                if not self._hit_node.runtime.closed:
+            with self._acting:
+                if not (isinstance(node, InProcessNode) and node.runtime.closed):
                     act()
 
         return action
-
-    def _notice_progress(self, node: InProcessNode, call: Call) -> bool:
-        if self.waits.has_jumped and self.hit is not None and node is self._hit_node:
-            self._has_moved_on |= call.client_id == self.hit.client_id
-        return False
-
-    def _is_late(self) -> bool:
-        """Return whether a client still waits for the late reply. Delivers it if none does."""
-        if not (faults := self._faults.get(self._hit_node)):
-            return False
-        channels = self._hit_node.channels
-        own = [each.late[0] for each in channels if each.late and each.late[0] in faults]
-        if own and self._has_moved_on:
-            own.pop().end()
-        return bool(own)
 
     def _move_slot(self, node: InProcessNode) -> Iterator[None]:
         """The command gets ASK or TRYAGAIN, and later ones get MOVED."""
@@ -252,17 +202,17 @@ class Run:
         _settle(node)
 
 
-def _applies(fault: str, node: InProcessNode, call: Call) -> bool:
+def _applies(fault: str, node: Target, call: Call) -> bool:
     """Return whether a fault is worth a run at a command that has been executed."""
     return _is_possible(fault, node, call) and (fault != "failover" or call.changed_data)
 
 
-def _is_possible(fault: str, node: InProcessNode, call: Call) -> bool:
+def _is_possible(fault: str, node: Target, call: Call) -> bool:
     if fault == "late-reply":
         return not call.name.endswith("SUBSCRIBE")  # clients do not wait for that reply
     if fault not in ("failover", "slot-move"):
         return True
-    if not isinstance(node.runtime, GroupRuntime):
+    if not isinstance(node, InProcessNode) or not isinstance(node.runtime, GroupRuntime):
         return False
     member = _member(node)
     group = member._group
@@ -280,7 +230,10 @@ def _member(node: InProcessNode) -> GroupNode:
     return next(each for each in node.runtime.group.nodes if each._node is node)
 
 
-def _restart(node: InProcessNode) -> None:
+def _restart(node: Target) -> None:
+    if not isinstance(node, InProcessNode):
+        node.restart()
+        return
     with node.runtime.lock:
         node.restart()
         _settle(node)
@@ -292,7 +245,7 @@ def _fail_over(node: InProcessNode) -> Iterator[None]:
     lags = [each.lag(optional=True) for each in primary._group._followers(primary)]
     yield
     with node.runtime.lock:
-        primary.kill(optional=True)
+        primary.kill()
         for lag in lags:
             lag.end()
         _settle(node)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 from random import Random
+from unittest import mock
 
 import pytest
 
@@ -85,7 +85,9 @@ def test_a_costly_search_is_refused() -> None:
 
 
 def test_a_regular_expression_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "re2", None)
+    monkeypatch.setattr(
+        "pyredis.commands.modules.array.regex.load", mock.Mock(side_effect=ImportError)
+    )
     reply = new_client()("ARGREP", "a", "-", "+", "RE", "x")
     assert isinstance(reply, ReplyError)
     assert "pip install google-re2" in str(reply)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import sys
 from random import Random
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -278,7 +278,9 @@ def test_queries_replay_without_the_library(seed: int, monkeypatch: pytest.Monke
     assert all(each.size == text.size_of(each.root) for each in documents.values())
     expected = server("JSON.MGET", *range(40), ".")
     monkeypatch.delattr(pyredis.commands.modules.json, "queries")
-    monkeypatch.setitem(sys.modules, "pyredis.commands.modules.json.queries", None)
+    monkeypatch.setattr(
+        "pyredis.commands.modules.json.paths.load", mock.Mock(side_effect=ImportError)
+    )
     restarted = again(server)
     assert restarted("JSON.MGET", *range(40), ".") == expected
     assert_error(

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final, NoReturn
 
+from pyredis.base.starting import load
 from pyredis.protocol.resp import Error
 
 _REPEAT_MAX: Final = 255
@@ -47,10 +48,10 @@ def compile_regex(pattern: bytes, nocase: bool) -> Any:
         raise Error("ERR regular expression is empty")
     translated = _translate(pattern)
     try:
-        import re2
+        re2 = load("re2")
     except ImportError:
         raise Error(
-            "ERR regular expressions need a library in the server's environment: "
+            "ERR regular expressions need the extra 'regex' in the server's environment: "
             "pip install google-re2"
         ) from None
     options = re2.Options()

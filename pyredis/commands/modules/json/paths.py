@@ -6,11 +6,12 @@ library. A legacy path is translated to JSONPath: ``.`` is ``$``; ``.a`` and ``a
 
 from __future__ import annotations
 
-import json
 import re
 from functools import lru_cache
+from json import loads
 from typing import Final, NamedTuple
 
+from pyredis.base.starting import load
 from pyredis.commands.modules.json.budget import Budget
 from pyredis.commands.modules.json.document import Document, Node
 from pyredis.protocol.resp import Error
@@ -45,13 +46,13 @@ class Path(NamedTuple):
             node = _follow(document, self.steps)
             return [] if node is None else [node]
         try:
-            from pyredis.commands.modules.json import queries
+            queries = load("pyredis.commands.modules.json.queries")
         except ImportError:
             raise Error(
-                "ERR paths with wildcards, slices or filters need libraries in the server's "
-                "environment: pip install python-jsonpath google-re2"
+                "ERR paths with wildcards, slices or filters need the extra 'json' in the "
+                "server's environment: pip install python-jsonpath google-re2"
             ) from None
-        return queries.select(self.text, document, budget)
+        return list(queries.select(self.text, document, budget))
 
     def new_member(self, document: Document) -> Node | None:
         """Return the position that a path without matches would add; None if it has no parent.
@@ -97,7 +98,7 @@ _parse_cached: Final = lru_cache(maxsize=1024)(_parse)
 
 def _unquote(quoted: str) -> str:
     content = _ESCAPE_OR_QUOTE.sub(lambda found: _REQUOTED.get(found[0], found[0]), quoted[1:-1])
-    name: str = json.loads(f'"{content}"', strict=False)
+    name: str = loads(f'"{content}"', strict=False)
     name.encode()  # fails for half of a surrogate pair
     return name
 

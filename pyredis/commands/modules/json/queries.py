@@ -6,9 +6,9 @@ python-jsonpath parses them, with its own extensions of the syntax off and those
 
 from __future__ import annotations
 
-import json
 import re
 from functools import lru_cache
+from json import dumps
 from typing import Final
 
 from jsonpath import JSONPath, JSONPathEnvironment, JSONPathError
@@ -16,6 +16,7 @@ from jsonpath.filter import BaseExpression, FloatLiteral, IntegerLiteral
 from jsonpath.parse import Parser
 from jsonpath.stream import TokenStream
 
+from pyredis.base.starting import importing
 from pyredis.commands.modules.json.budget import Budget
 from pyredis.commands.modules.json.document import Document, Node
 from pyredis.commands.modules.json.paths import NAME, QUOTED
@@ -57,7 +58,7 @@ _ENVIRONMENT: Final = _Environment(filter_caching=False, well_typed=False)
 
 
 def _bracketed(dots: str, name: str) -> str:
-    return f"{'..' if dots == '..' else ''}[{json.dumps(name, ensure_ascii=False)}]"
+    return f"{'..' if dots == '..' else ''}[{dumps(name, ensure_ascii=False)}]"
 
 
 def _rewrite_in_filter(found: re.Match[str]) -> str:
@@ -88,7 +89,8 @@ def _standard_syntax(text: str) -> str:
 @lru_cache(maxsize=256)
 def _compile(text: str) -> Selector:
     try:
-        query = _ENVIRONMENT.compile(_standard_syntax(text))
+        with importing():  # the library calls functions of ``json``, which a test may have mocked
+            query = _ENVIRONMENT.compile(_standard_syntax(text))
         assert isinstance(query, JSONPath)
         return translate(query)
     except (JSONPathError, ValueError, OverflowError, re.error) as error:

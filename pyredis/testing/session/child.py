@@ -1,0 +1,209 @@
+"""The process of the session's server. It ends when pytest does, however that happens.
+
+It reads a secret and the lines of ``pyredis_config`` from its standard input, and writes the port
+of its control connections, or an error, to its standard output. A request on such a connection
+names a method of ``Child``, and gets that method's result or the text of its UsageError.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import marshal
+import os
+import socket
+import sys
+from typing import Any
+
+from pyredis.node.node import DataNode
+from pyredis.node.reload import reload_snapshot
+from pyredis.protocol.resp import Error
+from pyredis.testing.directives import parse_lines
+from pyredis.testing.errors import MissedFault, UsageError
+from pyredis.testing.faults import Aim, CheckedFault, Kind
+from pyredis.testing.history import Call
+from pyredis.testing.node import CONFIG_PATH, HOST
+from pyredis.testing.real import Thread
+from pyredis.testing.runtime import await_actions
+from pyredis.testing.server import Server
+from pyredis.testing.session.wire import SECRET_BYTES, Wire, pack
+
+
+class Child(Server):
+    """A ``Server`` with a saved state. Its methods take and return plain values."""
+
+    def __init__(self, lines: list[str]) -> None:
+        super().__init__(config=parse_lines(lines))
+        self._runtime.clock.is_private = True
+        self._faults: dict[int, CheckedFault] = {}  # by the number that the parent has chosen
+        self.callbacks: dict[tuple[int, str], Wire] = {}  # of a fault that is about to be added
+        self._config_text = self._node.config_text
+        self.save_state()
+
+    # The saved state
+
+    @property
+    def _parts(self) -> DataNode:
+        assert isinstance(self._node.parts, DataNode)
+        return self._node.parts
+
+    def changes(self) -> tuple[int, int]:
+        """Return a value that changes with the data and with the script cache."""
+        with self._runtime.changing():
+            return self._node.engine.ks.dirty, len(self._parts.scripting.scripts)
+
+    def save_state(self) -> None:
+        """Remember the data, scripts, functions, settings and users, for ``restore_state``."""
+        node = self._node
+        with self._runtime.changing():
+            if not node.is_intact():
+                node.operate("CONFIG REWRITE", "ACL SAVE")
+                self._config_text = node.config_text = node.files.read(CONFIG_PATH).decode()
+                node.initial_files = {path: node.files.read(path) for path in node.initial_files}
+            self._snapshot = b"".join(self._parts.saver.chunks(lambda keys: None))
+            self._scripts = {sha: each.text for sha, each in self._parts.scripting.scripts.items()}
+            node.clear_records()
+            self._saved_changes = self.changes()
+
+    def restore_state(self, more_config: str = "") -> None:
+        """Return to the saved state, with more lines of redis.conf.
+
+        Connections stay open, unless that takes a restart.
+        """
+        node, text = self._node, self._config_text + more_config
+        with self._runtime.changing():
+            if text != node.config_text or not node.is_intact():
+                node.config_text = text
+                node.erase()
+                node.start()
+            node.later(self._load)
+            self._runtime.run()
+            node.clear_records()
+            self._saved_changes = self.changes()
+
+    def _load(self) -> None:
+        # The data is replaced in one step, so a blocked XREADGROUP never misses its group.
+        parts = self._parts
+        file = parts.saver.place()
+        with contextlib.closing(file.disk.create(file.name)) as output:
+            output.write(self._snapshot)
+        try:
+            reload_snapshot(parts, save=False)
+        except Error:
+            raise UsageError(f"The fixtures' data cannot be loaded: {self.log[-1]}") from None
+        if parts.scripting.scripts.keys() != self._scripts.keys():
+            parts.scripting.flush()
+            for text in self._scripts.values():
+                parts.scripting.cache(text, keep=True)
+
+    def begin_test(self, seed: int, more_config: str, resets: bool) -> None:
+        """Set the seed, and undo what has happened since the last test if ``resets`` is true."""
+        self._order.given_seed, self._order.has_shuffled = seed, False
+        if resets and (more_config or self.changes() != self._saved_changes):
+            self.restore_state(more_config)
+
+    def end_test(self, resets: bool) -> None:
+        """Leave a running server for the fixtures that outlive the test."""
+        if resets:
+            self.restore_state()
+        elif not self._node.is_up:
+            self.restart()
+
+    # Faults
+
+    def add_fault(self, number: int, kind: str, effect: Any, aim: Aim) -> None:
+        """Add a fault. Its ``where`` and its action run in the parent, through ``callbacks``."""
+        if where := self.callbacks.pop((number, "where"), None):
+            aim["where"] = _Callback(where)
+        if action := self.callbacks.pop((number, "action"), None):
+            effect = _Callback(action)
+        self._faults[number] = self.faults._add(Kind(kind), effect, aim)
+
+    def fault_state(self, number: int, ends: bool) -> tuple[Any, ...]:
+        """Return ``fired``, ``hits``, and the text of a failure and of a miss or "" for each."""
+        fault = self._faults.pop(number) if ends else self._faults[number]
+        if ends:
+            fault.end()
+        with self._runtime.changing():
+            problem = fault.problem() if fault.is_pending else None
+            miss = str(problem) if isinstance(problem, MissedFault) else ""
+            if ends:
+                fault.dismiss()
+            return fault.fired, list(map(pack, fault.hits)), str(fault.failure or ""), miss
+
+    def await_actions(self) -> None:
+        """Wait until the actions of all faults have ended."""
+        await_actions()
+
+    # Time and records
+
+    def shift(self, duration_ms: int) -> None:
+        """Move the clock forward, or take such a move back."""
+        with self._runtime.changing():
+            if duration_ms < 0:
+                self._runtime.clock.wall_offset_us += duration_ms * 1000
+            else:
+                self._runtime.advance(duration_ms)
+
+    def describe(self, name: str) -> Any:
+        """Return what the parent needs for one of its properties."""
+        match name:
+            case "endpoint":
+                return self._host, self._port, self._login, self._url
+            case "commands":
+                return [(each.client_id, each.args) for each in self.commands]
+            case "now":
+                return self.time.now().timestamp()
+            case "has_shuffled":
+                return self._order.has_shuffled
+        return getattr(self, name)
+
+
+class _Callback:
+    """A function of the test, which a thread of the parent calls."""
+
+    def __init__(self, wire: Wire) -> None:
+        self._wire = wire
+
+    def __call__(self, *calls: Call) -> bool:
+        self._wire.send(list(map(pack, calls)))
+        return bool(self._wire.receive())
+
+
+def _serve(child: Child, wire: Wire, secret: bytes) -> None:
+    with contextlib.suppress(OSError):
+        while not secret or wire.read(SECRET_BYTES) == secret:
+            secret = b""
+            name, args, options = wire.receive()
+            if name == "callback":  # from now on, the requests go in the other direction
+                child.callbacks[args] = wire
+                wire.send((None, ""))
+                return
+            try:
+                wire.send((getattr(child, name)(*args, **options), ""))
+            except UsageError as error:
+                wire.send((None, str(error)))
+
+
+def main() -> None:
+    """Serve until the standard input ends, or the parent does."""
+    parent = os.getppid()
+    secret, lines = marshal.load(sys.stdin.buffer)
+    try:
+        child = Child(lines)
+    except UsageError as error:
+        print(error, flush=True)
+        return
+    control = socket.create_server((HOST, 0))
+
+    def accept() -> None:
+        while True:
+            Thread(_serve, child, Wire(control.accept()[0]), secret)
+
+    Thread(accept)
+    print(control.getsockname()[1], flush=True)
+    reader = Thread(sys.stdin.buffer.read, 1)
+    # A process that pytest has forked keeps the pipe open, so its end alone is not enough.
+    while not reader.join(0.5) and os.getppid() == parent:
+        pass
+    Thread(child._runtime.stop_listening).join(1)  # this removes a Unix socket
+    os._exit(0)

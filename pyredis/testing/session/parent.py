@@ -1,0 +1,279 @@
+"""``SessionServer``: the interface of ``Server`` for the child process of a pytest session."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import itertools
+import marshal
+import subprocess
+import sys
+from _socket import socket
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from os import getpid, urandom
+from typing import Any, Final, Self
+
+from pyredis.base.starting import importing
+from pyredis.testing import current
+from pyredis.testing.clock import MovableClock, Time, milliseconds
+from pyredis.testing.connections import Closing, Endpoint
+from pyredis.testing.directives import check_seed, config_text, settings_of
+from pyredis.testing.errors import MissedFault, UsageError
+from pyredis.testing.faults import Aim, CheckedFault, Fault, Faults, Kind
+from pyredis.testing.history import Call, Command
+from pyredis.testing.real import Thread
+from pyredis.testing.session.wire import SECRET_BYTES, Wire, unpack
+
+_OF_THE_URL: Final = frozenset("requirepass tls host bind port unixsocket".split())
+_PROGRAM: Final = (
+    "import sys; sys.path[:] = sys.argv[1:]; from pyredis.testing.session.child import main; main()"
+)
+
+
+class SessionServer(Endpoint, Closing):
+    """A server that outlives tests. See ``Server`` for its methods.
+
+    ``lines`` are those of the option ``pyredis_config``. With ``resets``, each test starts from the
+    state that the fixtures of wider scope have left. Raises UsageError if the server cannot start.
+    """
+
+    def __init__(self, lines: list[str], resets: bool) -> None:
+        super().__init__()
+        self._resets = resets
+        self._secret = urandom(SECRET_BYTES)
+        self._idle: dict[int, list[Wire]] = {}  # by process ID, since a test may fork
+        self.is_saved = False  # no fixture of wider scope has run since the state was saved
+        self.is_in_test = False
+        self._more_config = ""  # of the running test's markers
+        # The real ``Popen`` is wanted, except under gevent, which leaves only its own in order.
+        with contextlib.nullcontext() if "gevent.monkey" in sys.modules else importing():
+            # In a session of its own, the child does not get the Ctrl-C that is meant for pytest.
+            self._process = subprocess.Popen(
+                [sys.executable, "-c", _PROGRAM, *map(str, sys.path)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                bufsize=0,
+                start_new_session=True,
+            )
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        self._process.stdin.write(marshal.dumps((self._secret, lines)))
+        answer = self._process.stdout.readline().decode(errors="replace").strip()
+        if not answer.isdecimal():
+            self.stop()
+            raise UsageError(answer or "The process of the session's server has failed to start.")
+        self._control_port = int(answer)
+        self._host, self._port, self._login, self._url = self.call("describe", "endpoint")
+        self.faults: Faults = _RemoteFaults(self)
+        self.time: Time = _RemoteTime(self)
+        current.servers[self._port] = self
+
+    def stop(self) -> None:
+        """End the process, at the end of the session."""
+        self._close_clients()
+        self._idle.clear()
+        with importing(), self._process as process, contextlib.suppress(OSError):
+            assert process.stdin is not None
+            process.stdin.write(b"!")
+
+    def call(self, method: str, *args: Any, **options: Any) -> Any:
+        """Call a method of ``Child``. Raises its UsageError, or one if the process has ended."""
+        idle = self._idle.setdefault(getpid(), [])
+        try:
+            wire = idle.pop()
+        except IndexError:
+            wire = None
+        result, error, wire = self._request(wire, method, *args, **options)
+        idle.append(wire)  # not after an interruption, since the reply may still come
+        if error:
+            raise UsageError(error)
+        return result
+
+    def _request(self, wire: Wire | None, method: str, *args: Any, **options: Any) -> Any:
+        try:
+            if wire is None:
+                wire = Wire(socket())
+                wire.sock.connect(("127.0.0.1", self._control_port))
+                wire.sock.sendall(self._secret)
+            wire.send((method, args, options))
+            return *wire.receive(), wire
+        except OSError:
+            raise UsageError("The process of the session's server has ended.") from None
+
+    @contextlib.contextmanager
+    def for_test(
+        self,
+        *,
+        password: str | None = None,
+        users: Mapping[str, str] | None = None,
+        config: Mapping[str, Any] | None = None,
+        seed: int | None = None,
+        **directives: Any,
+    ) -> Iterator[Self]:
+        """Prepare the server with the options of a test's markers, and undo the test afterwards."""
+        given = {**(config or {}), **directives}
+        if fixed := given.keys() & _OF_THE_URL or (password and {"password"}):
+            raise UsageError(
+                f"A test cannot set {min(fixed)!r} of the session's server; use pyredis_config."
+            )
+        self._more_config = config_text(settings_of(None, users, given))
+        if self._more_config and not self._resets:
+            raise UsageError("Without pyredis_reset, a marker cannot configure the server.")
+        if self._resets and not self.is_saved:
+            self.call("save_state")
+        self.is_saved = self.is_in_test = True
+        try:
+            seed = current.seed if seed is None else check_seed(seed)
+            self.seed = current.random_seed() if seed is None else seed
+            self.call("begin_test", self.seed, self._more_config, self._resets)
+            yield self
+        finally:
+            self.is_in_test, self._more_config = False, ""
+            self.call("await_actions")
+            current.clean_up()
+            self.call("end_test", self._resets)
+
+    @contextlib.contextmanager
+    def for_wide_fixture(self) -> Iterator[None]:
+        """Let what a fixture of wider scope does in this block outlast the tests."""
+        before = self.is_in_test and self.call("changes")
+        yield
+        self.is_saved = False
+        if before and before != self.call("changes"):  # a test has asked for the fixture late
+            self.call("save_state")
+
+    @property
+    def commands(self) -> list[Command]:
+        """The last 100 commands from all clients, oldest first."""
+        return [Command(*each) for each in self.call("describe", "commands")]
+
+    @property
+    def log(self) -> list[str]:
+        """The last 200 lines of the server's log."""
+        return list(self.call("describe", "log"))
+
+    def restart(self, *, keep_data: bool = True) -> None:
+        """Stop the server if it is running, and start it again on the same port."""
+        self.call("restart", keep_data=keep_data)
+
+    def kill(self) -> None:
+        """Crash the server. It refuses connections until ``restart``, or the end of the test."""
+        self.call("kill")
+
+    def pause(self, *, optional: bool = False) -> Fault:
+        """Make the server hang until ``resume``."""
+        return self.faults.hang(optional=optional)
+
+    def resume(self) -> None:
+        """Continue after ``pause``."""
+        self.call("resume")
+
+    def reset(self, *, keep_connections: bool = False) -> None:
+        """Return to the state in which the test has begun, without faults or moved time."""
+        self.faults.clear()
+        self.time.rewind()
+        if not keep_connections:
+            self.kill()
+        self.call("restore_state", self._more_config)
+        self.faults.check()
+
+    def close(self) -> None:
+        """Stop the server until the end of this test; the next ones still need it."""
+        self.kill()
+        self.faults.check()
+
+
+class _RemoteTime(Time):
+    def __init__(self, server: SessionServer) -> None:
+        self._call = server.call
+        self._own = MovableClock()  # of this process, which moves along
+        self._moves_ms: dict[object, int] = {}
+
+    def advance(self, duration: datetime.timedelta | float = 0, /, **units: float) -> None:
+        self._own.advance(duration_ms := milliseconds(duration, units))
+        self._call("shift", duration_ms)
+        self._moves_ms[move := object()] = duration_ms
+        current.at_end(partial(self._take_back, move))
+
+    def _take_back(self, move: object) -> None:
+        if duration_ms := self._moves_ms.pop(move, 0):
+            self._call("shift", -duration_ms)
+
+    def rewind(self) -> None:
+        self._own.rewind()
+        for move in list(self._moves_ms):
+            self._take_back(move)
+
+    def now(self) -> datetime.datetime:
+        return datetime.datetime.fromtimestamp(self._call("describe", "now"), datetime.UTC)
+
+
+class _RemoteFaults(Faults):
+    def __init__(self, server: SessionServer) -> None:
+        self._owner = self._server = server
+        self._numbers = itertools.count()
+        self._active: dict[Fault, None] = {}
+
+    def _arm(self, kind: Kind, effect: Any, aim: Aim) -> CheckedFault:
+        fault = _RemoteFault(self, next(self._numbers))
+        plain: dict[str, Any] = dict(aim)
+        if where := plain.get("where"):
+            fault.offer("where", where)
+            plain["where"] = None
+        if callable(effect):
+            fault.offer("action", effect)
+            effect = None
+        try:
+            self._server.call("add_fault", fault.number, kind.value, effect, plain)
+        except UsageError:
+            fault.dismiss()
+            raise
+        self._active[fault] = None
+        return fault
+
+    def _end(self, fault: Fault) -> None:
+        assert isinstance(fault, _RemoteFault)
+        fault._update(ends=True)
+
+    def clear(self) -> None:
+        for fault in list(self._active):
+            fault.end()
+
+
+class _RemoteFault(CheckedFault):
+    """A copy of a fault of the child, which is brought up to date whenever it is read."""
+
+    def __init__(self, faults: _RemoteFaults, number: int) -> None:
+        super().__init__(faults._end, faults._server, optional=False)  # the child knows better
+        self.number = number
+        self._faults = faults
+
+    def _update(self, ends: bool = False) -> None:
+        if self in self._faults._active:
+            if ends:
+                del self._faults._active[self]
+            state = self._faults._server.call("fault_state", self.number, ends)
+            self._has_fired, hits, failure, self.complaint = state
+            self._hits[:] = map(unpack, hits)
+            if failure:
+                self.failure = self.failure or UsageError(failure)
+
+    def problem(self) -> BaseException | None:
+        return self.failure or (MissedFault(self.complaint) if self.complaint else None)
+
+    def offer(self, role: str, function: Callable[..., object]) -> None:
+        """Let the child call a function of the test, in a thread that ends with the fault."""
+        *_, wire = self._faults._server._request(None, "callback", self.number, role)
+        Thread(self._answer, wire, function)
+
+    def _answer(self, wire: Wire, function: Callable[..., object]) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                calls: list[Call] = list(map(unpack, wire.receive()))
+                result = False
+                try:
+                    result = bool(function(*calls))
+                except BaseException as error:  # pytest.fail raises no Exception
+                    self.fail(error)
+                wire.send(result)

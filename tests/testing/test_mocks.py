@@ -1,0 +1,84 @@
+"""No mock reaches a server inside the process. ``python -m compat.mocks`` has the whole matrix."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import pytest
+
+from pyredis.scripting.sandbox import CHUNKS
+from pyredis.testing.real import unpatched
+from tests.support import ROOT
+from tests.testing.conftest import RunPytest
+
+
+@pytest.mark.slow
+@pytest.mark.needs("micromamba")
+@pytest.mark.parametrize("patch", ["os.listdir", "threading.Thread", "sys.modules", "gevent"])
+def test_a_row_of_the_matrix_is_as_on_redis(patch: str) -> None:
+    command = [sys.executable, "-m", "compat.mocks", patch]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.stdout.endswith("21 cells, 0 differences\n"), ended.stdout + ended.stderr
+
+
+def test_only_the_thread_that_asks_sees_the_real_functions() -> None:
+    listdir = os.listdir
+    with ThreadPoolExecutor() as threads, mock.patch("os.listdir") as patch:
+        with unpatched():
+            assert os.listdir is listdir
+            assert threads.submit(lambda: os.listdir).result() is patch
+        assert os.listdir is patch
+    assert os.listdir is listdir
+
+
+def test_a_patch_that_ends_meanwhile_stays_ended() -> None:
+    real, patch = open, mock.patch("builtins.open")
+    patch.start()
+    with unpatched():
+        patch.stop()
+    assert open is real
+
+
+def test_the_list_of_lua_files_is_complete() -> None:
+    assert sorted(each.stem for each in (ROOT / "pyredis/scripting/lua").glob("*.lua")) == CHUNKS
+
+
+@pytest.mark.slow
+def test_first_uses_under_mocks_spare_later_tests(run_pytest: RunPytest) -> None:
+    source = """
+        import sys
+        from unittest import mock
+        import pytest, redis
+
+        @pytest.mark.parametrize("is_patched", [True, False])
+        def test_it(request, is_patched):
+            patches = mock.patch.dict(sys.modules), mock.patch("os.listdir", return_value=["a"])
+            for patch in patches if is_patched else ():
+                request.addfinalizer(patch.stop)
+                patch.start()
+            client = request.getfixturevalue("pyredis_client")
+            assert client.json().set("document", "$", [1])
+            assert client.lock("lock").acquire()
+    """
+    assert " 2 passed in " in run_pytest(source).stdout
+
+
+def test_a_report_has_the_log_and_survives_an_error_of_its_own(run_pytest_here: RunPytest) -> None:
+    source = """
+        from pyredis.testing import FakeRedis
+
+        def test_log():
+            assert FakeRedis().eval("redis.log(redis.LOG_WARNING, 'a' .. 'bc')", 0)
+
+        def test_broken_history(pyredis_server, monkeypatch):
+            monkeypatch.setattr(pyredis_server._node, "history", "broken")
+            assert False
+    """
+    output = run_pytest_here(source).stdout
+    assert "\n6379: abc\n" in output
+    assert "They are not available: AttributeError" in output
+    assert " 2 failed in " in output
