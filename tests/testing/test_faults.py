@@ -411,10 +411,11 @@ def test_a_finalizer_may_send_commands_from_the_servers_thread(
             replies.put(cleaner.ping())
 
     def collect_and_select(timeout_s: float) -> list:
-        monkeypatch.undo()
-        Temporary()
-        gc.collect(1)
-        return selector.select(timeout_s)
+        if timeout_s:  # otherwise the caller holds the lock, under which no collection starts
+            monkeypatch.undo()
+            Temporary()
+            gc.collect(1)
+        return type(selector).select(selector, timeout_s)
 
     cleaner, replies = server.client(retry=None, socket_timeout=None), queue.Queue()
     selector = server._runtime.listener._selector
