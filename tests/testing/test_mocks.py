@@ -1,4 +1,4 @@
-"""No mock reaches a server inside the process. ``python -m compat.mocks`` has the whole matrix."""
+"""No mock reaches a server inside the process. ``python -m compat.bugs.mocks`` has the whole matrix."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.testing.conftest import RunPytest
 @pytest.mark.needs("micromamba")
 @pytest.mark.parametrize("patch", ["os.listdir", "threading.Thread", "sys.modules", "gevent"])
 def test_a_row_of_the_matrix_is_as_on_redis(patch: str) -> None:
-    command = [sys.executable, "-m", "compat.mocks", patch]
+    command = [sys.executable, "-m", "compat.bugs.mocks", patch]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.stdout.endswith("21 cells, 0 differences\n"), ended.stdout + ended.stderr
 

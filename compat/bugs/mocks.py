@@ -1,7 +1,7 @@
-"""``python -m compat.mocks``: does any common mock reach a server of ``pyredis.testing``?
+"""``python -m compat.bugs.mocks``: does any common mock reach a server of ``pyredis.testing``?
 
-    python -m compat.mocks                      the whole matrix
-    python -m compat.mocks os.listdir gevent    only these patches
+    python -m compat.bugs.mocks                      the whole matrix
+    python -m compat.bugs.mocks os.listdir gevent    only these patches
 
 Each cell is a new process, in which one name is patched around the first use of one feature of one
 kind of server. Then the patch ends, and all features are used on that server and on a new one. The
@@ -182,7 +182,7 @@ def check(patches: list[str], redis_port: int) -> int:
 
 def main() -> int:
     """Run the command line. Return 1 if a cell differs from Redis."""
-    parser = argparse.ArgumentParser("python -m compat.mocks", description=__doc__)
+    parser = argparse.ArgumentParser("python -m compat.bugs.mocks", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("patch", nargs="*", help="all by default")
     parser.add_argument("--redis-port", type=int, help=argparse.SUPPRESS)
@@ -202,7 +202,7 @@ def main() -> int:
             "mocks", environments.own_requirements() + packages
         )
     with environments.new_server((environments.redis_server(),)) as reference:
-        command = [python, "-Wignore", "-m", "compat.mocks", f"--redis-port={reference.port}"]
+        command = [python, "-Wignore", "-m", "compat.bugs.mocks", f"--redis-port={reference.port}"]
         return subprocess.call([*command, *patches], cwd=environments.ROOT)
 
 
