@@ -1,4 +1,4 @@
-"""No mock reaches a server inside the process. ``python -m compat.bugs.mocks`` has the whole matrix."""
+"""No mock reaches a server inside the process. ``compat.bugs.mocks`` has the whole matrix."""
 
 from __future__ import annotations
 
