@@ -31,7 +31,6 @@ from pyredis.base.sizes import portable_sizes
 from pyredis.base.version import VERSION
 from pyredis.cluster.server.metrics import ClusterMetrics
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import Failure, Map
@@ -39,6 +38,7 @@ from pyredis.protocol.quoting import split_args
 from pyredis.sentinel.server.metrics import SentinelMetrics
 from pyredis.server.metrics.endpoint import exposition
 from pyredis.server.metrics.info import node_samples
+from tests.support.scenarios import parse_demanding
 from tests.support.transcripts import compare
 
 STORIES = sorted(Path(__file__).with_name("reports").glob("*.txt"))
@@ -179,7 +179,7 @@ def played(text: str) -> str:
     """Return a story with the output that its steps produce."""
     head, _, steps = text.partition("\n\n")
     lines = [head, ""]
-    with Runner().simulation(parse_scenario(COMMON + head), 1) as run:
+    with Runner().simulation(parse_demanding(COMMON + head), 1) as run:
         story = Story(run)
         for line in steps.splitlines():
             if not line or line.startswith("#"):

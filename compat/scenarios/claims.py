@@ -26,7 +26,7 @@ from compat.environments import redis_server
 from compat.scenarios.cases import make_case
 from pyredis.lab.course import library
 from pyredis.lab.course.document import Document, Prediction, parse_document
-from pyredis.lab.course.experiments import WITHOUT_EXTENSIONS, Result, run_experiment, scenario_text
+from pyredis.lab.course.experiments import Result, run_experiment, scenario_text
 from pyredis.lab.scenario.model import Expectation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Trace
@@ -77,7 +77,7 @@ def _answer(prediction: Prediction, result: Result) -> Claim:
 def _obstacle(document: Document, name: str) -> str:
     """Return why a run on Redis would say nothing about an experiment, or ""."""
     text = scenario_text(document, name, with_expectations=False)
-    if document["experiments"][name]["without"] or WITHOUT_EXTENSIONS not in text:
+    if document["experiments"][name]["without"] or "ha-extensions" in text:
         return _ABOUT_PYREDIS
     steps = [step.words for step in parse_scenario(text).steps]
     if any(words[0] == "power-off" and ("start", words[1]) in steps for words in steps):

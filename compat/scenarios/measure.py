@@ -71,16 +71,15 @@ def _measure(
         for line in log(name)
         if _PROMOTION.search(line)
     )
-    writers = (each for each in clients if not each.load.only_reads)
-    outage_us = max((_longest_gap_us(each, scenario.end_us) for each in writers), default=0)
+    outage_us = max((_longest_gap_us(each, scenario.end_us) for each in clients), default=0)
     problems = (str(each) for each in outcome.violations if each.kind not in _FINAL_CHECKS)
     lost = outcome.counters["lost-writes"]
     return Run(" ".join(promoted), round(outage_us / US_PER_S, 2), lost, next(problems, ""))
 
 
 def _longest_gap_us(client: SimClient, end_us: int) -> int:
-    """Return the longest time without an acknowledgement; all of its time if it got none."""
-    times = [mark.time_us for mark in client.acknowledged.values()] or [client.load.start_us]
+    """Return the longest time without service; all of its time if it got none."""
+    times = [mark.time_us for mark in client.served] or [client.load.start_us]
     pairs = itertools.pairwise([*times, min(end_us, client.load.end_us)])
     return max(after - before for before, after in pairs)
 

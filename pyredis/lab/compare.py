@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.clients.outages import outages
 from pyredis.lab.simulator import Runner, map_seeds
-from pyredis.lab.story.wording import duration
+from pyredis.lab.wording import duration
 
 if TYPE_CHECKING:
     from pyredis.lab.scenario.model import Scenario

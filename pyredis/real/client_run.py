@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.lab.exercises.clients.session import Session, loaded
@@ -42,9 +41,6 @@ class RealClientRun(RealRun):
         ``load`` is as for ``loaded``. Raises SimulationOnlyError or OSError.
         """
         scenario = trial.scenario
-        if program:  # Redis has the plain rules anyway, and does not know the directive
-            lines = (each for each in scenario.config if not each.text.startswith("ha-extensions"))
-            scenario = replace(scenario, config=tuple(lines))
         programs = dict.fromkeys(scenario.servers if program else (), program)
         super().__init__(scenario, trial.seed, Setup(programs), Trace())
         self._trial, self._load, self._modules = trial, load, ExitStack()

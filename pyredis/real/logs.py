@@ -50,7 +50,7 @@ _DECISIONS: Final = (
     (
         rf"\+promoted-slave \S+ \S+ {_AT.format('replica')} @ (?P<group>\S+)",
         "ReplicaPromoted",
-        "promoted {replica} to primary",
+        "confirmed the promotion of {replica}",
     ),
     (
         rf"\+switch-master (?P<group>\S+) {_AT.format('old')} {_AT.format('new')}",

@@ -24,7 +24,9 @@ from pyredis.base.system.console import ignore_locale
 from pyredis.cluster.server.process import ClusterServer
 from pyredis.config.config import Config
 from pyredis.engine.state_machine_component import StateMachineComponent
-from pyredis.lab.story import views
+from pyredis.lab.cluster.narrator import ClusterNarrator
+from pyredis.lab.run.narrator import Narrator
+from pyredis.lab.sentinel.narrator import SentinelNarrator
 from pyredis.lab.story.decisions import to_record
 from pyredis.real.hub import HUB_VARIABLE, Directory
 from pyredis.real.links import FaultyLinks
@@ -36,14 +38,19 @@ from pyredis.server.net.driver import Driver
 from pyredis.server.program import Program
 
 _SAMPLE_S: Final = 0.1
+_NARRATORS: Final = {
+    DataServer: Narrator(),
+    SentinelProcess: SentinelNarrator(),
+    ClusterServer: ClusterNarrator(),
+}
 
 
 class Probe(asyncio.Protocol):
-    """The observer of one server process. It implements ``views.Clock``."""
+    """The observer of one server process. It implements ``narrator.Clock``."""
 
-    def __init__(self, program: Program, name: str) -> None:
+    def __init__(self, program: Program, name: str, narrator: Narrator) -> None:
         """Connect to the hub, and attach to a server that has not opened a link yet."""
-        self._program, self._name = program, name
+        self._program, self._name, self._narrator = program, name, narrator
         self._names, self._routes, self._origin_us = Directory(), Routes(), 0
         self._input = b""
         self._output: list[bytes] = []
@@ -57,10 +64,10 @@ class Probe(asyncio.Protocol):
 
         port, token = os.environ[HUB_VARIABLE].split()
         link = socket.create_connection(("127.0.0.1", int(port)))
-        link.sendall(json.dumps([token, name, views.node_id(program.node)]).encode() + b"\n")
+        link.sendall(json.dumps([token, name, narrator.node_id(program.node)]).encode() + b"\n")
         while not self._origin_us:  # a partition must apply to the first link, too
             self.data_received(link.recv(1 << 16) or sys.exit("The hub has refused this node"))
-        self._state = views.node_state(program.node, self, self._names)
+        self._state = self._narrator.state(program.node, self, self._names)
         self._report("state", **self._state, status="up")
         self._report("status", change="up")
         self._task = program.loop.create_task(
@@ -120,7 +127,7 @@ class Probe(asyncio.Protocol):
             # As in a simulation, a batch is one instant: a decision and its effect appear together.
             self._batch_us = self.monotonic_us()
             self._program.loop.call_soon(self._sample)  # when the batch has ended
-        self._report("decision", **to_record(decision, self._names))
+        self._report("decision", **to_record(decision, self._narrator, self._names))
 
     def _sample_periodically(self) -> None:
         self._program.loop.call_later(_SAMPLE_S, self._sample_periodically)
@@ -129,13 +136,18 @@ class Probe(asyncio.Protocol):
     def _sample(self) -> None:
         """Report what has changed in the node's state, and send all pending reports."""
         node = self._program.node
-        state = views.node_state(node, self, self._names)
+        state = self._narrator.state(node, self, self._names)
         changed = {key: new for key, new in state.items() if self._state.get(key, ...) != new}
         self._state = state
         if changed:
             self._report("state", **changed)
-        if self._batch_us or changed.keys() - {"offset"} or state.get("suspects"):
-            for answer in views.why(node, self, self._names):
+        if (
+            self._batch_us
+            or changed.keys() - {"offset"}
+            or state.get("suspects")
+            or state.get("failed")
+        ):
+            for answer in self._narrator.answers(node, self, self._names):
                 self._report("why", **answer)
         self._batch_us = None
         if self._transport is not None and self._output:
@@ -161,7 +173,7 @@ def main(name: str, *arguments: str) -> int:
         class Observed(base):  # type: ignore[misc]
             def prepare(self) -> None:
                 super().prepare()
-                self.probe = Probe(self, name)
+                self.probe = Probe(self, name, _NARRATORS[base])
 
         return Observed
 

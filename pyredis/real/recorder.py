@@ -17,18 +17,18 @@ from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.format import Node
 from pyredis.lab.story.journal import EventLog
 from pyredis.lab.story.messages import REFUSALS
-from pyredis.lab.story.phases import SHORTEST_US, describe_outage, failover_phases
-from pyredis.lab.story.summary import group_losses, summarize
-from pyredis.lab.story.wording import duration
+from pyredis.lab.story.phases import SHORTEST_US, describe_outage, milestones
+from pyredis.lab.story.summary import summarize
+from pyredis.lab.wording import duration
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from pyredis.lab.clients.client import Load
+    from pyredis.lab.run.narrator import Answer
     from pyredis.lab.story.decisions import DecisionRecord
-    from pyredis.lab.story.format import Event, Outage, Story, Writes
-    from pyredis.lab.story.views import Answer
+    from pyredis.lab.story.format import Event, Loss, Outage, Story
     from pyredis.real.hub import Report
 
 _ANSWERS: Final = {
@@ -83,11 +83,11 @@ class LiveRecorder(StoryBuilder):
 
     def __init__(self, title: str, kind: str, nodes: Iterable[Node]) -> None:
         """Begin a story of these servers; ``kind`` is as in ``format.Story``."""
-        super().__init__(EventLog(lambda: self.now_us))
+        super().__init__(EventLog(lambda: self.now_us), kind)
         self.now_us = 0
         self.events = self._journal.events
         self.clients: dict[str, ClientHistory] = {}
-        self._title, self._kind, self._nodes = title, kind, list(nodes)
+        self._title, self._nodes = title, list(nodes)
         self._samples_max = _SAMPLES_MAX
         self._refused_us: dict[tuple[str, str, str], int] = {}  # by client, server and error code
 
@@ -109,7 +109,7 @@ class LiveRecorder(StoryBuilder):
         status     change (a key of ``STATUS``), and optionally reason and is_unexpected
         state      those of ``format.State``
         decision   those of ``DecisionRecord``
-        why        those of ``views.Answer``
+        why        those of ``narrator.Answer``
         load       load: the client's parameters, or None when it stops
         ack        number, server
         refusal    server, error: an error reply to a client
@@ -196,10 +196,10 @@ class LiveRecorder(StoryBuilder):
     def _outage(self, client: ClientHistory, gap: Gap | None) -> list[Outage]:
         if gap is None:
             return []
-        return [describe_outage(client.load, gap, self.events, self._changes)]
+        return [describe_outage(client.load, gap, self._story())]
 
-    def _lost_writes(self) -> Iterator[tuple[str, Writes]]:
-        """Yield the cause and the description of each group of lost writes."""
+    def _losses(self) -> Iterator[Loss]:
+        """Yield the lost writes, in series that one server has acknowledged."""
         for name, client in self.clients.items():
             streaks = iter(client.streaks)
             found, streak = [], None
@@ -207,19 +207,17 @@ class LiveRecorder(StoryBuilder):
                 while streak is None or streak.last < number:
                     streak = next(streaks)
                 found.append((streak.server, lacking, number, streak.time_of(number)))
-            for (server, lacking), group in groupby(found, lambda each: each[:2]):
+            for (server, _), group in groupby(found, lambda each: each[:2]):
                 *_, numbers, times = zip(*group, strict=True)
-                where = "which no longer has them" if server == lacking else f"but not on {lacking}"
-                writes: Writes = {
+                yield {
                     "client": name,
                     "count": len(numbers),
                     "ranges": [[*each] for each in ranges(numbers)],
-                    "nodes": [server],
+                    "node": server,
                     "from": times[0],
                     "until": times[-1],
-                    "why": f"acknowledged by {server}, {where}",
+                    "reached": None,
                 }
-                yield "unknown" if server == lacking else "not-replicated", writes
 
     # Results
 
@@ -247,8 +245,8 @@ class LiveRecorder(StoryBuilder):
                 since = f"{old} stopped answering"
         recent = [each for each in events if each["time"] >= start_us]
         phases, from_us = [], start_us
-        for name, event in failover_phases(Gap(start_us, end["time"], old, new), recent):
-            phases.append(f"{name} {duration(event['time'] - from_us)}")
+        for event in milestones(recent, old, end["numbers"].get("group", "")):
+            phases.append(f"{event['phase']} {duration(event['time'] - from_us)}")
             from_us = event["time"]
         waits = (
             f"{each['client']} had no service for {duration(each['until'] - each['from'])}"
@@ -273,12 +271,12 @@ class LiveRecorder(StoryBuilder):
         steps = (
             f"at {each['time'] // US_PER_MS}ms {each['action']}" for each in self._causes.steps
         )
-        story = self._story(self._kind)
+        story = self._story()
         story["title"] = self._title
         story["scenario"] = "\n".join([f"# {self._title}", *steps])
         story["nodes"] = [*self._nodes, *(Node(name=name, type="client") for name in self.clients)]
         story["outages"] = sorted(outages, key=lambda outage: outage["from"])
-        story["losses"] = group_losses(self._lost_writes())
+        story["losses"] = [*self._losses()]
         acknowledged = sum(each.acknowledged for each in clients)
         story["summary"] = summarize(story, acknowledged, 0, self.now_us + 1)
         return story

@@ -291,6 +291,8 @@ class RealRun(Servers):
             for action in map(show_action, actions):
                 self._note("fault", action)
                 self.step(action)
+            if verb == "actor":
+                continue  # the scenario itself plays an actor
             with self.world.stopped():
                 if place and "/" in place[0]:
                     self._send(place[0], [words[2:] for words in actions])

@@ -10,7 +10,12 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.lab.cluster.bootstrap import initial_nodes_conf
-from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, CLUSTER_DEFAULTS, LAB_DIRECTIVES
+from pyredis.lab.scenario.configuration import (
+    ADDRESS_COMMANDS,
+    CLUSTER_DEFAULTS,
+    LAB_DIRECTIVES,
+    REDIS_RULES,
+)
 from pyredis.lab.scenario.model import Scenario
 from pyredis.local import PYREDIS, Member, Node
 from pyredis.protocol.client.info import parse_info
@@ -22,7 +27,7 @@ from pyredis.real.processes import ServerProcess
 from pyredis.real.routes import between
 
 _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
-_AS_REDIS: Final = ("ha-extensions none", "startup-guard no")
+_AS_REDIS: Final = (REDIS_RULES, "startup-guard no")
 """Lines that ask for what Redis does anyway, and with which it would not start."""
 
 
@@ -70,7 +75,7 @@ class Servers(Group):
 
     def _directives(self, name: str) -> list[str]:
         host = self.network.host(name)
-        lines = list(map(self._resolve, self.scenario.directives(name)))
+        lines = [REDIS_RULES, *map(self._resolve, self.scenario.directives(name))]
         if self.scenario.is_cluster:
             lines = [*CLUSTER_DEFAULTS, f"cluster-announce-ip {host.address}", *lines]
             lines.append("cluster-enabled yes")

@@ -2,7 +2,7 @@
 
 A pyredis server reports its decisions through a probe. Those of any other program are read from its
 log (``logs.py``). Outages and losses come from the clients. No run can be repeated, so the story
-says which steps came before an outage, and names no cause.
+names no cause.
 
 The story uses the scenario's clock, which stops while a server starts (``real/world.py``). Whatever
 the nodes decide during such a stop has the time at which the clock stopped.
@@ -17,7 +17,7 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.story.phases import SHORTEST_US
 from pyredis.lab.story.recorder import Recording, finished_story
 from pyredis.lab.story.summary import restate
-from pyredis.lab.story.wording import duration
+from pyredis.lab.wording import duration
 from pyredis.lab.world.trace import Record, Trace
 from pyredis.real.hub import Report
 from pyredis.real.logs import LogReader
@@ -49,7 +49,7 @@ def record_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> Re
     mark(0)  # so that the last reports have a mark after them, too
     reports = [*_in_scenario_time(run.hub.take(is_final=True)[0], marks)]
     for client in run.clients:
-        for each in client.acknowledged.values():
+        for each in client.served:
             reports.append(Report(each.time_us, "state", client.name, {"server": each.node}))
     recorder = LiveRecorder("", scenario.kind, ())
     recorder.advance(sorted(reports, key=lambda each: each.time_us), marks[-1][1])
@@ -59,8 +59,8 @@ def record_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> Re
     for outage in story["outages"]:
         stopped_us = sum(n for at, n in run.stops if outage["from"] <= at <= outage["until"])
         if stopped_us >= SHORTEST_US:
-            outage["text"] += (
-                f"; this leaves out up to {duration(stopped_us)}, "
+            outage["note"] = (
+                f"this leaves out up to {duration(stopped_us)}, "
                 "in which the clock was stopped for a late expectation"
             )
     restate(story)

@@ -15,6 +15,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from tests.cluster.scenes import CLUSTER, run
+from tests.support.scenarios import parse_demanding
 
 
 @pytest.mark.parametrize(
@@ -35,14 +36,14 @@ from tests.cluster.scenes import CLUSTER, run
 )
 def test_errors_name_the_line(line: str, expected: str) -> None:
     with pytest.raises(ScenarioError) as caught:
-        parse_scenario(f"{CLUSTER}{line}\n", "some.txt")
+        parse_demanding(f"{CLUSTER}{line}\n", "some.txt")
     assert str(caught.value).startswith(f"some.txt, line 3: {expected}")
 
 
 def test_a_scenario_can_be_printed_and_read_again() -> None:
     text = f"{CLUSTER}nodes x\nload w to cluster\nat 1s reshard 3-9 to x steps 2\n"
     text += "at 2s repair\nat 2s delay a1 -> {b1,x} 30ms\nend 3s\n"
-    scenario = parse_scenario(text)
+    scenario = parse_demanding(text)
     assert [load.slot for load in scenario.loads] == [0, 5461, 10922]
     again = parse_scenario(render(scenario))
     assert render(again) == render(scenario)
@@ -59,7 +60,7 @@ def test_failed_conditions_report_what_they_found() -> None:
     }
     for condition, expected in conditions.items():
         text = f"{CLUSTER}at 4s kill a1\nexpect at 4500ms {condition}\nend 6s\n"
-        outcome = Simulation(parse_scenario(text), 1, kind=CLUSTERS).run()
+        outcome = Simulation(parse_demanding(text), 1, kind=CLUSTERS).run()
         assert expected in outcome.violations[0].text
 
 
@@ -100,9 +101,9 @@ def test_the_shrinker_takes_nodes_out_of_their_shards() -> None:
         return Outcome(1, scenario, [Violation("it", "fails", 1)] if needed else [])
 
     text = f"{CLUSTER}nodes x\nload w to cluster\nat 1s reshard 3-9 to x\nend 3s\n"
-    found = Shrinker(parse_scenario(text), 1, fail).shrink()
+    found = Shrinker(parse_demanding(text), 1, fail).shrink()
     assert found.shards == (("b2",),)
-    assert parse_scenario(render(found)).nodes == ("b2",)
+    assert parse_demanding(render(found)).nodes == ("b2",)
 
 
 @pytest.mark.slow
@@ -111,7 +112,7 @@ def test_runs_repeat_byte_for_byte() -> None:
         "load w to cluster\nat 3s power-off a1\nat 4s cut-write b1 3\nat 4s reshard 9 to b1\n"
         "at 6s start a1\nat 6s start b1\nend 9s\n"
     )
-    scenario = parse_scenario(CLUSTER + text)
+    scenario = parse_demanding(CLUSTER + text)
     hashes = {Runner(CLUSTERS).run(scenario, seed).trace_hash for seed in (1, 1, 2)}
     assert len(hashes) == 2
 

@@ -15,9 +15,9 @@ from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.cluster.liveness import bounds_ms
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_S
 from tests.cluster.scenes import CLUSTER, run
+from tests.support.scenarios import parse_demanding
 
 ERASED = "at 3s kill a1\nat 3s erase a1\nat 3100ms start a1\nat 4s repair\n"
 REPAIRED = "eventually within 20s checks of repair == 1\nexpect served\nend 5s\n"
@@ -25,7 +25,7 @@ REPAIRED = "eventually within 20s checks of repair == 1\nexpect served\nend 5s\n
 
 def failure(text: str, **defects: Callable[[Cluster], object]) -> str:
     """Inject defects into the named nodes at 3.5 s, and return the resulting violation."""
-    simulation = Simulation(parse_scenario(f"{CLUSTER}{text}end 30s\n"), 1, kind=CLUSTERS)
+    simulation = Simulation(parse_demanding(f"{CLUSTER}{text}end 30s\n"), 1, kind=CLUSTERS)
 
     def strike() -> None:
         for name, defect in defects.items():

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_action
 from tests.cluster.scenes import run
 from tests.lab.campaigns.cluster import random_scenario
+from tests.support.scenarios import parse_demanding
 
 CLOSED = 'expect a1: CLUSTER NODES lacks "->-"\nexpect b1: CLUSTER NODES lacks "-<-"\nend 5s\n'
 TWELVE_KEYS = "at 3s a1: MSET " + " ".join(f"{{06S}}{n} v" for n in range(12)) + "\n"  # in slot 0
@@ -65,6 +65,6 @@ def test_the_campaign_draws_everything_that_operators_do() -> None:
     ):
         assert sum(action in text for text in texts) >= 4, action
     for each in scenarios[:20]:
-        assert [step.words for step in parse_scenario(render(each)).steps] == [
+        assert [step.words for step in parse_demanding(render(each)).steps] == [
             step.words for step in each.steps
         ]

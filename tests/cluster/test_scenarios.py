@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from pyredis.lab.cluster.kind import CLUSTERS
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from tests.support import ROOT
+from tests.support.scenarios import parse_demanding
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -20,7 +20,7 @@ FILES = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
-    outcome = Runner(CLUSTERS).run(parse_scenario(path.read_text(), path.name), seed=1)
+    outcome = Runner(CLUSTERS).run(parse_demanding(path.read_text(), path.name), seed=1)
     assert outcome.succeeded, "\n".join(outcome.lines(path.name))
 
 
@@ -44,5 +44,5 @@ end 9s
 def test_deployed_primary_that_resumes_after_a_power_failure_erases_no_write() -> None:
     files = (ROOT / "deploy/conf" / name for name in ("node.conf", "cluster.conf"))
     *_, policy = re.findall(r"(?m)^appendfsync .*", "".join(each.read_text() for each in files))
-    outcome = Runner(CLUSTERS).run(parse_scenario(FULL_STOP.format(policy), "stop"), seed=1)
+    outcome = Runner(CLUSTERS).run(parse_demanding(FULL_STOP.format(policy), "stop"), seed=1)
     assert outcome.succeeded, "\n".join(outcome.lines("stop"))

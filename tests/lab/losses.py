@@ -8,9 +8,9 @@ from pyredis.lab.checks.losses import Cause
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.clients.client import LEDGER
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.world.world import US_PER_S
+from tests.support.scenarios import parse_demanding
 
 Plant = Callable[[Simulation], None]
 SYNC = 'config *: repl-diskless-sync-delay 0\nconfig *: save ""\n'
@@ -31,7 +31,7 @@ load w to slot 0 from 2500ms until 6s mix none
 
 
 def run(text: str, *plants: tuple[float, Plant]) -> Outcome:
-    scenario = parse_scenario(text)
+    scenario = parse_demanding(text)
     kind = KINDS[scenario.kind]
     simulation = Simulation(scenario, 1, kind=kind)
     for time_s, plant in plants:

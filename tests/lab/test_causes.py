@@ -11,6 +11,7 @@ import pytest
 
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.story.recorder import record
 from pyredis.lab.world.world import US_PER_S
 from pyredis.replication.failover import Failover
 from pyredis.sentinel.model.failover import Mode, Selection
@@ -28,6 +29,7 @@ from tests.lab.losses import (
     run,
     violation,
 )
+from tests.support.scenarios import parse_demanding
 
 NO_WAIT = "config sentinels: ha-data-wait 0\n"
 B_IS_BEHIND = "at 4s partition a from b\nat 6s kill a\nend 10s\n"
@@ -321,30 +323,10 @@ def test_a_failover_loses_no_writes_of_an_unrelated_primary(lines: str) -> None:
     ids=["replication", "sentinel", "cluster", "files"],
 )
 def test_unavailable_is_not_lost(text: str, where: str) -> None:
-    outcome = run(f"{text}\nexpect unavailable-writes > 30\nexpect lost-writes == 0\nend 10s")
+    text += "\nexpect unavailable-writes > 30\nexpect lost-writes == 0\nend 10s"
+    outcome, story = record(parse_demanding(text), 1)
     assert not causes(outcome)
-    assert outcome.remarks[0].startswith("unavailable, not lost")
-    assert f"they are on {where}" in outcome.remarks[0]
-
-
-@pytest.mark.parametrize(
-    ("text", "message"),
-    [
-        (
-            GROUP.replace("sentinels s", "sentinels s t") + "at 4s power-off a\nat 4s power-off s",
-            "1 of 2 Sentinels can vote, and a leader needs 2 votes",
-        ),
-        (
-            CLUSTER + "at 4s kill a1\nat 4s kill b1",
-            "1 of 3 primaries can vote, and a replica needs 2 votes",
-        ),
-    ],
-    ids=["sentinel", "cluster"],
-)
-def test_the_result_says_why_there_was_no_failover(text: str, message: str) -> None:
-    text = text.replace("until 5s", "until 9s").replace("until 6s", "until 9s")
-    remarks = run(f"{text}\nend 10s").remarks
-    assert f"no failover for w: {message}; no writes for 5.0 s; none lost" in remarks
+    assert story["unavailable"][0]["where"].startswith(where)
 
 
 # Verdicts that must not be violations

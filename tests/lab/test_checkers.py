@@ -10,9 +10,9 @@ import pytest
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.clients.client import missing_writes
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_S
 from pyredis.replication.history import History, Refusal
+from tests.support.scenarios import parse_demanding
 
 BASE = """\
 nodes a b c
@@ -24,7 +24,7 @@ load w to a rate 20 until 8s mix strings,lists wait 1 100ms
 
 def broken(plant: Callable[[Simulation], None], text: str = "", at_s: int = 4) -> Violation:
     """Return the first violation of a run in which ``plant`` injects a bug at ``at_s`` seconds."""
-    simulation = Simulation(parse_scenario(BASE + text + "\nend 12s"), 1)
+    simulation = Simulation(parse_demanding(BASE + text + "\nend 12s"), 1)
     simulation.world.at(at_s * US_PER_S, plant, simulation)
     outcome = simulation.run()
     assert outcome.violations, "no check detected the defect"
@@ -33,7 +33,7 @@ def broken(plant: Callable[[Simulation], None], text: str = "", at_s: int = 4) -
 
 def test_without_a_defect_there_is_no_violation() -> None:
     text = "at 3s kill b\nat 4s start b\nat 5s power-off a\nat 6s start a\nend 12s"
-    assert Simulation(parse_scenario(BASE + text), 1).run().succeeded
+    assert Simulation(parse_demanding(BASE + text), 1).run().succeeded
 
 
 def test_different_data_at_one_offset_is_detected() -> None:
@@ -112,7 +112,7 @@ def test_replica_without_persistence_may_restart_empty() -> None:
         "config a: repl-diskless-sync-delay 0\nload w to a until 3s\n"
         "at 4s b: REPLICAOF a\nat 6s restart b\nend 9s"
     )
-    outcome = Simulation(parse_scenario(text), 1).run()
+    outcome = Simulation(parse_demanding(text), 1).run()
     assert outcome.succeeded, outcome.violations
 
 

@@ -244,7 +244,7 @@ def test_steps_without_effect_are_listed(
     assert main(["run", str(path)]) == 1
     out = capsys.readouterr().out
     assert "  refused at 3s a: PING: a is down\n" in out
-    problem = "none of the 10 writes of w was acknowledged; error replies: NOAUTH"
+    problem = "none of the 20 writes of w was acknowledged; error replies: NOAUTH"
     assert f"  FAILED at 13.000000 client: {problem}" in out
     path.write_text(path.read_text() + "at 4s kill a\nexpect acked of w == 0\n")
     assert main(["run", str(path)]) == 0

@@ -53,8 +53,10 @@ def simulate(text: str) -> Simulation:
     return simulation
 
 
-def test_every_other_operation_is_a_ledger_write() -> None:
-    client = simulate("nodes a\nload w to a rate 10 from 1s until 5s\nend 6s").clients["w"]
+def test_with_a_mix_every_other_operation_is_a_numbered_write() -> None:
+    client = simulate("nodes a\nload w to a rate 10 from 1s until 5s mix usual\nend 6s").clients[
+        "w"
+    ]
     assert 36 <= client.operations <= 40
     assert client.attempted == client.operations // 2
     assert list(client.acknowledged) == list(range(client.attempted))
@@ -103,8 +105,9 @@ def test_a_lock_is_held_from_the_reply_until_a_millisecond_before_its_ttl() -> N
     first = LockUser("lock", "a", 3000, world, history)
     second = LockUser("lock", "b", 999, world, history)
     world.run(100)
-    assert first.request() == [[b"SET", b"lock", b"a", b"NX", b"PX", b"3"]]
-    assert second.request()[0][-1] == b"1"
+    first.invoke(100)
+    assert first.request() == [b"SET", b"lock", b"a", b"NX", b"PX", b"3"]
+    assert second.request()[-1] == b"1"
     for now_us in (2100, 2099):
         first.on_reply(now_us, "n1", b"OK")
     assert first.held == [(2099, 2100)]

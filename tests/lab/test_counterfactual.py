@@ -1,4 +1,4 @@
-"""The causes that experiments find: needed steps, alternatives, repairs, and harmless steps."""
+"""The causes that experiments find: needed steps, repairs, and harmless steps."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ set repl-diskless-sync-delay 0
 sentinels s t u
 monitor m a quorum 2 down-after 300ms failover-timeout 1s
 load w to m from 0s mix none timeout 200ms
+set ha-extensions all
 """
 
 
@@ -40,13 +41,8 @@ def promotion(story: Story) -> str:
     [
         ("at 500ms kill a; at 500ms a: CONFIG GET x", "because of 'kill a'"),
         ("at 500ms kill a; at 1200ms partition w", "because of 'kill a'"),
-        (
-            "at 500ms kill a; at 600ms partition w",
-            "because of 'kill a' or 'partition {w} from {a}' (either suffices)",
-        ),
-        ("at 100ms kill a; at 110ms start a; at 800ms kill a", "because of 'kill a' at 0.8 s"),
+        ("at 100ms kill a; at 110ms start a; at 800ms kill a", "because of 'kill a' at 0.800 s"),
         ("every 10ms from 500ms until 900ms cut a", "because of the repeated 'cut a'"),
-        ("config a: min-replicas-to-write 1; at 0s a: PING", "regardless of the scenario's steps"),
     ],
 )
 def test_the_cause_of_an_outage(steps: str, because: str) -> None:
@@ -55,15 +51,23 @@ def test_the_cause_of_an_outage(steps: str, because: str) -> None:
     assert any(line.startswith("Outage: ") and because in line for line in story["summary"])
 
 
+@pytest.mark.parametrize(
+    "steps",
+    ["at 500ms kill a; at 600ms partition w", "config a: min-replicas-to-write 1; at 0s a: PING"],
+)
+def test_an_outage_that_needs_no_single_step_gets_no_cause(steps: str) -> None:
+    (outage,) = story_of(ALONE + steps)["outages"]
+    assert "because" not in outage
+
+
 def test_beyond_the_limit_of_work_no_cause_is_claimed() -> None:
     (outage,) = story_of(f"{ALONE}at 500ms kill a", work_max=1)["outages"]
     assert "because" not in outage
-    assert "after 'kill a'" in outage["text"]
 
 
 def test_a_cause_must_be_an_event_of_the_story() -> None:
     story = story_of(f"{ALONE}at 500ms kill a")
-    story["outages"][0]["because"]["steps"] = [[len(story["events"])]]
+    story["outages"][0]["because"]["steps"] = [len(story["events"])]
     with pytest.raises(StoryError, match="a cause is an unknown event"):
         loads(dumps(story))
 
@@ -73,9 +77,9 @@ def test_a_step_that_only_tips_a_race_is_no_cause() -> None:
     """On a lossy network, a step that holds writes back changes which packets are lost."""
     steps = "network loss 3%; at 400ms a: CLIENT PAUSE 500; end 4s"
     outages = story_of(f"nodes a; load w to a from 0s mix none; {steps}")["outages"]
-    found = {each["because"]["text"] for each in outages if each["from"] > 1_000_000}
-    assert "by chance" in found
-    assert not any("because" in each for each in found)
+    late = [each for each in outages if each["from"] > 1_000_000]
+    assert late
+    assert not any("because" in each for each in late)
 
 
 @pytest.mark.slow
@@ -84,17 +88,14 @@ def test_each_group_has_its_own_loss_and_cause() -> None:
         "nodes a b; load x to a from 0s mix none; load y to b from 0s mix none; end 1s; "
         "at 300ms kill a; at 600ms power-off b"
     )
-    assert [line.split(" (")[0].split(None, 1)[1] for line in story["summary"][-2:]] == [
-        "of y, because of 'power-off b'",
-        "of x, because of 'kill a'",
-    ]
+    causes = {each["client"]: each["because"]["text"] for each in story["losses"]}
+    assert causes == {"x": "because of 'kill a'", "y": "because of 'power-off b'"}
 
 
 @pytest.mark.slow
 def test_a_promotion_needs_the_fault_and_the_repair_but_not_what_delayed_it() -> None:
     story = story_of(f"{GROUP}at 500ms kill {{t,u}}; at 600ms kill a; at 1200ms start u; end 2s")
     assert promotion(story) == "because of 'kill a' and 'start u' together"
-    assert "Sentinels see the primary as down" in story["outages"][0]["phases"][1]["text"]
     short, whole = ([*explain(story, story["end"], each)] for each in (False, True))
     assert short[-1].endswith("which --all lists")
     assert len(whole) > len(short)
@@ -105,22 +106,18 @@ def test_an_outage_needs_both_replicas_to_be_gone() -> None:
     steps = "at 2500ms kill {b,c}; at 2500ms a: PING; at 3100ms start b; end 3400ms"
     outage = story_of(f"{GROUP}config *: min-replicas-to-write 1; {steps}")["outages"][-1]
     assert outage["because"]["text"] == "because of 'kill b' and 'kill c' together"
-    assert outage["phases"][0]["text"] == "w got NOREPLICAS from a until 'start b'"
 
 
 @pytest.mark.slow
-def test_a_phase_names_what_was_missing() -> None:
+def test_a_command_can_be_a_cause() -> None:
     step = "b: CONFIG SET replica-priority 10"
     lines = f"config {{b,c}}: replica-priority 0; at 500ms kill a; at 1200ms {step}; end 2s"
     story = story_of(GROUP + lines)
-    texts = [each["text"] for each in story["outages"][-1]["phases"]]
-    assert any(each.endswith(f"no eligible replica, until '{step}'") for each in texts)
     assert promotion(story) == f"because of 'kill a' and '{step}' together"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [2, 12, 20])
-def test_random_scenarios_name_only_true_causes(seed: int) -> None:
+def test_random_scenarios_name_only_true_causes() -> None:
     counts = Counter[str]()
-    assert [*causes.check(seed, counts)] == []
+    assert [problem for seed in (2, 12, 20) for problem in causes.check(seed, counts)] == []
     assert counts["causes"]

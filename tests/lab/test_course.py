@@ -12,7 +12,6 @@ import pytest
 
 from pyredis.lab.course.document import CourseError, Document, parse_document
 from pyredis.lab.course.experiments import (
-    WITHOUT_EXTENSIONS,
     attempt,
     check_document,
     judge,
@@ -64,7 +63,7 @@ def test_only_the_end_of_a_lesson_uses_extensions_and_shows_them_beside_redis() 
         extended = [
             name
             for name in document["experiments"]
-            if WITHOUT_EXTENSIONS not in scenario_text(document, name)
+            if "ha-extensions" in scenario_text(document, name)
         ]
         pairs = [block["experiments"] for block in blocks(document, "compare")]
         assert extended == [other for one, other in pairs if other in extended]
@@ -72,11 +71,6 @@ def test_only_the_end_of_a_lesson_uses_extensions_and_shows_them_beside_redis() 
         if extended:
             texts = (block["markdown"] for block in blocks(document, "text"))
             assert "cost" in next(each for each in texts if each.startswith("## Questions"))
-
-
-def test_the_lines_of_a_student_get_no_extensions_either() -> None:
-    scenario = parse_scenario(scenario_text(find("lesson", "7"), "plan", added=["sentinels s3"]))
-    assert all("ha-extensions none" in scenario.directives(name) for name in scenario.servers)
 
 
 def test_the_exercises_that_lessons_name_exist() -> None:

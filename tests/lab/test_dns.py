@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from tests.support.scenarios import parse_demanding
 
 PAIR = "nodes a b\nconfig *: repl-diskless-sync-delay 0\n"
 LINK = "b INFO replication master_link_status"
@@ -14,7 +14,7 @@ LINK = "b INFO replication master_link_status"
 
 def run(text: str) -> None:
     """Run a scenario that must pass, and check that it is unchanged by printing and parsing."""
-    scenario = parse_scenario(render(parse_scenario(PAIR + text)))
+    scenario = parse_demanding(render(parse_demanding(PAIR + text)))
     outcome = Simulation(scenario, 1).run()
     assert outcome.succeeded, outcome.violations[0]
 

@@ -53,7 +53,7 @@ def test_timeout_and_retry_determine_the_outage(options: str, low: str, high: st
     "text",
     [
         f"{PAIR}at 1s a: FAILOVER\nat 2s kill primary\nexpect down b\nexpect up a",
-        f"{GROUP}at 1500ms s: SENTINEL FAILOVER m\nat 2s kill primary\nexpect down b\nexpect up a",
+        f"{GROUP}at 500ms s: SENTINEL FAILOVER m\nat 2s kill primary\nexpect down b\nexpect up a",
         f"{PAIR}at 1s a: FAILOVER\nat 2s primary: SHUTDOWN\nexpect down b\nexpect up a",
         "cluster 3 x 1\nat 2s kill primary of slot 6000\nexpect down b1\nexpect up a1",
     ],
@@ -76,7 +76,7 @@ end 4s"""
 
 def test_a_cache_shields_its_database_until_it_fails() -> None:
     text = """nodes a
-load w to a rate 100 cache 5 ttl 1h database 40ms
+load w to a rate 50 cache 5 ttl 1h database 40ms
 expect at 3s database-queries >= 5
 expect at 3s database-queries < 12
 at 3s kill a
@@ -177,19 +177,37 @@ def test_a_setting_changes_the_run(tmp_path: Path, capsys: pytest.CaptureFixture
 def test_compare_measures_each_value(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "s.txt"
     path.write_text(f"{GROUP}at 2s kill primary\nend 5s\nexpect at 4s outage < 1s")
-    assert main(["compare", str(path), "--vary", "down-after=1s,2s,9s", "--seeds", "2"]) == 0
+    assert (
+        main(
+            [
+                "compare",
+                str(path),
+                "--vary",
+                "down-after=1s,2s,9s",
+                "--seeds",
+                "2",
+                "--set",
+                "ha-extensions=all",
+            ]
+        )
+        == 0
+    )
     rows = [line.split() for line in capsys.readouterr().out.splitlines()[1:4]]
     assert [row[0] for row in rows] == ["down-after=1s", "down-after=2s", "down-after=9s"]
     assert [(int(float(row[3])), row[8]) for row in rows] == [(1, "0"), (2, "0"), (3, "2")]
 
 
-def test_compare_needs_a_client_that_writes(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_servers_have_the_rules_of_redis_unless_the_scenario_asks_for_more() -> None:
+    question = "expect a: CONFIG GET ha-extensions contains"
+    assert not run(f"nodes a\n{question} none\nend 1ms").violations
+    assert not run(f"nodes a\nset ha-extensions all\n{question} all\nend 1ms").violations
+
+
+def test_compare_needs_a_client(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "s.txt"
-    path.write_text("nodes a\nload r to a counter read\nat 1s kill a\nend 2s")
+    path.write_text("nodes a\nat 1s kill a\nend 2s")
     assert main(["compare", str(path), "--vary", "appendonly=yes,no", "--seeds", "1"]) == 2
-    assert "has no client that writes" in capsys.readouterr().err
+    assert "has no client" in capsys.readouterr().err
 
 
 def test_statistics_and_chart() -> None:

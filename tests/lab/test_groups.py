@@ -8,11 +8,11 @@ from pyredis.lab.run.safeguards import Safeguard, without
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import ScenarioError
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules.election import why_refused
+from tests.support.scenarios import parse_demanding
 
 GROUP = """\
 nodes a b c
@@ -25,7 +25,7 @@ monitor mymaster a quorum 2 down-after 500ms
 
 def run(text: str, seed: int = 1) -> Simulation:
     """Run a scenario that must succeed, and return the simulation."""
-    simulation = Simulation(parse_scenario(GROUP + text), seed, kind=SENTINELS)
+    simulation = Simulation(parse_demanding(GROUP + text), seed, kind=SENTINELS)
     outcome = simulation.run()
     assert outcome.succeeded, outcome.violations[0]
     return simulation
@@ -51,19 +51,19 @@ def run(text: str, seed: int = 1) -> Simulation:
 )
 def test_errors_name_the_line(line: str, expected: str) -> None:
     with pytest.raises(ScenarioError) as caught:
-        parse_scenario(f"{GROUP}{line}\n", "some.txt")
+        parse_demanding(f"{GROUP}{line}\n", "some.txt")
     assert str(caught.value).startswith(f"some.txt, line 6: {expected}")
 
 
 def test_invalid_sentinel_directive_is_found_before_the_run() -> None:
-    scenario = parse_scenario(f"{GROUP}config s: sentinel quorum mymaster 3\n", "some.txt")
+    scenario = parse_demanding(f"{GROUP}config s: sentinel quorum mymaster 3\n", "some.txt")
     with pytest.raises(ScenarioError, match=r"line 6: sentinel quorum .* Unrecognized"):
         check_config(scenario, scenario.servers, SENTINELS)
 
 
 def test_a_simulation_rejects_a_scenario_of_another_kind() -> None:
     with pytest.raises(ValueError, match="is of the kind sentinels, not replication"):
-        Simulation(parse_scenario(GROUP), 1)
+        Simulation(parse_demanding(GROUP), 1)
 
 
 @pytest.mark.slow
@@ -77,7 +77,7 @@ def test_failed_conditions_report_what_they_found() -> None:
     }
     for condition, expected in conditions.items():
         text = f"{GROUP}at 3s kill a\nexpect at 3100ms {condition}\nend 4s\n"
-        outcome = Simulation(parse_scenario(text), 1, kind=SENTINELS).run()
+        outcome = Simulation(parse_demanding(text), 1, kind=SENTINELS).run()
         assert expected in outcome.violations[0].text
 
 
@@ -111,7 +111,7 @@ def test_runs_repeat_byte_for_byte() -> None:
     text = (
         "load x to mymaster\nat 3s power-off a\nat 4s cut-write t 3\nat 5s start a\nat 5s start t\n"
     )
-    scenario = parse_scenario(GROUP + text)
+    scenario = parse_demanding(GROUP + text)
     hashes = {Runner(SENTINELS).run(scenario, seed).trace_hash for seed in (1, 1, 2)}
     assert len(hashes) == 2
 

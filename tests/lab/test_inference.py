@@ -30,6 +30,10 @@ def cause_of_last(text: str) -> int | None:
         elif first in "st":
             numbers = dict(zip(("member", "group"), words[1:], strict=False))
             event |= {"type": "decision", "node": first, "rule": words[0], "numbers": numbers}
+            if words[0].startswith(("Marked", "Cleared")) and words[0] != "MarkedOdown":
+                event["subject"] = words[1]
+            if words[0] in ("MarkedSdown", "MarkedPfail"):
+                event["phase"] = "detect"
             event["major"] = words[1:2] != ["old"]
             finder.on_decision(event, triggers, {"primary": "a"})
         else:

@@ -10,9 +10,9 @@ import pytest
 from pyredis.lab.checks.losses import ranges
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_S
 from pyredis.tools.lab import main
+from tests.support.scenarios import parse_demanding
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
 FAILOVER = (
@@ -29,7 +29,7 @@ at 8s b: REPLICAOF NO ONE
 
 
 def run(text: str, plant: Callable[[Simulation], None] | None = None, at_s: int = 4) -> Outcome:
-    simulation = Simulation(parse_scenario(text), 1)
+    simulation = Simulation(parse_demanding(text), 1)
     if plant is not None:
         simulation.world.at(at_s * US_PER_S, plant, simulation)
     return simulation.run()
@@ -70,7 +70,7 @@ def test_losses_are_grouped_in_the_text_and_the_trace(
     assert main(["run", str(path), "--details"]) == 0
     lines = capsys.readouterr().out.splitlines()
     total = int(lines[2].partition("lost-writes ")[2].partition(",")[0])
-    assert lines[5].startswith(f"  lost: {total} writes of w (0-{total - 1}), acknowledged by a")
+    assert lines[-1].split()[:6] == [str(total), "of", "w,", "acknowledged", "by", "a"]
     assert main(["run", str(path), "--verbose", "--quiet"]) == 0
     assert capsys.readouterr().out.count(" lost-write ") == 1
 

@@ -16,7 +16,6 @@ from pyredis.base.interfaces.system import Output
 from pyredis.engine.jobs import JobRunner
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.clock import SimClock
 from pyredis.persistence.aof.feed import AofFeed
 from pyredis.replication.attached_replica import Phase
@@ -25,6 +24,7 @@ from pyredis.replication.primary import Primary
 from pyredis.replication.role import Replication
 from pyredis.tools.lab import SHIPPED
 from tests.lab.campaigns.replication import random_scenario
+from tests.support.scenarios import parse_demanding
 
 SEEDS = range(1, 61)
 FAILOVER = """\
@@ -101,17 +101,17 @@ def campaign() -> Iterator[tuple[int, Scenario]]:
 
 
 def power_cuts() -> Iterator[tuple[int, Scenario]]:
-    scenario = parse_scenario((SHIPPED / "power-cuts.txt").read_text())
+    scenario = parse_demanding((SHIPPED / "power-cuts.txt").read_text())
     return ((seed, scenario) for seed in SEEDS[:5])
 
 
 def orderly_stops() -> Iterator[tuple[int, Scenario]]:
-    scenario = parse_scenario((SHIPPED / "orderly-stops.txt").read_text())
+    scenario = parse_demanding((SHIPPED / "orderly-stops.txt").read_text())
     return ((seed, scenario) for seed in SEEDS[:5])
 
 
 def failover() -> Iterator[tuple[int, Scenario]]:
-    return iter([(1, parse_scenario(FAILOVER))])
+    return iter([(1, parse_demanding(FAILOVER))])
 
 
 @pytest.mark.sample(1)

@@ -9,12 +9,12 @@ import pytest
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.nodes.node import SimNode
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS as MS
 from pyredis.lab.world.world import World
 from pyredis.protocol.client.replies import NO_ANSWER
+from tests.support.scenarios import parse_demanding
 
 
 class Host(SimNode):
@@ -132,7 +132,7 @@ def test_only_the_disk_of_a_stopped_process_can_be_erased() -> None:
 
 @pytest.mark.parametrize("is_watched", [False, True])
 def test_a_watched_cluster_node_reports_each_batch(is_watched: bool) -> None:
-    run = Simulation(parse_scenario("cluster 1 x 1"), 1, kind=CLUSTERS)
+    run = Simulation(parse_demanding("cluster 1 x 1"), 1, kind=CLUSTERS)
     run.start()
     run.advance(500 * MS)
     node: Any = run.nodes["a1"]

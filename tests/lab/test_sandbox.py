@@ -52,12 +52,12 @@ def test_a_failover_by_clicking_stepping_and_going_back(sandbox: Open) -> None:
     leader = caption.split()[0]
     choose(page, leader, "Kill")
     wait_for_run(page, f"s kill {leader}")
-    assert 6 < now(page)[0] < 6.2
+    assert 6 < now(page)[0] < 6.3
     assert page.locator(".event", has_text=f"{leader} became the leader").count() == 1
-    assert page.locator(".event", has_text=f"{leader} promoted").count() == 0
+    assert page.locator(".event", has_text=f"{leader} confirmed").count() == 0
 
     click(page, "Undo")
-    page.locator(".event", has_text=f"{leader} promoted").wait_for()
+    page.locator(".event", has_text=f"{leader} confirmed").wait_for()
     assert scenario(page).endswith("at 5s kill n1\n")
     page.keyboard.press("Control+Shift+Z")
     looks(page, leader, "down")

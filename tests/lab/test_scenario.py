@@ -148,7 +148,7 @@ def test_random_scenarios_round_trip(seed: int) -> None:
         ("load a to b", "expected an unused name, found 'a'"),
         ("load w to z", "expected one of a, b"),
         ("load w to a rate none", "expected operations per second"),
-        ("load w to a mix poetry", "expected all, none, or some of strings"),
+        ("load w to a mix poetry", "expected all, usual, none, or some of strings"),
         ("load w to a often", "expected one of rate, from, until"),
         ("faults random every 1s..2s until 5s", "expected 'for', 'on' or ':'"),
         ("faults random every 1s..2s until 5s: floods", "expected some of cut"),

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
+from tests.support.scenarios import parse_demanding
 
 
 @pytest.fixture(autouse=True)
@@ -16,7 +16,7 @@ def low_limits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run(line: str) -> Outcome:
-    return Runner().run(parse_scenario(f"nodes a\n{line}\nend 1s"), 1)
+    return Runner().run(parse_demanding(f"nodes a\n{line}\nend 1s"), 1)
 
 
 @pytest.mark.parametrize(

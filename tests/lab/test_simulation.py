@@ -10,9 +10,9 @@ import pytest
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from tests.lab.campaigns.replication import random_scenario
 from tests.support import ROOT
+from tests.support.scenarios import parse_demanding
 
 BASE = """\
 nodes a b
@@ -31,7 +31,7 @@ OTHERS = os.environ.get("PYREDIS_PYTHONS", "").split()
 
 
 def run(text: str, seed: int = 1) -> Outcome:
-    return Simulation(parse_scenario(BASE + text), seed).run()
+    return Simulation(parse_demanding(BASE + text), seed).run()
 
 
 def hashes(python: str, hash_seed: str) -> str:
@@ -143,7 +143,7 @@ def test_trace_does_not_depend_on_the_sizes_of_objects(monkeypatch: pytest.Monke
     hashes = set()
     for size in (40, 80):
         monkeypatch.setattr("pyredis.base.sizes._measure", lambda obj, size=size: size)
-        hashes.add(Simulation(parse_scenario(text), 1).run().trace_hash)
+        hashes.add(Simulation(parse_demanding(text), 1).run().trace_hash)
     assert len(hashes) == 1
 
 
@@ -162,4 +162,4 @@ def test_snapshot_does_not_count_toward_the_output_buffer_limit(diskless: str) -
         expect equal a b
         expect full-syncs == 1
         end 6s"""
-    assert Simulation(parse_scenario(text), 1).run().violations == []
+    assert Simulation(parse_demanding(text), 1).run().violations == []

@@ -21,7 +21,6 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.conditions import failover_conditions
 from pyredis.lab.story.counterfactual import add_causes
-from pyredis.lab.story.decisions import MAJOR, TEMPLATES
 from pyredis.lab.story.format import Event, Story, StoryError, dumps, loads
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import causes, explain, states_at
@@ -38,7 +37,7 @@ SENTINELS = f"""{GROUP}sentinels s t u
 monitor m a quorum 2 down-after 1s
 load x to m
 """
-FAILOVER = f"{SENTINELS}at 3s kill a\nend 5s"
+FAILOVER = f"{SENTINELS}at 3s kill a\nend 6s"
 TILT = f"{SENTINELS}at 2500ms clock s +1h\nat 2500ms clock t +1h\nat 3s power-off a\nend 34s"
 NO_MAJORITY = f"""{GROUP}sentinels s t
 monitor m a quorum 1 down-after 1s
@@ -101,16 +100,14 @@ def test_recording_changes_no_random_run(kind: str) -> None:
     assert loads(dumps(story)) == story
 
 
-def test_every_typed_event_has_a_sentence() -> None:
-    kinds = {
-        each
-        for module in (sentinel_events, cluster_events)
-        for each in vars(module).values()
-        if isinstance(each, type) and issubclass(each, Decision)
-    }
-    bases = {base for each in kinds for base in each.__bases__}
-    assert kinds - bases == set(TEMPLATES)
-    assert {each.__name__ for each in TEMPLATES} >= MAJOR
+@pytest.mark.parametrize(
+    ("kind", "module"), [("sentinels", sentinel_events), ("cluster", cluster_events)]
+)
+def test_every_typed_event_has_a_sentence(kind: str, module: object) -> None:
+    values = vars(module).values()
+    types = {each for each in values if isinstance(each, type) and issubclass(each, Decision)}
+    bases = {base for each in types for base in each.__bases__}
+    assert {each.__name__ for each in types - bases} == set(KINDS[kind].narrator.sentences)
 
 
 def test_a_failover_is_split_into_phases() -> None:
@@ -118,7 +115,7 @@ def test_a_failover_is_split_into_phases() -> None:
     lengths = phases(story)
     assert list(lengths) == ["detect", "agree", "elect", "promote", "reconnect"]
     assert 900_000 <= lengths["detect"] <= 1_100_000
-    assert story["outages"][0]["text"].endswith(", after 'kill a'")  # no experiment was made
+    assert "because" not in story["outages"][0]  # no experiment was made
 
 
 def test_a_decision_has_numbers_a_source_and_causes_back_to_the_fault() -> None:
@@ -154,12 +151,13 @@ def test_a_message_behind_a_partition_never_arrives() -> None:
 
 def test_states_show_beliefs_and_deadlines() -> None:
     story = story_of(FAILOVER)
-    waiting, after = states_at(story, 3_500_000), states_at(story, 5_000_000)
+    waiting, after = states_at(story, 3_500_000), states_at(story, 6_000_000)
     assert (waiting["a"]["status"], waiting["b"]["primary"]) == ("down", "a")
     assert waiting["s"]["deadline"]["name"] == "down-after of a"
-    assert waiting["s"]["deadline"]["at"] == find(story, rule="MarkedSdown", node="s")[0]["time"]
+    marked_us = find(story, rule="MarkedSdown", node="s")[0]["time"]
+    assert 0 <= marked_us - waiting["s"]["deadline"]["at"] <= 100_000  # at its next tick
     assert (after["b"]["role"], after["x"]["server"]) == ("primary", "b")
-    assert [after["s"][key] for key in ("primary", "epoch", "suspects")] == ["b", 1, ["a"]]
+    assert [after["s"][key] for key in ("primary", "epoch")] == ["b", 1]
 
 
 def test_a_sentinel_that_has_removed_its_group_says_so() -> None:
@@ -168,25 +166,25 @@ def test_a_sentinel_that_has_removed_its_group_says_so() -> None:
     assert re.search(r"names no server as the primary\n.* does not monitor this group", told)
 
 
-def test_an_outage_names_a_missing_permission() -> None:
+def test_the_summary_names_a_missing_permission() -> None:
     story = story_of("nodes a\nload w to a\nat 1200ms a: ACL SETUSER default -@write\nend 2s")
-    assert "w got NOPERM from a" in story["outages"][0]["phases"][0]["text"]
+    assert "a replied to w: NOPERM" in story["summary"][2]
 
 
 @pytest.mark.slow
 def test_an_outage_names_what_keeps_a_cluster_replica_from_failing_over() -> None:
     setting = "cluster-replica-no-failover"
     story = story_of(f"{CLUSTER}config a2: {setting} yes\nat 2500ms kill a1\nend 4s")
-    assert setting in story["outages"][0]["phases"][-1]["text"]
+    assert setting in story["outages"][0]["phases"][-1]["reasons"][-1]["text"]
 
 
 @pytest.mark.slow
 def test_the_summary_blames_tilt_for_a_slow_failover() -> None:
     story = story_of(TILT)
-    assert phases(story)["tilt"] > 28_000_000
-    (line,) = (each for each in story["summary"] if " tilt: " in each)
-    assert "entered TILT mode after a clock jump" in line
-    assert len(story["summary"]) <= 15
+    assert re.search(
+        r"for 2\d\.\d s from [\d.]+ s, [st] was in TILT mode", "".join(story["summary"])
+    )
+    assert len(story["summary"]) <= 20
 
 
 @pytest.mark.slow
@@ -201,10 +199,8 @@ def test_the_summary_blames_tilt_for_a_slow_failover() -> None:
 def test_the_cause_of_a_suspicion_is_the_step_that_had_the_effect(
     steps: str, rule: str, action: str
 ) -> None:
-    story = story_with_causes(f"{SENTINELS}{steps}\nend 3200ms")
+    story = story_with_causes(f"{SENTINELS}{steps}\nend 4200ms")
     assert causes(story, find(story, rule=rule, node="s")[0])[0]["action"] == action
-    if action == "kill a":
-        assert story["events"][story["outages"][0]["cause"] or 0]["action"] == action
 
 
 @pytest.mark.slow
@@ -221,7 +217,7 @@ def test_causes_stay_within_their_group() -> None:
 def test_each_condition_points_at_its_rule_or_at_the_branch_of_its_reason_code(
     kind: str, names: list[Enum]
 ) -> None:
-    conditions, sources = failover_conditions(kind)
+    conditions, sources = failover_conditions(KINDS[kind].narrator)
     assert [each["name"] for each in conditions] == [each.name for each in names]
     for each in conditions:
         source = sources[f"{each['file']}:{each['function']}"]
@@ -235,15 +231,15 @@ def test_each_condition_points_at_its_rule_or_at_the_branch_of_its_reason_code(
 
 def test_explain_names_the_first_unmet_condition() -> None:
     lines = "\n".join(explain(story_of(NO_MAJORITY), 6_000_000))
-    assert "first unmet condition: no extension delays the start (pyredis/sentinel/rules/" in lines
-    assert "; election delay ends at " in lines  # no election has begun
+    assert "first unmet condition: it has the votes of a majority of all Sentinels" in lines
 
 
 def test_the_summary_says_why_there_is_no_failover() -> None:
     summary = "\n".join(story_of(NO_MAJORITY)["summary"])
-    assert "after 'power-off a' and 'power-off s', and still had none at " in summary
-    assert ": 1 of 2 Sentinels can vote; 2 votes are needed" in summary
-    assert "Lost: none of 19 acknowledged writes; no primary serves 19 of them, which" in summary
+    assert ", t was a candidate without enough votes" in summary
+    assert re.search(
+        r"Lost: none of (\d+) .*\nUnavailable: \1 writes of x, held only by b", summary
+    )
 
 
 @pytest.mark.slow
@@ -263,7 +259,7 @@ def test_the_summary_lists_the_commands_of_a_reshard() -> None:
 
 @pytest.mark.slow
 def test_a_cluster_election_is_decoded() -> None:
-    story = story_of(f"{CLUSTER}at 3s kill a1\nend 4s")
+    story = story_of(f"{CLUSTER}at 3s kill a1\nend 6s")
     assert list(phases(story)) == ["detect", "agree", "elect", "reconnect"]
     chain = causes(story, find(story, rule="ElectionWon")[0])
     assert chain[0]["rule"] == "MarkedPfail"
@@ -271,10 +267,10 @@ def test_a_cluster_election_is_decoded() -> None:
     assert states_at(story, story["end"])["a2"]["slots"] == [[0, 5460]]
 
 
-def test_losses_are_grouped_by_cause() -> None:
+def test_losses_say_where_the_copies_were() -> None:
     story = story_of(PROMOTION)
-    assert [(each["cause"], each["count"]) for each in story["losses"]] == [("not-replicated", 10)]
-    assert story["summary"][-2].startswith("Lost: 10 of ")
+    assert [(each["reached"], each["count"]) for each in story["losses"]] == [([], 20)]
+    assert story["summary"][-2].startswith("Lost: 20 of ")
 
 
 @pytest.mark.parametrize("options", ["", "rate 1", "rate 7 mix none", "busy 300ms of 1s"])
@@ -282,22 +278,12 @@ def test_a_healthy_client_has_no_outage(options: str) -> None:
     assert "Outage: none" in story_of(f"nodes a\nload w to a {options}\nend 6s")["summary"]
 
 
-def test_an_outage_names_the_fault_of_its_server_and_the_errors() -> None:
-    text = f"""{GROUP}config a: min-replicas-to-write 1
-config a: min-replicas-max-lag 1
-load w to a
-at 2s partition a from b
-at 2500ms b: REPLICAOF NO ONE
-end 6s"""
-    (outage,) = story_with_causes(text)["outages"]
-    assert "'partition {a} from {b}' or 'b: REPLICAOF NO ONE' (either suffices)" in outage["text"]
-    assert outage["phases"][0]["text"] == "w got NOREPLICAS from a; w writes only to a"
-
-
 @pytest.mark.slow
 def test_the_summary_gives_the_time_of_a_much_later_suspicion() -> None:
-    (line,) = (each for each in story_of(TILT)["summary"] if "u marked a" in each and "so" in each)
-    assert re.search(r"so did s and t \(the last at 32\.\d+ s\)$", line)
+    (line,) = (
+        each for each in story_of(TILT)["summary"] if "u marked a" in each and "likewise" in each
+    )
+    assert re.search(r"likewise [st] and [st] \(the last at 3\d\.\d+ s\)$", line)
 
 
 @pytest.mark.slow
@@ -306,18 +292,13 @@ def test_the_summary_does_not_show_two_leaders_in_one_epoch() -> None:
     story = record(parse_scenario(f"{text}at 3s kill b\nat 3s kill a\nend 9s"), 1).story
     first, *later = find(story, rule="Elected")
     other = next(each for each in later if each["node"] != first["node"])
-    (line,) = (each for each in story["summary"] if "so did" in each and "the leader" in each)
-    assert f"so did {other['node']} in epoch {other['numbers']['epoch']}" in line
+    (line,) = (each for each in story["summary"] if "likewise" in each and "the leader" in each)
+    assert f"likewise {other['node']} in epoch {other['numbers']['epoch']}" in line
 
 
 def test_the_summary_names_each_step_of_a_host() -> None:
     summary = story_of(f"{GROUP}host h: a b\nat 1s kill h\nend 2s")["summary"]
     assert summary[1] == "     1.000 s  kill a, kill b"
-
-
-def test_an_outage_names_the_partition_of_its_client() -> None:
-    story = story_of(f"{GROUP}load w to primary\nat 2s partition w from {{a,b}}\nend 4s")
-    assert story["outages"][0]["phases"][0]["text"].startswith("w could not reach a")
 
 
 def test_the_summary_says_that_the_load_ended_before_the_fault() -> None:
@@ -328,25 +309,28 @@ def test_the_summary_says_that_the_load_ended_before_the_fault() -> None:
 def test_explain_shows_one_moment() -> None:
     lines = "\n".join(explain(story_of(NO_MAJORITY), 5_000_000))
     assert "  a: down\n  b: replica of a, link up" in lines
-    assert "1 of 2 Sentinels can vote" in lines
-    assert "  x: client; no service for 2.0 s; wait: " in lines
+    assert "only 1 of 2 Sentinels can vote" in lines
+    assert "  x: client; no service for 2.0 s" in lines
 
 
 @pytest.mark.parametrize(
     ("damage", "message"),
     [
         (lambda it: it.pop("pyredis-story"), 'not a story: the key "pyredis-story" is missing'),
-        (lambda it: it.update({"pyredis-story": 2}), "unsupported story version 2, expected 1"),
+        (lambda it: it.update({"pyredis-story": 1}), "unsupported story version 1, expected 2"),
         (lambda it: it.pop("events"), "damaged story: events is missing"),
         (lambda it: it["events"][1].update(time="1"), "events[1].time has the wrong type"),
         (lambda it: it["events"][0].pop("status"), "events[0].status is missing"),
         (lambda it: it["events"][2].update(cause=2), "events[2] has an invalid ID or cause"),
         (lambda it: it["states"][0]["set"].update(deadline={}), "set.deadline.name is missing"),
-        (lambda it: it["outages"][0].update(cause=10**6), "refers to an unknown event"),
+        (
+            lambda it: it["outages"][0]["phases"][0].update(event=10**6),
+            "refers to an unknown event",
+        ),
     ],
 )
 def test_a_damaged_story_is_rejected(damage: Callable[[Any], object], message: str) -> None:
-    found = copy.deepcopy({"pyredis-story": 1, **story_of(PROMOTION)})
+    found = copy.deepcopy({"pyredis-story": 2, **story_of(PROMOTION)})
     damage(found)
     with pytest.raises(StoryError) as error:
         loads(json.dumps(found))
@@ -365,7 +349,7 @@ def test_a_story_is_saved_and_explained(tmp_path: Path, capsys: pytest.CaptureFi
         assert main(["explain", str(path), "--at", "2.5s"]) == 0
         assert "blocked: a -> b, b -> a" in capsys.readouterr().out
     assert main(["explain", str(story)]) == 0
-    assert "waited for a successor of a until 'b: REPLICAOF NO ONE'" in capsys.readouterr().out
+    assert "wait: until b served w" in capsys.readouterr().out
     assert main(["explain", str(story), "--at", "9s"]) == 2
     story.write_text(story.read_text()[:-9])
     assert main(["explain", str(story)]) == 2

@@ -64,7 +64,7 @@ def test_streams_agree_with_info_and_the_ledgers() -> None:
     assert promoted["fork"]
     assert promoted["backlog"] > 1
     assert ["color", "red"] in promoted["keys"]
-    (lost,) = story["losses"][0]["writes"]
+    (lost,) = story["losses"]
     beyond = [
         number
         for series in story["acks"]

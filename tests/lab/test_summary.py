@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.story.summary import explain, group_losses, short_command, summarize
+from pyredis.lab.story.summary import explain, short_command, summarize
 from tests.lab.checks.stubs import MS, S
 
 
@@ -27,7 +27,11 @@ def story(*events: dict[str, Any], **parts: Any) -> Any:
     usual = {"node": "", "major": True, "cause": None}
     numbered = [usual | each | {"id": number} for number, each in enumerate(events)]
     empty = {name: [] for name in ("outages", "losses", "unavailable", "states", "conditions")}
-    return {"events": numbered, "nodes": [{"name": "w", "type": "client"}]} | empty | parts
+    return (
+        {"events": numbered, "scenario": "", "nodes": [{"name": "w", "type": "client"}]}
+        | empty
+        | parts
+    )
 
 
 def lines(story: Any, longest_us: int = 0) -> list[str]:
@@ -46,12 +50,12 @@ def happened(*events: dict[str, Any]) -> list[str]:
         ([step(S, "kill a"), step(S, "kill b")], ["kill a", "kill b"]),
         (
             [step(S, "kill a", 7), step(2 * S, "kill b", 7)],
-            ["kill a, kill b (2 times in all, the last at 2.000 s)"],
+            ["kill a, kill b (2 such events, the last at 2.000 s)"],
         ),
-        ([decision(S, "s"), decision(1100 * MS - 1, "t")], ["s Elected; so did t"]),
+        ([decision(S, "s"), decision(1100 * MS - 1, "t")], ["s Elected; likewise t"]),
         (
             [decision(S, "s", epoch=1), decision(1100 * MS, "t", epoch=2)],
-            ["s Elected; so did t in epoch 2 (the last at 1.100 s)"],
+            ["s Elected; likewise t in epoch 2 (the last at 1.100 s)"],
         ),
         ([decision(S, "s", group="g"), decision(S, "t", group="h")], ["s Elected", "t Elected"]),
         (
@@ -60,7 +64,7 @@ def happened(*events: dict[str, Any]) -> list[str]:
         ),
         (
             [step(0, "heal", 1), decision(S, "s"), step(S, "heal", 1), decision(S, "t")],
-            ["0.000 s heal (2 times in all, the last at 1.000 s)", "s Elected; so did t"],
+            ["0.000 s heal (2 such events, the last at 1.000 s)", "s Elected; likewise t"],
         ),
         (
             [
@@ -77,7 +81,7 @@ def happened(*events: dict[str, Any]) -> list[str]:
         ),
         (
             [other(S, "message", "waited 5 ms"), other(S, "message", "waited 1.5 s", "b")],
-            ["waited 5 ms; so did b"],
+            ["waited 5 ms; likewise b"],
         ),
     ],
 )
@@ -88,21 +92,21 @@ def test_similar_events_share_a_line(events: Any, expected: list[str]) -> None:
 RANKED = [
     other(S, "message", "message"),
     other(S, "process", "process"),
-    decision(S, "s", "ElectionWon"),
+    decision(S, "s", "ElectionWon") | {"successor": "s"},
     other(S, "violation", "violation"),
 ]
 
 
-@pytest.mark.parametrize(("steps", "kept"), [(6, 4), (7, 3), (8, 2), (9, 1), (10, 1)])
-def test_ten_lines_have_the_most_important_events(steps: int, kept: int) -> None:
+@pytest.mark.parametrize(("steps", "kept"), [(8, 4), (9, 3), (10, 2), (11, 1), (12, 1)])
+def test_twelve_lines_have_the_most_important_events(steps: int, kept: int) -> None:
     found = happened(*[step(S, "heal")] * steps, *RANKED)
-    more = [f"... and {steps - 6} more, which 'pyredis lab explain' lists"] * (steps > 6)
-    assert found == ["heal"] * (10 - kept) + [each["text"] for each in RANKED[-kept:]] + more
+    more = [f"... and {steps - 8} more, which 'pyredis lab explain' lists"] * (steps > 8)
+    assert found == ["heal"] * (12 - kept) + [each["text"] for each in RANKED[-kept:]] + more
 
 
 def test_a_decision_outranks_an_earlier_message() -> None:
     for late in (decision(S, "s"), other(S, "process", "s Elected")):
-        assert happened(*[step(S, "heal")] * 9, RANKED[0], late)[9] == "s Elected"
+        assert happened(*[step(S, "heal")] * 11, RANKED[0], late)[11] == "s Elected"
 
 
 def test_migrations_are_counted_in_keys() -> None:
@@ -114,7 +118,7 @@ def test_migrations_are_counted_in_keys() -> None:
 def test_a_run_without_outages_names_a_step_that_came_too_late() -> None:
     assert lines(story(step(5 * S - 1, "heal")))[-2] == "Outage: none"
     assert lines(story(step(5 * S, "heal")), 7 * MS)[-2] == (
-        "Outage: none; the longest delay of a write was 7 ms; "
+        "Outage: none of 200 ms or more; the longest was 7 ms; "
         "the load ended at 5.000 s, before 'heal'"
     )
 
@@ -123,52 +127,47 @@ def outage(client: str, *lengths_ms: int) -> dict[str, Any]:
     phases, end_us = [], 0
     for name, length_ms in zip("pqrs", lengths_ms, strict=False):
         start_us, end_us = end_us, end_us + length_ms * MS
-        phases.append({"name": name, "text": "text", "from": start_us, "until": end_us})
-    times = {"from": 0, "until": end_us}
-    return {"client": client, "text": client, "servers": ["a", "a"], "phases": phases, **times}
-
-
-def test_a_shorter_outage_at_the_start_is_told_apart() -> None:
-    outages = [outage("w", 9), outage("w", 5) | {"servers": ["", "a"]}]
-    assert lines(story(outages=outages))[1].endswith("(one before its first acknowledged write)")
+        times = {"from": start_us, "until": end_us}
+        phases.append({"name": name, "text": "text", "reasons": [], **times})
+    return {"client": client, "ended": True, "phases": phases, "from": 0, "until": end_us}
 
 
 def test_the_longest_outages_of_three_clients_are_shown() -> None:
     outages = [outage("w", 5), outage("w", 49, 0, 50, 901), outage("w", 6)]
     outages += [outage("x", 1), outage("y", 3), outage("z", 2)]
     assert lines(story(outages=outages))[1:-1] == [
-        "Outage: w; also 2 shorter outages, 11 ms in all",
+        "Outage: w had no service for 1.0 s from 0.000 s; also 2 shorter outages, 11 ms in all",
         "50 ms r: text",
         "901 ms s: text",
         "the rest p 49 ms",
-        *("Outage: y", "3 ms p: text", "Outage: z", "2 ms p: text"),
+        *("Outage: y had no service for 3 ms from 0.000 s", "3 ms p: text"),
+        *("Outage: z had no service for 2 ms from 0.000 s", "2 ms p: text"),
         "Outage: shorter ones also for x",
     ]
 
 
 def test_losses_and_unavailable_writes() -> None:
-    whys = {"x": "first", "y": "second", "z": "first"}
-    writes: Any = [{"client": name, "count": 1, "why": why} for name, why in whys.items()]
-    losses = group_losses(("cause", each) for each in writes)
-    unavailable = [{"count": 1, "where": "a"}, {"count": 4, "where": "b"}]
+    one = {"client": "x", "count": 1, "node": "a", "from": S, "until": S, "reached": None}
+    losses = [one, one | {"count": 2, "until": 2 * S, "reached": ["b", "c"]}]
+    unavailable = [{"client": "y", "count": 4, "where": "b"}]
     assert lines(story(losses=losses, unavailable=unavailable))[2:] == [
-        "Lost: 3 of 9 acknowledged writes; "
-        "no primary serves 5 of them, which are on a or elsewhere",
-        "2 of x and z (cause): first",
-        "1 of y (cause): second",
+        "Lost: 3 of 9 acknowledged writes",
+        "2 of x, acknowledged by a from 1.000 s to 2.000 s, and copied to b and c",
+        "1 of x, acknowledged by a at 1.000 s",
+        "Unavailable: 4 writes of y, held only by b",
     ]
 
 
 @pytest.mark.parametrize(
     ("time_us", "expected"),
     [
-        (0, "no service for 0 ms; p: text"),
-        (2 * MS, "no service for 2 ms; q: text"),
+        (0, "no service for 0 ms"),
+        (2 * MS, "no service for 2 ms"),
         (5 * MS, "not served yet"),
         (6 * MS, "last served by a"),
     ],
 )
-def test_a_moment_belongs_to_the_phase_that_begins_with_it(time_us: int, expected: str) -> None:
+def test_a_moment_says_nothing_of_how_its_outage_ends(time_us: int, expected: str) -> None:
     states = [{"time": 6 * MS, "node": "w", "set": {"server": "a"}}]
     run = story(outages=[outage("v", 9), outage("w", 2, 3)], states=states)
     assert list(explain(run, time_us))[1:] == [f"  w: client; {expected}"]

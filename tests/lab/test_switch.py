@@ -10,12 +10,12 @@ from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.scenario.actions import ACTIONS
 from pyredis.lab.scenario.model import OPERATIONS
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.real.run import Setup, check_possible, run_real
 from pyredis.tools.up.command import HELP
 from pyredis.tools.up.options import NETWORK_ACTIONS, NODE_ACTIONS, SCENARIO_ONLY
+from tests.support.scenarios import parse_demanding
 
 NODES = "nodes a b c\nconfig {b,c}: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
 GROUP = f"{NODES}config a: hz 10\nsentinels s\nmonitor m a quorum 1\n"
@@ -36,7 +36,7 @@ eventually from 200ms within 5s owner 0 == c""",
 
 
 def run(text: str) -> Outcome:
-    return Runner().run(parse_scenario(render(parse_scenario(text))), 1)
+    return Runner().run(parse_demanding(render(parse_demanding(text))), 1)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -83,7 +83,7 @@ end 2s"""
 @pytest.mark.slow
 @pytest.mark.skipif(not IS_LINUX, reason="real processes need Linux")
 def test_switch_and_release_work_on_real_processes() -> None:
-    scenario = parse_scenario(
+    scenario = parse_demanding(
         """nodes a b
 config b: replicaof {a}
 config *: repl-diskless-sync-delay 0
@@ -114,7 +114,7 @@ def test_every_action_in_the_help_of_up_is_a_line_of_a_scenario(setup: str, prim
     for form in forms:
         line = re.sub(r"[][]", "", form).replace("TIME", "1s").replace("COMMAND", "PING")
         line = re.sub("NODES?", "b" if "switch" in line else primary, line, count=1)
-        scenario = parse_scenario(f"{setup}at 1s {re.sub('NODES?', 'b', line)}")
-        assert parse_scenario(render(scenario)).steps[0].words == scenario.steps[0].words
+        scenario = parse_demanding(f"{setup}at 1s {re.sub('NODES?', 'b', line)}")
+        assert parse_demanding(render(scenario)).steps[0].words == scenario.steps[0].words
         if IS_LINUX:
             check_possible(scenario)

@@ -5,7 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
+from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.recorder import record
+from pyredis.tools.lab.files import read_scenario
 from tests.lab.pages import UNREADABLE, Open, card, now
 from tests.lab.samples import story
 
@@ -18,10 +21,13 @@ UNREADABLE_WHILE_STEPPING = f"""(length) => Array.from({{ length }}).flatMap(() 
 
 
 def test_why_leads_from_the_promotion_back_to_the_fault(show: Open) -> None:
-    page = show(story("first-failover"))
-    assert 6 < now(page)[0] < 6.5
+    recording = record(read_scenario("first-failover")[1], 1)
+    add_causes(recording, Runner())
+    page = show(recording.story)
+    assert 6 < now(page)[0] < 7.5
     page.get_by_role("tab", name="Why?").click()
-    assert "kill n1" in page.locator(".causes").inner_text()
+    causes = page.locator(".causes").inner_text()
+    assert all(each in causes for each in ("kill n1", "became the leader", "selected n3"))
     page.locator(".causes .event.fault").click()
     assert now(page) == [5]
     assert "down" in card(page, "n1").text_content()
@@ -84,7 +90,7 @@ def test_keyboard_steps_through_the_major_events(show: Open) -> None:
         page.keyboard.press(key)
         assert page.locator(".caption p").inner_text() == major[index]["text"]
     page.keyboard.press("End")
-    assert now(page) == [35]
+    assert now(page) == [27]
     page.keyboard.press("Space")  # plays from the start again
     page.wait_for_function("() => document.querySelector('[role=slider]').ariaValueNow > 0.01")
     page.keyboard.press("Space")
@@ -94,17 +100,17 @@ def test_keyboard_steps_through_the_major_events(show: Open) -> None:
     assert page.locator(".lead").inner_text() == "Failover of mymaster by s2"
 
 
-def test_elastic_axis_expands_the_election(show: Open) -> None:
+def test_the_axis_is_linear_until_the_reader_makes_it_elastic(show: Open) -> None:
     page = show(story("first-failover"))
 
     def election_width() -> float:
         return sum(
-            each.bounding_box()["width"] for each in page.locator(".outage > rect").all()[1:4]
+            each.bounding_box()["width"] for each in page.locator(".outage > rect").all()[1:3]
         )
 
-    assert election_width() > 100
-    page.keyboard.press("e")
     assert election_width() < 20
+    page.keyboard.press("e")
+    assert election_width() > 60
 
 
 def test_dragging_moves_both_runs(show: Open) -> None:
@@ -114,7 +120,7 @@ def test_dragging_moves_both_runs(show: Open) -> None:
     page.mouse.down()
     page.mouse.move(box["x"] + box["width"], box["y"] + 20, steps=5)
     page.mouse.up()
-    assert now(page) == [35, 35]
+    assert now(page) == [27, 27]
     page.get_by_role("button", name="First difference").click()
     assert now(page)[0] < 6.5
     assert page.evaluate(UNREADABLE) == []

@@ -15,6 +15,7 @@ config b: replicaof {a}
 config *: repl-diskless-sync-delay 0
 sentinels s
 monitor g a quorum 1 down-after 200ms
+set ha-extensions all
 at 1s kill a
 at 1500ms s: SENTINEL WHY g -> why
 end 1600ms

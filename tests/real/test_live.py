@@ -209,7 +209,7 @@ def test_story_of_a_failover_has_causes_phases_and_losses() -> None:
     reports.add(460, "fault", "", action="kill a", nodes=["a"])
     reports.decide(1500, "c", "MarkedPfail", node_id="a", silence_ms=1000)
     (ongoing,) = reports.story()["outages"]
-    assert "after 'kill a', and still had none at " in ongoing["text"]
+    assert not ongoing["ended"]
     assert reports.recorder.last_failover() == []
 
     reports.decide(1510, "c", "MarkedFail", node_id="a")
@@ -224,9 +224,9 @@ def test_story_of_a_failover_has_causes_phases_and_losses() -> None:
     (outage,) = story["outages"]
     assert (outage["from"], outage["until"]) == (500_000, 1_600_000)
     assert [each["name"] for each in outage["phases"]] == ["detect", "agree", "elect", "reconnect"]
-    (writes,) = story["losses"][0]["writes"]
+    (writes,) = story["losses"]
     assert (writes["ranges"], writes["from"], writes["until"]) == ([[8, 9]], 400_000, 450_000)
-    assert writes["why"] == "acknowledged by a, but not on b"
+    assert (writes["node"], writes["reached"]) == ("a", None)
     assert reports.recorder.last_failover() == [
         "b replaced a in epoch 4, 1.0 s after a stopped answering "
         "(detect 1.0 s, agree 10 ms, elect 20 ms)",
@@ -273,5 +273,6 @@ def test_run_on_real_processes_has_a_story(tmp_path: Path) -> None:
     assert (step["text"], round(step["time"], -5)) == ("kill a", 1_000_000)
     states = states_at(story, story["end"])
     assert (states["a"]["status"], states["b"]["role"]) == ("down", "primary")
-    assert any("after 'kill a'" in outage["text"] for outage in story["outages"])
+    assert story["outages"]
+    assert not any("because" in outage for outage in story["outages"])
     assert "because" not in story_format.dumps({**story, "sources": {}})

@@ -48,7 +48,7 @@ def test_a_sentinel_leads_a_failover() -> None:
         "started an election to replace n1",
         "voted in epoch 1",
         "became the leader for mymaster",
-        "promoted n2 to primary",
+        "confirmed the promotion of n2",
         "began to send clients to n2 instead of n1",
         "marked n1 as down (SDOWN)",
     ]

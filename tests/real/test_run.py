@@ -121,7 +121,7 @@ def test_an_outage_includes_the_grace_period_or_says_that_it_does_not(keeps_time
     setup = Setup({"a": (str(REDIS_SERVER),)}, patience_s=0.5, keeps_time=keeps_time)
     [*_, outage] = record_real(parse_scenario(text), 1, setup, Trace()).story["outages"]
     assert outage["until"] >= (1_250_000 if keeps_time else 800_000)
-    assert ("the clock was stopped" in outage["text"]) != keeps_time
+    assert ("the clock was stopped" in outage.get("note", "")) != keeps_time
 
 
 @needs_redis

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
+from tests.support.scenarios import parse_demanding
 
 _COMMON = """
 config *: repl-diskless-sync-delay 0
@@ -26,6 +26,6 @@ def play(
     """
     head = f"nodes {nodes}\nsentinels {sentinels}\nconfig {replicas}: replicaof {{a}}"
     common = _COMMON.format(quorum=len(sentinels.split()) // 2 + 1, down_after=down_after)
-    scenario = parse_scenario(head + common + steps)
+    scenario = parse_demanding(head + common + steps)
     for outcome in Runner(SENTINELS).run_seeds(scenario, (1, 2)):
         assert outcome.succeeded, f"seed {outcome.seed}: {outcome.violations[0]}"

@@ -9,6 +9,7 @@ from pyredis.lab.scenario.render import render
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
 from tests.lab.campaigns.sentinel import random_scenario
+from tests.support.scenarios import parse_demanding
 
 FOUND = {
     # The primary follows b, and no Sentinel has seen why.
@@ -150,7 +151,7 @@ end 16s
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_the_group_recovers(name: str) -> None:
-    scenario = parse_scenario(FOUND[name])
+    scenario = parse_demanding(FOUND[name])
     for outcome in Runner(SENTINELS).run_seeds(scenario, range(1, 4)):
         assert outcome.succeeded, f"seed {outcome.seed}: {outcome.violations[0]}"
 
@@ -180,7 +181,7 @@ def test_a_promoted_server_that_no_replica_followed_is_a_second_primary() -> Non
 
     A later failover demotes the restarted b.
     """
-    scenario = parse_scenario("""\
+    scenario = parse_demanding("""\
 nodes a b c
 config c: replicaof {a}
 config b: replica-priority 1

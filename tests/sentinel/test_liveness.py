@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.rules import election, reconfigure
+from tests.support.scenarios import parse_demanding
 
 GROUP = """\
 nodes a b c
@@ -26,7 +26,7 @@ at 3s s: SENTINEL FAILOVER mymaster COORDINATED
 
 
 def run(text: str, timeout: str = "3m") -> Outcome:
-    return Runner(SENTINELS).run(parse_scenario(GROUP % timeout + text), 1)
+    return Runner(SENTINELS).run(parse_demanding(GROUP % timeout + text), 1)
 
 
 def failure(outcome: Outcome) -> tuple[str, float]:

@@ -7,12 +7,12 @@ import re
 import pytest
 
 from pyredis.lab.run.safeguards import Safeguard
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.kind import SENTINELS, SimSentinelKind
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
 from pyredis.lab.simulator import Runner
 from tests.soak import campaign
 from tests.support.safeguards import assert_complete, assert_needed
+from tests.support.scenarios import parse_demanding
 
 CHECKS = {
     "restart-is-no-promotion": "expectation",
@@ -59,14 +59,14 @@ ELECTED = "expect events +elected-leader >= 1"
 
 @pytest.mark.parametrize("name", ["dead-voters", "majority"])
 def test_a_lone_leader_in_a_minority_fails_a_check(name: str) -> None:
-    (violation,) = Runner(SENTINELS, (name,)).run(parse_scenario(LONE_LEADER), 1).violations
+    (violation,) = Runner(SENTINELS, (name,)).run(parse_demanding(LONE_LEADER), 1).violations
     assert violation.kind == "majority"
     assert "only 1 of 2" in violation.text
 
 
 @pytest.mark.parametrize("command", ["FAILOVER", "RESET"])
 def test_an_operator_may_override_the_majority(command: str) -> None:
-    scenario = parse_scenario(f"{LONE_LEADER}at 3100ms t: SENTINEL {command} mymaster\n{ELECTED}")
+    scenario = parse_demanding(f"{LONE_LEADER}at 3100ms t: SENTINEL {command} mymaster\n{ELECTED}")
     outcome = Runner(SENTINELS).run(scenario, 1)
     assert outcome.succeeded, outcome.violations[0]
 

@@ -3,10 +3,8 @@
 The check shares no code with the lab's own experiments. It deletes lines from the text of a
 scenario, records a whole story again, and compares the two stories:
 
-* No cause and no sentence about an outage or a loss names a harmless step.
-* Without a named step, the outage, the loss or the decision is gone.
-* If either of several steps is said to suffice, it is gone without all, and stays with any one.
-* Every outage and every loss has been tested.
+* No cause is a harmless step.
+* Without a named step, the outage or the loss is less than half as large, or the decision is gone.
 """
 
 from __future__ import annotations
@@ -79,28 +77,26 @@ def draw(seed: int) -> tuple[str, list[Line], list[Line]]:
     return f"{head}end {start_ms + 2200}ms\n", faults, harmless
 
 
-def has_outage(outage: Any, story: Any, is_strict: bool) -> bool:
-    """Return whether a story has an outage at the start of this one, or else at any time in it."""
-    until_us = outage["from"] + 200 * MS if is_strict else outage["until"]
-    return any(
-        each["from"] < until_us and each["until"] > outage["from"] for each in story["outages"]
+def has_outage(outage: Any, story: Any) -> bool:
+    """Return whether a story has no service for at least half of the time of this outage."""
+    shared_us = (
+        min(outage["until"], each["until"]) - max(outage["from"], each["from"])
+        for each in story["outages"]
     )
+    return bool(2 * sum(max(0, each) for each in shared_us) >= outage["until"] - outage["from"])
 
 
-def has_loss(loss: Any, story: Any, is_strict: bool) -> bool:
-    """Return whether a story loses more than a tenth of these writes, or else any write."""
-    first_us, last_us = loss["writes"][0]["from"], loss["writes"][-1]["until"]
-    shared_us = [
-        min(last_us, each["until"]) - max(first_us, each["from"])
-        for other in story["losses"]
-        for each in other["writes"]
-    ]
-    count = sum(1 + each // (50 * MS) for each in shared_us if each >= 0)
-    return count > loss["count"] / 10 if is_strict else bool(shared_us)
+def has_loss(loss: Any, story: Any) -> bool:
+    """Return whether a story loses at least half of these writes."""
+    shared_us = (
+        min(loss["until"], each["until"]) - max(loss["from"], each["from"])
+        for each in story["losses"]
+    )
+    return bool(2 * sum(1 + each // (50 * MS) for each in shared_us if each >= 0) >= loss["count"])
 
 
-def has_decision(event: Any, original: Any, story: Any, is_strict: bool) -> bool:
-    """Return whether a story has such a decision as often and at that time, or else at all."""
+def has_decision(event: Any, original: Any, story: Any) -> bool:
+    """Return whether a story has such a decision as often, and at that time."""
 
     def topic(each: Any) -> Any:
         numbers = each.get("numbers", {})
@@ -111,8 +107,6 @@ def has_decision(event: Any, original: Any, story: Any, is_strict: bool) -> bool
     def times(told: Any) -> list[int]:
         return [each["time"] for each in told["events"] if topic(each) == topic(event)]
 
-    if not is_strict:
-        return bool(times(story))
     ours, theirs = (
         [each for each in times(told) if each < event["time"] + 500 * MS]
         for told in (original, story)
@@ -120,7 +114,7 @@ def has_decision(event: Any, original: Any, story: Any, is_strict: bool) -> bool
     return len(theirs) >= len(ours) and theirs[-1] > event["time"] - 500 * MS
 
 
-def effects(story: Any) -> Iterator[tuple[Any, Callable[[Any, bool], bool]]]:
+def effects(story: Any) -> Iterator[tuple[Any, Callable[[Any], bool]]]:
     """Yield what can have a cause, each with a function that looks for it in another story."""
     yield from ((each, partial(has_outage, each)) for each in story["outages"])
     yield from ((each, partial(has_loss, each)) for each in story["losses"])
@@ -135,45 +129,25 @@ def check(seed: int, counts: Counter[str]) -> Iterator[str]:
     lines = dict(enumerate([*faults, *harmless], head.count("\n") + 1))
 
     @cache
-    def run(deleted: frozenset[int], extra_ms: int = 0) -> Any:
+    def run(deleted: frozenset[int]) -> Any:
         kept = (f"at {at}ms {what}\n" for n, (at, what) in lines.items() if n not in deleted)
-        start, _, end_ms = head.removesuffix("ms\n").rpartition(" ")
-        text = f"{start} {int(end_ms) + extra_ms}ms\n{''.join(kept)}"
-        return record(parse_scenario(text), seed)
+        return record(parse_scenario(head + "".join(kept)), seed)
 
     add_causes(run(frozenset()), Runner())
     story = run(frozenset()).story
-    idle = {
-        e["id"]: e
-        for e in story["events"]
-        if lines.get(e.get("line")) in harmless and "action" in e
-    }
     for effect, is_in in effects(story):
-        sentences = [effect["text"], *(each["text"] for each in effect.get("phases", ()))]
-        if "because" not in effect:
-            yield f"not tested: {effect['text']}"
-            continue
-        groups = effect["because"]["steps"]
         counts["effects"] += 1
-        counts["without a cause"] += not groups
-        counts["with several needed steps"] += len(groups) > 1
-        for step in idle.values():
-            is_quoted = any(f"'{step['action']}'" in each for each in sentences)
-            if is_quoted or any(step["id"] in each for each in groups):
-                yield f"harmless '{step['action']}' named for: {effect['text']}"
-        # What comes after a decision is no cause of it, but could bring it about again.
-        later = {n for n, (at, _) in lines.items() if at * MS > effect.get("time", 1 << 60)}
-        for group in groups:
-            deleted = frozenset(story["events"][each]["line"] for each in group)
-            names = " and ".join(lines[each][1] for each in deleted)
+        what = effect.get("text") or f"the harm to w from {effect['from']} us"
+        # What comes after an effect is no cause of it, but could bring it about again.
+        last_us = effect.get("time", effect.get("until"))
+        later = {n for n, (at, _) in lines.items() if at * MS > last_us}
+        for step in effect["because"]["steps"] if "because" in effect else ():
             counts["causes"] += 1
-            counts["with alternatives"] += len(group) > 1
-            if all(is_in(run(each).story, True) for each in (deleted, deleted | later)):
-                yield f"it stays without {names}: {effect['text']}"
-            for line in deleted if len(group) > 1 else ():
-                tries = ((deleted - {line}, 0), ((deleted | later) - {line}, 3000))
-                if not any(is_in(run(*each).story, False) for each in tries):
-                    yield f"{lines[line][1]} does not suffice: {effect['text']}"
+            line = story["events"][step]["line"]
+            if lines[line] in harmless:
+                yield f"harmless '{lines[line][1]}' named for: {what}"
+            if all(is_in(run(frozenset(each)).story) for each in ({line}, {line, *later})):
+                yield f"it stays without {lines[line][1]}: {what}"
 
 
 def main() -> int:

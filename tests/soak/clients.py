@@ -30,9 +30,10 @@ def check_solution(name: str, design: str, seeds: range) -> bool:
     first = exercise.trial(exercise.level[0], 1)
     load = partial(load_locally, CORRECT[name, design], f"{design}.py")
     with loaded(load, first, runs.addresses(first)) as modules:
+        search = runs.Search(exercise, modules)
         for seed in seeds:
             level = exercise.level[seed % len(exercise.level)]
-            session = runs.simulate(exercise.trial(level, seed), modules)
+            session = runs.simulate(search.trial(level, seed // len(exercise.level)), modules)
             if session.finding is None:
                 scores.append(session.score)
             else:

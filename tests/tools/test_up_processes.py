@@ -269,7 +269,7 @@ def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
         assert pyredis_up("kill", "primary") == 0
         page.wait_for_selector(".card:has-text('writes to node-2')")
         page.wait_for_selector(".outage:has-text('without service for client')")
-        page.click("button.event:has-text('promoted node-2')")
+        page.click("button.event:has-text('promotion of node-2')")
         page.wait_for_selector(".causes :text('kill node-1')")
         page.wait_for_selector("button.rule:has-text('failover.py')")
         assert not problems

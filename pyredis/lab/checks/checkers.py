@@ -50,6 +50,11 @@ if TYPE_CHECKING:
 EVERYSEC_US: Final = 2 * US_PER_S
 """Writes of this period may be lost with ``appendfsync everysec``: in a power cut, or, if the
 server delays writes to the file because a sync is slow, when the process ends."""
+_BAD_AOF: Final = "Bad file format reading the append only file"
+_BAD_AOF_HINT: Final = (
+    "; its AOF is damaged after a power cut, and with "
+    "'set aof-load-corrupt-tail-max-size 65536' it would drop a damaged end (lesson 4)"
+)
 _STREAM_ERROR: Final = "This replica is sending an error to its master"
 
 
@@ -425,10 +430,9 @@ class Checkers:
                 and node.exited_unexpectedly
                 and node.name not in exempt
             ):
-                self.fail(
-                    "down",
-                    f"{node.name} exited unexpectedly at {seconds(node.ended_us)}: {node.end}",
-                )
+                text = f"{node.name} exited unexpectedly at {seconds(node.ended_us)}: {node.end}"
+                is_torn = node.lost_power and any(_BAD_AOF in line for _, _, line in node.lines)
+                self.fail("down", text + _BAD_AOF_HINT * is_torn)
 
     def _check_clients(self, exempt: Collection[str]) -> None:
         """Check that every client was served."""

@@ -17,8 +17,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
-from pyredis.lab.checks.losses import Cause, Verdict, bitmap, seconds
+from pyredis.lab.checks.losses import Cause, Verdict, bitmap, ledgers, seconds
 from pyredis.lab.nodes.node import ProcessState, SimNode
+from pyredis.lab.nodes.server import load_files
 from pyredis.lab.world.network import SLOW_US
 
 if TYPE_CHECKING:
@@ -132,11 +133,25 @@ class DataCopy:
         self.values: dict[bytes, Any] = {}  # the ledgers that ``held`` was made from
         self.position: _Position = ()
         self.commands: list[OperatorCommand] = []  # of the current batch
+        self._files: tuple[object, Writes] = (None, {})  # a version of its disk, and its writes
 
     @property
     def available(self) -> Writes:
         """The writes that the server has in memory or, if it is down, may have in its files."""
         return self.held if self.is_ready or self.disk is self.node.disk else {}
+
+    def stored(self) -> Writes:
+        """Return the writes that the server has in memory or, if it is down, in its files."""
+        if self.is_ready:
+            return self.held
+        version = self.node.disk, self.node.disk.actions, self.node.disk.lives
+        if self._files[0] != version:
+            found: Writes = {}
+            for engine in load_files(self.node):
+                for client, ledger in ledgers(engine).items():
+                    found[client] = found.get(client, 0) | _as_set(ledger)
+            self._files = version, found
+        return self._files[1]
 
 
 class Copies:
@@ -160,6 +175,10 @@ class Copies:
         self._on_write = on_write
         self._on_violation = on_violation
         self._tenures: dict[str, Tenure] = {}  # by replication ID
+
+    def ever_on(self, client: str, number: int) -> list[str]:
+        """Return the servers that have had a write in their memory at any time."""
+        return [name for name, copy in self.of.items() if number in copy.arrived_us.get(client, ())]
 
     # Events
 
@@ -359,8 +378,7 @@ class Copies:
         is_string = isinstance(value, (bytes, bytearray, int))
         raw = bitmap(value) if is_string else b""
         copy.values[client.ledger] = raw if isinstance(value, bytearray) else value
-        writes = int.from_bytes(raw.translate(_REVERSED_BITS), "little")
-        writes &= (1 << client.attempted) - 1
+        writes = _as_set(raw) & (1 << client.attempted) - 1
         before, copy.held[client.name] = copy.held.get(client.name, 0), writes
         arrived_us = copy.arrived_us.setdefault(client.name, {})
         gained = writes & ~before
@@ -473,6 +491,10 @@ def _is_in_full_sync(copy: DataCopy, position: _Position) -> bool:
         or node.parts.replication.incoming_snapshot is not None
         or replid != copy.position[1]
     )
+
+
+def _as_set(ledger: bytes) -> int:
+    return int.from_bytes(ledger.translate(_REVERSED_BITS), "little")
 
 
 def numbers(writes: int) -> Iterator[int]:

@@ -108,10 +108,6 @@ class FailoverModel:
         """
         return None
 
-    def obstacle(self, client: SimClient) -> str:
-        """Return why no failover can give the client a primary now, or "" if that is not known."""
-        return "plain replication has no automatic failover"
-
     def has_keys_on_one_node(self, client: SimClient) -> bool:
         """Return whether all keys of a simulated client must now be on one and the same primary."""
         return True

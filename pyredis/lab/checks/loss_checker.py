@@ -6,7 +6,7 @@ An acknowledged write is in one of three states:
     lost          A primary that serves the client has replaced the data with the write by data
                   without it, its last primary has deleted it, or no copy is left.
                   ``causes.py`` gives the verdict.
-    unavailable   Neither: a replica has it, or a server that is down may have it in its files.
+    unavailable   Neither: a replica has it, or a server that is down has it in its files.
 
 The checker decides that at the end of a run. It also looks at the ledger each time a primary
 executes a client's write, and so sees what a GET of that client would return. A value that goes
@@ -165,7 +165,7 @@ class LossChecker:
         unavailable: dict[str, int] = {}
         split = 0
         for number in numbers(client.acknowledged_set & ~everywhere):
-            having = [c for c in copies if c.available.get(client.name, 0) >> number & 1]
+            having = [c for c in copies if c.stored().get(client.name, 0) >> number & 1]
             keeping = [copy for copy in serving if copy in having]
             lacking = [copy for copy in serving if copy not in having]
             split += any(_root(one) is _root(other) for one in keeping for other in lacking)
@@ -214,5 +214,5 @@ def _root(copy: DataCopy) -> Tenure:
 
 def _describe(copy: DataCopy) -> str:
     if not copy.is_ready:
-        return f"{copy.node.name} (down, possibly in its files)"
+        return f"{copy.node.name} (down, in its files)"
     return f"{copy.node.name} ({'a primary' if copy.is_primary else 'a replica'})"

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 
 from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.history.operations import History
-from pyredis.lab.history.picture import judge
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.world.world import US_PER_S
 
@@ -69,16 +68,11 @@ class Outcome:
             yield "  no expectations; no check has found a violation (outages and losses may occur)"
 
     def details(self) -> Iterator[str]:
-        """Yield lines with the counters, the trace hash, the checks made, the lost writes and
-        the verdicts on the history.
-        """
+        """Yield lines with the counters, the trace hash and the checks made."""
         yield f"  {_listed(self.counters)}"
         yield f"  trace {self.trace_hash}"
         if self.checks_made:
             yield f"  checks made: {_listed(self.checks_made)}"
-        yield from (f"  lost: {each}" for each in self.lost)
-        if self.history.operations:
-            yield from (f"  {line}" for each in judge(self.history) for line in each.lines())
 
 
 def _listed(numbers: dict[str, int]) -> str:

@@ -45,7 +45,6 @@ class CacheUser:
         if settings.is_warm:
             self._results += ((0, f"{prefix}{number}".encode()) for number in range(settings.keys))
         self._free_us = 0  # when the database will have answered all queries
-        self._skipped = 0
 
     @property
     def queries(self) -> int:
@@ -70,11 +69,9 @@ class CacheUser:
             self._results.append((self._query(now_us), self._key))
 
     def skip(self, now_us: int) -> None:
-        """Handle an operation that the client cannot start. Every second one is a lookup."""
-        self._skipped += 1
-        if self._skipped & 1:
-            self.bypasses += 1
-            self._query(now_us)
+        """Handle a lookup that the client cannot send."""
+        self.bypasses += 1
+        self._query(now_us)
 
     def _query(self, now_us: int) -> int:
         """Queue a query, and return the time of its result."""

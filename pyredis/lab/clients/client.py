@@ -1,10 +1,15 @@
 """Simulated clients, which send real requests and keep track of their acknowledged writes.
 
 A client starts operations at a fixed rate, one at a time: if a reply is late, the next operation
-waits for it. Every second operation writes to the client's *ledger*: ``SETBIT ledger:<client> n 1``
-with n = 0, 1, 2 ... So each write is one bit of a bitmap on the server, and a lost write is a zero
-bit. A write is *acknowledged* when its reply arrives. The client records which server replied, and
-at which replication offset. If the connection is lost first, the result is unknown.
+waits for it. Its writes are numbered, and write n sets bit n of the client's *ledger*, a bitmap on
+the server. So a lost write is a zero bit. For a plain client, ``SETBIT ledger:<client> n 1`` is the
+whole write. A write to a register, a counter or a lock has that SETBIT in its transaction.
+
+A write is *acknowledged* when its reply arrives. The client records which server replied, and at
+which replication offset. If the connection is lost first, the result is unknown.
+
+With a *mix*, every second operation is background traffic that exercises the servers. It is neither
+numbered nor counted.
 
 A client of several servers (``to primary``) sends ROLE to each in turn until it finds a primary. It
 searches again after a timeout, or after an error such as READONLY.
@@ -24,6 +29,7 @@ from pyredis.lab.clients.lock import LockUser
 from pyredis.lab.clients.recording import Calls, RecordingUser
 from pyredis.lab.clients.workload import Operation, Workload
 from pyredis.lab.history.operations import History
+from pyredis.lab.history.operations import Operation as Call
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import Failure, Push, Reply, ReplyReader
@@ -100,11 +106,6 @@ class Load(NamedTuple):
         """Whether the client finds its server through Sentinels or cluster nodes."""
         return bool(self.group) or self.slot is not None
 
-    @property
-    def only_reads(self) -> bool:
-        """Whether the client writes nothing, not even its ledger."""
-        return self.calls is not None and set(self.calls.functions) == {"read"}
-
 
 class SimClient:
     """One simulated client."""
@@ -127,7 +128,8 @@ class SimClient:
         self.name = load.name
         self.acknowledged: dict[int, ReplyPosition] = {}
         self.acknowledged_set = 0  # the same writes: bit n is set for write n
-        self.attempted = 0  # ledger writes sent, with the numbers 0 to attempted - 1
+        self.served: list[ReplyPosition] = []  # the replies to operations, except errors
+        self.attempted = 0  # writes sent, with the numbers 0 to attempted - 1
         self.operations = 0
         self.errors: dict[str, int] = {}
         self.connected = 0  # connections established
@@ -145,9 +147,9 @@ class SimClient:
         prefix = f"cache:{tag}{load.name}:"
         self.cache = None if load.cache is None else CacheUser(load.cache, self._rng, prefix)
         self.lock: LockUser | None = None
-        self.user: RecordingUser | None = None
+        self.user: RecordingUser | LockUser | None = None  # the source of recorded operations
         if load.lock_us:
-            self.lock = LockUser(f"lock{tag}", load.name, load.lock_us, world, history)
+            self.user = self.lock = LockUser(f"lock{tag}", load.name, load.lock_us, world, history)
         if load.calls is not None:
             self.user = RecordingUser(history, load.process or load.name, load.calls, tag)
         self._host = network.host(load.name)
@@ -161,7 +163,9 @@ class SimClient:
         self._connected_us = 0
         self._needs_auth = False  # the next request is the first on a data server's connection
         self._mark: ReplyPosition | None = None
-        self._number = -1  # of the last ledger write
+        self._number = -1  # of the last write
+        self._in_flight: dict[Endpoint, Call] = {}  # recorded operations, by the server's end
+        self._refusal: Failure | None = None  # the first error in the current transaction
         world.at(load.start_us, self._on_time)
 
     def hash_tag(self) -> str:
@@ -195,24 +199,35 @@ class SimClient:
             self._operate()
 
     def _operate(self) -> None:
-        if self.user is not None and self.user.is_pending and self.load.resends:
-            self._ask([self.user.request()], self._on_recorded_reply)
-            return
         self.operations += 1
-        if self.user is not None and (self.operations & 1 or self.load.only_reads):
-            self.user.invoke(self._world.now_us)
-            self._ask([self.user.request()], self._on_recorded_reply)
-        elif self.cache is not None and self.operations & 1:
+        if self.user is not None:
+            self._call(self.user)
+        elif self.cache is not None:
             self._ask(self.cache.lookup(self._world.now_us), self._on_cache_reply)
-        elif self.lock is not None and self.operations & 1:
-            self._ask(self.lock.request(), self._on_lock_reply)
-        elif self._workload is None or not self.operations & 1:
-            self._number = self.attempted
-            self.attempted += 1
-            ledger = [b"SETBIT", self.ledger, b"%d" % self._number, b"1"]
-            self._ask([ledger], self._on_ledger_reply)
-        else:
+        elif self._workload is not None and self.operations & 1:
             self._ask(self._workload.next(), self._note_error)
+        else:
+            self._number_next_write()
+            self._ask([self._set_bit()], self._on_ledger_reply)
+
+    def _call(self, user: RecordingUser | LockUser) -> None:
+        """Send the next recorded operation, or the last one again."""
+        is_new = not (self.load.resends and user.is_pending)
+        if is_new:
+            user.invoke(self._world.now_us)
+        if user.operations[-1].f == "read":
+            self._ask([user.request()], self._on_recorded_reply)
+            return
+        if is_new:
+            self._number_next_write()
+        self._ask([[b"MULTI"], user.request(), self._set_bit(), [b"EXEC"]], self._on_exec_reply)
+
+    def _number_next_write(self) -> None:
+        self._number = self.attempted
+        self.attempted += 1
+
+    def _set_bit(self) -> list[bytes]:
+        return [b"SETBIT", self.ledger, b"%d" % self._number, b"1"]
 
     # Connection
 
@@ -235,8 +250,8 @@ class SimClient:
             endpoint.close()
 
     def _give_up(self) -> None:
-        if user := self.user or self.lock:
-            user.on_silence(self._world.now_us)
+        if self.user is not None:
+            self.user.on_silence(self._world.now_us)
         self._endpoint = None
         self._awaited = []
         self._at += 1
@@ -279,7 +294,11 @@ class SimClient:
         if self._needs_auth:
             self._needs_auth = False
             requests = [[b"AUTH", self.load.password.encode()], *requests]
-        self._awaited = [self._note_error] * (len(requests) - 1) + [on_last]
+        self._refusal = None
+        if self.user is not None and on_last in (self._on_exec_reply, self._on_recorded_reply):
+            self._in_flight[self._endpoint.peer] = self.user.operations[-1]
+        on_others = self._on_queued if on_last == self._on_exec_reply else self._note_error
+        self._awaited = [on_others] * (len(requests) - 1) + [on_last]
         self._deadline_us = self._world.now_us + self.load.timeout_us
         self._endpoint.send(b"".join(map(encode_command, requests)))
 
@@ -299,6 +318,9 @@ class SimClient:
 
     def _on_reply_sent(self, endpoint: Endpoint, data: bytes) -> None:
         """Record the server's state as it sends a reply, and check a WAIT count right then."""
+        call = self._in_flight.pop(endpoint, None)
+        if call is not None and b"\n-" not in b"\n" + data:  # also if the client has given up
+            call.instants.append((self._world.now_us, endpoint.host.name))
         if endpoint.peer is not self._endpoint:
             return  # too late: the client has left this server
         self._mark = self._observer.mark(endpoint)
@@ -320,12 +342,23 @@ class SimClient:
         self._note_error(reply)
         if isinstance(reply, int):
             assert self._mark is not None
-            self.acknowledged[self._number] = self._mark
-            self.acknowledged_set |= 1 << self._number
-            self._trace.add(self._world.now_us, "ack", self.name, self._number)
+            self._acknowledge(self._mark)
             if self.load.wait is not None and self._endpoint is not None:
                 self.waits_asked += 1
                 self._ask_wait(self._on_wait_reply)
+
+    def _acknowledge(self, mark: ReplyPosition) -> None:
+        """Record that the last write was acknowledged."""
+        self.acknowledged[self._number] = mark
+        self.acknowledged_set |= 1 << self._number
+        self.served.append(mark)
+        self._trace.add(self._world.now_us, "ack", self.name, self._number)
+
+    def _note_service(self) -> None:
+        """Record the reply to an operation that has written nothing."""
+        assert self._mark is not None
+        self.served.append(self._mark)
+        self._trace.add(self._world.now_us, "served", self.name)
 
     def _ask_wait(self, on_reply: Callable[[Reply], None]) -> None:
         assert self.load.wait is not None
@@ -333,44 +366,53 @@ class SimClient:
         self._ask([[b"WAIT", b"%d" % count, b"%d" % timeout_ms]], on_reply)
         self._deadline_us += timeout_ms * US_PER_MS
 
-    def _on_lock_reply(self, reply: Reply) -> None:
-        assert self.lock is not None
-        self._on_user_reply(self.lock, reply)
+    def _on_queued(self, reply: Reply) -> None:
+        if isinstance(reply, Failure) and self._refusal is None:
+            self._refusal = reply
+
+    def _on_exec_reply(self, reply: Reply) -> None:
+        self._on_recorded_reply(self._refusal or (reply[0] if isinstance(reply, list) else reply))
 
     def _on_recorded_reply(self, reply: Reply) -> None:
-        assert self.user is not None
-        self._on_user_reply(self.user, reply)
-
-    def _on_user_reply(self, user: LockUser | RecordingUser, reply: Reply) -> None:
         """Pass a reply on; that to a write only after WAIT has confirmed it, if configured."""
-        if self.load.wait is not None and user.changes_data(reply):
-            self._ask_wait(partial(self._on_confirmation, user, reply))
+        assert self.user is not None
+        if self.load.wait is not None and self.user.changes_data(reply):
+            self._ask_wait(partial(self._on_confirmation, reply))
             return
         # After a redirection, the command is sent again, and its next reply counts.
         if not (isinstance(reply, Failure) and reply.startswith(self._REDIRECTIONS)):
-            self._deliver(user, reply)
+            self._deliver(reply)
         self._note_error(reply)
 
-    def _on_confirmation(self, user: LockUser | RecordingUser, reply: Reply, count: Reply) -> None:
+    def _on_confirmation(self, reply: Reply, count: Reply) -> None:
+        assert self.user is not None
         assert self.load.wait is not None
         if isinstance(count, int) and count >= self.load.wait[0]:
-            self._deliver(user, reply)
+            self.waits[self._number] = count
+            self._deliver(reply)
         else:
-            user.on_silence(self._world.now_us)
+            self.user.on_silence(self._world.now_us)
         self._note_error(count)
 
-    def _deliver(self, user: LockUser | RecordingUser, reply: Reply) -> None:
+    def _deliver(self, reply: Reply) -> None:
+        assert self.user is not None
         assert self._mark is not None
         now_us = self._world.now_us
-        user.on_reply(now_us, self._mark.node, reply)
-        if isinstance(user, LockUser) and user.held and user.held[-1][0] == now_us:
-            self._trace.add(now_us, "lock", self.name, user.held[-1][1])
+        self.user.on_reply(now_us, self._mark.node, reply)
+        if self.user.changes_data(reply):
+            self._acknowledge(self._mark)
+        elif not isinstance(reply, Failure):
+            self._note_service()
+        if self.lock is not None and self.lock.held and self.lock.held[-1][0] == now_us:
+            self._trace.add(now_us, "lock", self.name, self.lock.held[-1][1])
 
     def _on_cache_reply(self, reply: Reply) -> None:
         assert self.cache is not None
         self._note_error(reply)
         if not self._awaited:  # otherwise a redirection is being followed, and the GET is resent
             self.cache.on_reply(self._world.now_us, reply)
+            if not isinstance(reply, Failure):
+                self._note_service()
 
     def _on_wait_reply(self, reply: Reply) -> None:
         self._note_error(reply)
@@ -392,10 +434,8 @@ class SimClient:
             return f"{self.name} could never connect to {' or '.join(self.load.targets)}"
         errors = ", ".join(f"{kind} {count}" for kind, count in self.errors.items())
         suffix = f"; error replies: {errors}" if errors else ""
-        if self.user is not None and any(op.status == "ok" for op in self.user.operations):
-            return ""
-        if self.load.only_reads:
-            return f"none of the reads of {self.name} got a value{suffix}"
+        if self.user is not None or self.cache is not None:
+            return "" if self.served else f"no operation of {self.name} was served{suffix}"
         if not self.attempted:
             return f"{self.name} could not write anything{suffix}"
         if not self.acknowledged:

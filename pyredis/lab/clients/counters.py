@@ -15,7 +15,6 @@ NO_CACHE: Final = "no client has the option 'cache'"
 NO_CLIENT: Final = "no client runs, so there can be no outage"
 NO_HISTORY: Final = "no client has the option 'register', 'counter' or 'lock'"
 NO_WAIT: Final = "no client has the option 'wait'"
-NO_WRITER: Final = "only a client that writes can have an outage"
 NO_LOCK: Final = "no client has the option 'lock'"
 
 
@@ -33,11 +32,9 @@ def client_count(what: str, clients: Sequence[SimClient], now_us: int) -> int | 
     if what == "lost-confirmed" and not any(client.load.wait for client in clients):
         return NO_WAIT
     if what == "outage":
-        if clients and all(client.load.only_reads for client in clients):
-            return NO_WRITER
         return longest_outage_us(clients, now_us) if clients else NO_CLIENT
     if what in ("answered", "unanswered"):
-        users = [user for client in clients if (user := client.user or client.lock)]
+        users = [client.user for client in clients if client.user is not None]
         wanted = ("ok", "fail") if what == "answered" else ("info",)
         count = sum(op.status in wanted for user in users for op in user.operations)
         return count if users else NO_HISTORY

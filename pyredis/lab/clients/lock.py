@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 class LockUser:
     """The record of when one client believed that it held the lock."""
 
+    is_pending = False  # it never sends an attempt again
+
     def __init__(self, key: str, owner: str, ttl_us: int, world: World, history: History) -> None:
+        self.key = key
         self.held: list[tuple[int, int]] = []  # from and until, in microseconds
         self.operations: list[Operation] = []  # its attempts
         ttl_ms = max(1, ttl_us // US_PER_MS)
@@ -37,12 +40,15 @@ class LockUser:
         self._history = history
         self._invoke = partial(history.invoke, owner, value=owner, key=key)
 
-    def request(self) -> list[Request]:
-        """Record an attempt to take the lock, and return its requests."""
-        self._sent_us = self._world.now_us
-        self.operations.append(self._invoke("acquire", time_us=self._sent_us))
-        self._world.at(self._sent_us + self._ttl_us, self._on_expiry, self.operations[-1])
-        return [self._request]
+    def invoke(self, now_us: int) -> None:
+        """Record an attempt to take the lock."""
+        self._sent_us = now_us
+        self.operations.append(self._invoke("acquire", time_us=now_us))
+        self._world.at(now_us + self._ttl_us, self._on_expiry, self.operations[-1])
+
+    def request(self) -> Request:
+        """Return the command of an attempt."""
+        return self._request
 
     def _on_expiry(self, attempt: Operation) -> None:
         if attempt.status in ("ok", "info"):

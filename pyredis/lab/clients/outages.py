@@ -1,8 +1,8 @@
-"""The times in which a client got no service, derived from its acknowledged writes.
+"""The times in which a client got no service, derived from the replies to its operations.
 
-An *outage* begins when a write is due that is not acknowledged before the next write is due. It
-ends with the next acknowledgement, or with the client's work. So its precision is the time between
-two writes: 100 ms for a mix of commands at 20 operations a second.
+An *outage* begins when an operation is due that is not served before the next one is due. It ends
+with the next reply that is no error, or with the client's work. So its precision is the time
+between two operations. The commands of a mix do not count.
 """
 
 from __future__ import annotations
@@ -17,26 +17,24 @@ _CONNECTING: Final = 1  # a client's first operation only opens its connection
 
 
 class Gap(NamedTuple):
-    """A period in which one client got no write acknowledged."""
+    """A period in which one client had no operation served."""
 
     start_us: int
     end_us: int
-    before: str  # the server that acknowledged the last write before it; "" if there is none
+    before: str  # the server that served the last operation before it; "" if there is none
     after: str  # the server that ended it; "" if it did not end
 
 
 def outages(client: SimClient, now_us: int) -> Iterator[Gap]:
-    """Yield the outages of a client until ``now_us``, in order. O(acknowledged writes)."""
+    """Yield the outages of a client until ``now_us``, in order. O(served operations)."""
     load = client.load
-    if load.only_reads:
-        return
-    per_write = 2 if load.mix or load.cache or load.lock_us or load.calls else 1
-    due_us, before = _operation_us(load, load.start_us, _CONNECTING + per_write - 1), ""
-    marks = [(mark.time_us, mark.node) for mark in client.acknowledged.values()]
+    ticks = 2 if load.mix else 1  # from one counted operation to the next
+    due_us, before = _operation_us(load, load.start_us, _CONNECTING + ticks - 1), ""
+    marks = [(mark.time_us, mark.node) for mark in client.served]
     for time_us, node in (*marks, (min(now_us, load.end_us), "")):
-        if time_us > _operation_us(load, due_us, per_write):
+        if time_us > _operation_us(load, due_us, ticks):
             yield Gap(due_us, time_us, before, node)
-        due_us, before = _operation_us(load, time_us, per_write), node
+        due_us, before = _operation_us(load, time_us, ticks), node
 
 
 def longest_outage_us(clients: Iterable[SimClient], now_us: int) -> int:

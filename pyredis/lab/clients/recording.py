@@ -40,7 +40,7 @@ class RecordingUser:
         self.is_pending = False  # the last operation has had no reply
         self._history = history
         self._process = process
-        self._key = calls.key + tag
+        self.key = calls.key + tag
         self._functions = itertools.cycle(calls.functions)
         self._known: object = None  # the last value that it has read or written
 
@@ -48,7 +48,7 @@ class RecordingUser:
         """Record the call of the next operation."""
         f, fresh = next(self._functions), len(self._history.operations) + 1
         value = {"read": None, "write": fresh, "cas": (self._known, fresh), "add": 1}[f]
-        op = self._history.invoke(self._process, f, value, time_us=now_us, key=self._key)
+        op = self._history.invoke(self._process, f, value, time_us=now_us, key=self.key)
         self.operations.append(op)
         self.is_pending = True
 

@@ -102,10 +102,10 @@ class SimClusterClient(SimClient):
         self._sent = [each for each in requests if each is not _ASKING], on_last
         super()._ask(requests, on_last)
 
-    def _on_ledger_reply(self, reply: Reply) -> None:
-        super()._on_ledger_reply(reply)
-        if isinstance(reply, int) and self.on_served is not None:
-            self.on_served(self, self.acknowledged[self._number])
+    def _acknowledge(self, mark: ReplyPosition) -> None:
+        super()._acknowledge(mark)
+        if self.on_served is not None and self.user is None:  # WAIT may have delayed a recorded one
+            self.on_served(self, mark)
 
     def _note_error(self, reply: Reply) -> None:
         if not isinstance(reply, Failure):

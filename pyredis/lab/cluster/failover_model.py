@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
 from pyredis.cluster.model.slots import parse, slot_of
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
@@ -136,21 +135,6 @@ class ClusterFailoverModel(FailoverModel):
             and not each.engine.config.cluster_replica_no_failover
             and faults.reliable_since_us(each, [node, *voters]) < lost_us
         }
-
-    def obstacle(self, client: SimClient) -> str:
-        """Return why no replica can win an election; empty if one reaches a majority."""
-        found = []
-        for node in map(self._nodes.__getitem__, (each.name for each in self.replicas())):
-            primary = node.cluster.myself.primary
-            if primary is not None and primary.slots >> slot_of(client.ledger) & 1:
-                ids = {voter.id for voter in node.cluster.voters()}
-                voters = (
-                    n for n in self._nodes.values() if n.incarnation and n.cluster.myself.id in ids
-                )
-                found.append((len(self.faults.reached(node, voters)), len(ids), majority(len(ids))))
-        if not found or any(count >= needed for count, _, needed in found):
-            return ""
-        return "{} of {} primaries can vote, and a replica needs {} votes".format(*max(found))
 
     # Slot migrations
 

@@ -9,6 +9,7 @@ from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.checks import ClusterChecks
 from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.failover_model import ClusterFailoverModel
+from pyredis.lab.cluster.narrator import ClusterNarrator
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
 from pyredis.lab.run.kinds import DeploymentKind
@@ -22,6 +23,7 @@ class SimClusterKind(DeploymentKind):
 
     name = "cluster"
     safeguards = SAFEGUARDS
+    narrator = ClusterNarrator()
     client = SimClusterClient
 
     def make_node(

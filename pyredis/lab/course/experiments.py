@@ -30,9 +30,6 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.story.format import Event, Story
 
-WITHOUT_EXTENSIONS: Final = "set ha-extensions none"
-"""The line that each experiment gets unless it selects extensions itself."""
-
 _EVENT_CONDITION: Final = re.compile(r"(no )?event (.+)")
 _RELATIONS: Final = {
     "==": "be",
@@ -101,8 +98,6 @@ def scenario_text(
         names = ", ".join(document["experiments"])
         raise CourseError(f"{document['name']} has no scenario {name!r}; choose from {names}")
     lines = [f"title {document['title']} ({name})", *experiment["text"].splitlines(), *added]
-    if not re.search(r"(?m)^(set|config .*:) +ha-extensions ", experiment["text"]):
-        lines.append(WITHOUT_EXTENSIONS)  # last, since it applies to the servers declared so far
     lines += experiment["expectations"] if with_expectations else []
     lines += [f"view {experiment['view']}"] if experiment["view"] else []
     return "\n".join([*lines, ""])

@@ -40,6 +40,8 @@ class Operation:
     end: int = NEVER  # the event at which the client stopped waiting, with or without a reply
     end_us: int | None = None
     node: str = ""  # the server that replied
+    instants: list[tuple[int, str]] = field(default_factory=list)
+    """When servers executed it, and which. Only a simulator knows that; no check may use it."""
 
     @property
     def reply(self) -> int:

@@ -8,6 +8,13 @@ from pyredis.lab.history.verdicts import STEPS, linearizable, monotonic_reads, r
 _BARS_MAX: Final = 1500
 
 
+class Instant(TypedDict):
+    """An execution of an operation by a server."""
+
+    time: int
+    node: str
+
+
 class Bar(TypedDict):
     """An operation."""
 
@@ -20,6 +27,7 @@ class Bar(TypedDict):
     end: int | None  # None if the client is still waiting
     call_time: int | None  # None if the history has no times
     end_time: int | None
+    instants: list[Instant]
     marked: bool  # whether it is one of the culprits of the first verdict
 
 
@@ -60,6 +68,7 @@ def picture(history: History, verdicts: list[Verdict]) -> Picture:
             "end": None if op.end == NEVER else op.end,
             "call_time": op.call_us,
             "end_time": op.end_us,
+            "instants": [{"time": time_us, "node": node} for time_us, node in op.instants],
             "marked": op in culprits,
         }
         for op in (*earlier, *operations[start : start + _BARS_MAX])

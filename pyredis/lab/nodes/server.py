@@ -10,7 +10,7 @@ checkers' callbacks and the synchronization counters.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.nodes.children import SIGKILL
@@ -18,6 +18,7 @@ from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.program import EngineProgram
 from pyredis.lab.nodes.scripts import ScriptLimit
 from pyredis.lab.world.network import SimNetwork
+from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.node.node import DataNode as Parts
 from pyredis.persistence.loading import LoadError
@@ -25,7 +26,6 @@ from pyredis.server.assembly import DataKind, NodeKind
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
-    from pyredis.lab.world.trace import Trace
 
 PORT: Final = 6379
 
@@ -191,3 +191,27 @@ class DataProgram(EngineProgram):
             self._history = history
             if node.on_history is not None:
                 node.on_history(node)
+
+
+def load_files(node: SimDataNode) -> Iterator[Engine]:
+    """Yield an engine with the data of a host's snapshot, and one with those of its AOF.
+
+    Each is a scratch server that starts on a copy of the disk, in a world of its own.
+    """
+    config = node.engine.config
+    for has_aof in ("no", "yes"):
+        world, trace = World(0), Trace()
+        directives = (
+            f"appendonly {has_aof}",
+            f'dbfilename "{config.dbfilename}"',
+            f'appenddirname "{config.appenddirname}"',
+            f'appendfilename "{config.appendfilename}"',
+            f"databases {config.databases}",
+            "aof-load-corrupt-tail-max-size 1000000",  # the writes before a damaged end count
+        )
+        scratch = SimDataNode(world, SimNetwork(world, trace), trace, node.name, 1, directives)
+        scratch.disk.copy_files(node.disk)
+        scratch.boot()
+        while scratch.state is ProcessState.UP and scratch.parts.saver.loading is not None:
+            world.run(world.now_us + US_PER_S // 10)
+        yield scratch.engine

@@ -1,7 +1,12 @@
-"""Kinds of deployment: the parts of a run that differ between replication, Sentinel and cluster.
+"""The interface between the lab and a protocol: what differs between kinds of deployment.
 
 ``DeploymentKind`` itself describes plain replication. ``lab/sentinel/kind.py`` and
-``lab/cluster/kind.py`` derive from it, and ``lab/simulator.py`` selects the kind of a scenario.
+``lab/cluster/kind.py`` derive from it, and ``lab/simulator.py`` lists them. A protocol gives:
+
+    nodes and clients     ``make_node``, ``make_sentinel``, ``client``
+    checks                ``attach_checks``, and a ``failover_model`` for the check of lost writes
+    safeguards            the rules that ``--without`` can disable
+    cards and sentences   a ``narrator``
 """
 
 from __future__ import annotations
@@ -13,6 +18,7 @@ from pyredis.lab.checks.failover_model import FailoverModel
 from pyredis.lab.checks.recovery import ReplicationChecks
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.nodes.server import SimDataNode
+from pyredis.lab.run.narrator import Narrator
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
@@ -41,6 +47,8 @@ class DeploymentKind:
     """The value of ``Scenario.kind``."""
     safeguards: tuple[Safeguard, ...] = ()
     """The protocol rules that ``--without`` can disable."""
+    narrator: Narrator = Narrator()
+    """What the story and the page say about the nodes and their decisions."""
     client: type[SimClient] = SimClient
     """The class of clients that discover their server through Sentinels or cluster nodes."""
 
@@ -64,7 +72,7 @@ class DeploymentKind:
         return ReplicationChecks(run)
 
     def failover_model(self, run: Simulation) -> FailoverModel:
-        """Return the model of this deployment's failovers, which is used to explain lost writes."""
+        """Return the model of this deployment's failovers, by which lost writes are checked."""
         return FailoverModel(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:

@@ -28,7 +28,9 @@ from pyredis.config.file import FatalConfigError
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import Load
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.model import Scenario, Step
+from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.server.assembly import StartError
 
@@ -141,8 +143,9 @@ class Shrinker:
             return None
         self.runs += 1
         try:
+            parse_scenario(render(scenario))
             violations = self._run(scenario).violations
-        except (FatalConfigError, StartError):  # a remaining line depends on a removed one
+        except (ScenarioError, FatalConfigError, StartError):  # a line depends on a removed one
             return None
         is_same = violations and signature(violations[0], scenario) == self._wanted
         return violations[0] if is_same else None

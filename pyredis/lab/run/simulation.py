@@ -26,7 +26,7 @@ from pyredis.data.keyspace.digest import data_digest
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.clients.client import TIMEOUT_US, SimClient
+from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
@@ -276,13 +276,6 @@ class Simulation:
         for lost in outcome.lost:
             self.trace.add(self.world.now_us, "lost-write", str(lost))
         for client, found in findings.items():
-            outcome.remarks += (
-                f"unavailable, not lost: no primary serves {count} acknowledged writes of "
-                f"{client}; they are on {where}"
-                for where, count in found.unavailable.items()
-            )
-            if found.unavailable and not self.has_primary(self.clients[client]):
-                outcome.remarks.append(self._outage(self.clients[client], bool(found.lost)))
             if found.split:
                 outcome.remarks.append(
                     f"several primaries descend from the same data, and {found.split} acknowledged "
@@ -304,16 +297,6 @@ class Simulation:
         copies = self.checkers.loss_checker.copies.of.values()
         primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
         return any(self._failover_model.serves(node, client) for node in primaries)
-
-    def _outage(self, client: SimClient, has_lost: bool) -> str:
-        """Describe why, and for how long, a client with acknowledged writes has had no primary."""
-        last_us = next(reversed(client.acknowledged.values())).time_us
-        spent_us = min(self.world.now_us, client.load.end_us) - last_us
-        obstacle = self._failover_model.obstacle(client)
-        parts = [f"no failover for {client.name}" + (f": {obstacle}" if obstacle else "")]
-        if spent_us > TIMEOUT_US:
-            parts.append(f"no writes for {spent_us / US_PER_S:.1f} s")
-        return "; ".join(parts if has_lost else [*parts, "none lost"])
 
     # Steps
 
@@ -370,6 +353,8 @@ class Simulation:
         elif verb == "switch":
             procedure = switch(self, self.scenario.kind, args[0], self.ip_and_port)
             self.operator.perform((verb, *args), procedure)
+        elif verb == "actor":
+            pass  # the scenario itself plays an actor, and gives a paused one no command
         elif verb in OPERATIONS:
             self._kind.operate(self, (verb, *args))
         else:

@@ -60,7 +60,10 @@ def _action(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
         return _command(scope, place, words)
     if verb.endswith(":"):
         node, slash, connection = verb[:-1].partition("/")
+        scope.actors.add(connection)
         return _command(scope, scope.server(node) + slash + connection, words)
+    if verb in ("pause", "resume") and words.peek() in scope.actors - {"", *scope.hosts()}:
+        return "actor", verb, words.next("")
     if verb == "partition":
         return _partition(scope, words)
     if verb in ("delay", "hold", "release"):

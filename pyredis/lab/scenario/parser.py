@@ -50,13 +50,15 @@ _LOAD_OPTIONS: Final = (
     "register, counter, as, resend"
 )
 _DEFAULT_TAIL_US: Final = 10 * US_PER_S  # without ``end``, the time after the last step
+CLUSTER_START_US: Final = 3 * US_PER_S
+"""When a client of a cluster starts by default. A new cluster refuses clients for two seconds."""
 _STEPS_MAX: Final = 100_000
 _SHARD_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 _SHARD_MAX: Final = 50
 _RATE_MAX: Final = 10_000
 _CONTROL: Final = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f]")
 VIEW_PARTS: Final = (
-    "streams backlog disk keys commands votes epochs timers priorities slots".split()
+    "streams backlog disk keys commands actors votes epochs timers priorities slots".split()
 )
 """What the stage of a page can show besides roles, links and faults."""
 
@@ -116,6 +118,7 @@ class _Parser(Scope):
                 statements[name](words)
                 words.end()
         self._check_names()
+        self._check_actors()
         if not self.nodes:
             self.line = 0
             self.fail("a 'nodes' statement")
@@ -162,6 +165,17 @@ class _Parser(Scope):
             if name not in clients:
                 self.line = line
                 self.fail("a client (" + (", ".join(clients) or "'load NAME ...'") + ")", name)
+
+    def _check_actors(self) -> None:
+        """Refuse a command of an actor that is paused at that time."""
+        is_paused: dict[str, bool] = {}
+        for step in sorted(self.steps, key=lambda step: step.time_us):
+            verb, *args = step.words
+            if verb == "actor":
+                is_paused[args[1]] = args[0] == "pause"
+            elif verb == "command" and is_paused.get(actor := args[0].partition("/")[2]):
+                self.line = step.line
+                self.fail(f"'resume {actor}' before this command")
 
     # Statements
 
@@ -316,11 +330,11 @@ class _Parser(Scope):
             targets = self.name_set(target, self.node)
         elif not group and words.accept("of"):
             targets = self.name_set(words.next("{nodes}"), self.node)
-        self._add_load(Load(name, targets, finds_primary, group, mix=DEFAULT_MIX), words)
+        self._add_load(Load(name, targets, finds_primary, group), words)
 
     def _loads_of_cluster(self, name: str, target: str, words: Words) -> None:
         """Parse a load to ``slot N`` (one client) or to ``cluster`` (one client for each shard)."""
-        load = Load(name, tuple(self.known_nodes()), finds_primary=True, mix=CLUSTER_MIX)
+        load = Load(name, tuple(self.known_nodes()), finds_primary=True, start_us=CLUSTER_START_US)
         if target == "slot":
             load = load._replace(slot=self.slot(words.next("a slot")))
             self._add_load(load, words)
@@ -345,7 +359,6 @@ class _Parser(Scope):
             works += ["mix"] if "mix" in given and load.mix else []
             if len(works) > 1:
                 self.fail(f"either '{works[0]}' or '{works[1]}'")
-            load = load._replace(mix=())
         if load.calls is None and (load.process or load.resends):
             self.fail(f"'register' or 'counter' with '{'as' if load.process else 'resend'}'")
         if load.end_us < load.start_us:
@@ -417,11 +430,11 @@ class _Parser(Scope):
 
     def _mix(self, text: str) -> tuple[str, ...]:
         names = () if text == "none" else tuple(text.split(","))
-        if text == "all":
-            names = CLUSTER_MIX if self.is_cluster else CORE_MIX
+        if text in ("all", "usual"):
+            names = CLUSTER_MIX if self.is_cluster else CORE_MIX if text == "all" else DEFAULT_MIX
         for each in names:
             if each not in FAMILIES:
-                self.fail("all, none, or some of " + ",".join(FAMILIES), each)
+                self.fail("all, usual, none, or some of " + ",".join(FAMILIES), each)
             if self.is_cluster and each not in (*CLUSTER_MIX, *MODULE_MIX, "scripts"):
                 self.fail("command families that work in a cluster: " + ",".join(CLUSTER_MIX), each)
         return names

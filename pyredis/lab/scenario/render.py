@@ -62,6 +62,8 @@ def show_action(words: tuple[str, ...]) -> str:
     if verb == "command":
         node, label, *argv = args
         return f"{node}: {' '.join(map(_quoted, argv))}" + (f" -> {label}" if label else "")
+    if verb == "actor":
+        return " ".join(args)
     if verb == "partition":
         return f"partition {{{args[0]}}} from {{{args[1]}}}"
     if verb == "block":

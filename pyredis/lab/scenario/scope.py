@@ -38,6 +38,7 @@ class Scope:
         self.config: list[NodeDirective] = []
         self.loads: list[Load] = []
         self.colocated: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement
+        self.actors: set[str] = set()  # the names of connections, as w1 in ``n1/w1: GET k``
         self.labels: set[str] = set()  # labels of replies
         self.counted: list[tuple[str, int]] = []  # clients named in conditions, with the line
 

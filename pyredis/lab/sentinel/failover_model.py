@@ -25,10 +25,8 @@ from pyredis.sentinel.model.events import (
     ReplicaSelected,
     Role,
 )
-from pyredis.sentinel.rules.election import votes_needed
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
 
@@ -147,22 +145,6 @@ class SentinelFailoverModel(FailoverModel):
             (each for each in times if each <= selection.begun_us), default=selection.begun_us
         )
         return sdown_us - 2 * down_after_us - US_PER_S
-
-    def obstacle(self, client: SimClient) -> str:
-        """Return why the Sentinels cannot elect a leader for the client's group, or ""."""
-        sentinels = self._sentinels()
-        running = [each for each in sentinels if each.state is ProcessState.UP]
-        if not running:
-            return "no Sentinel runs"
-        found = []
-        for node in running:
-            voters = self.faults.reached(node, running)
-            for name, group in node.sentinel.groups.items():
-                if client.load.group in ("", name):
-                    found.append((len(voters), len(group.peers) + 1, votes_needed(group)))
-        if not found or any(count >= needed for count, _, needed in found):
-            return ""
-        return "{} of {} Sentinels can vote, and a leader needs {} votes".format(*max(found))
 
     def _sentinels(self) -> list[SimSentinelNode]:
         return [cast(SimSentinelNode, self.run.servers[name]) for name in self.run.monitors()]

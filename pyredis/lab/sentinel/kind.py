@@ -11,6 +11,7 @@ from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.sentinel.checks import GroupChecks
 from pyredis.lab.sentinel.client import SimSentinelClient
 from pyredis.lab.sentinel.failover_model import SentinelFailoverModel
+from pyredis.lab.sentinel.narrator import SentinelNarrator
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
 from pyredis.sentinel.machine import Sentinel
@@ -26,6 +27,7 @@ class SimSentinelKind(DeploymentKind):
 
     name = "sentinels"
     safeguards = SAFEGUARDS
+    narrator = SentinelNarrator()
     client = SimSentinelClient
 
     def make_sentinel(

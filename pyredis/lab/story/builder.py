@@ -7,14 +7,16 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pyredis.base.interfaces.machine import Origin
+from pyredis.lab.run.narrator import Sentence
+from pyredis.lab.simulator import KINDS
 from pyredis.lab.story.conditions import failover_conditions
-from pyredis.lab.story.decisions import MAJOR, DecisionRecord, source_at, source_file
-from pyredis.lab.story.inference import SUSPICIONS, CauseFinder, subject
+from pyredis.lab.story.decisions import DecisionRecord, roles_of, source_at, source_file
+from pyredis.lab.story.inference import CauseFinder, is_suspicion, subject
 
 if TYPE_CHECKING:
+    from pyredis.lab.run.narrator import Answer
     from pyredis.lab.story.format import Event, Source, State, StateChange, Story
     from pyredis.lab.story.journal import EventLog
-    from pyredis.lab.story.views import Answer
 
 STATUS: Final = {
     "up": ("up", "started"),
@@ -30,28 +32,31 @@ _DURATION: Final = re.compile(r"-?[\d.]+ m?s\b")
 class StoryBuilder:
     """The base class of recorders: it collects events and states, and links the events."""
 
-    def __init__(self, journal: EventLog) -> None:
+    def __init__(self, journal: EventLog, kind: str) -> None:
+        """``kind`` is as in ``format.Story``."""
+        self._kind, self._narrator = kind, KINDS[kind].narrator
         self._journal = journal
         self._changes: list[StateChange] = []
         self._sources: dict[str, Source] = {}
         self._causes = CauseFinder(journal.events)
+        self._suspicions: set[tuple[str, str]] = set()  # who suspects whom, since the last step
         # By node
         self._states: dict[str, dict[str, Any]] = {}
-        self._answers: dict[tuple[str, str], str] = {}  # the last WHY reply, by node and group
+        self._answers: dict[str, dict[str, str]] = {}  # the essence of the last one, by group
 
     def add_violation(self, kind: str, reason: str) -> None:
         """Record that the check ``kind`` has failed."""
         text = f"the check '{kind}' failed: {reason.splitlines()[0]}"
         self._journal.add("violation", "", text, None, True, kind=kind)
 
-    def _story(self, kind: str) -> Story:
+    def _story(self) -> Story:
         """Return a story with what has been collected so far; its other keys are empty."""
-        conditions, sources = failover_conditions(kind)
+        conditions, sources = failover_conditions(self._narrator)
         return {
             "title": "",
             "source": "",
             "seed": 0,
-            "kind": kind,
+            "kind": self._kind,
             "scenario": "",
             "without": [],
             "end": self._journal.now_us,
@@ -65,11 +70,14 @@ class StoryBuilder:
             "outages": [],
             "losses": [],
             "unavailable": [],
+            "flags": [*self._narrator.flags],
+            "terms": dict(self._narrator.terms),
             "conditions": conditions,
             "sources": sources | self._sources,
         }
 
     def _add_fault(self, action: str, nodes: list[str], line: int) -> Event:
+        self._suspicions.clear()
         node = nodes[0] if len(nodes) == 1 else ""
         keys = {"action": action, "line": line, "nodes": nodes}
         self._causes.steps.append(self._journal.add("fault", node, action, None, True, **keys))
@@ -81,11 +89,14 @@ class StoryBuilder:
         text = f"{name} {verb}" + (f" ({reason})" if reason else "")
         event = self._journal.add("process", name, text, None, is_major, status=status)
         self._causes.on_process(event)
+        if status == "down":
+            self._answers.pop(name, None)
 
     def _add_decision(self, name: str, record: DecisionRecord, triggers: Sequence[int]) -> Event:
         """Record a decision. ``triggers`` are the IDs of its possible causes, the nearest first."""
         rule, numbers = record["rule"], record["numbers"]
-        is_major = rule in MAJOR and numbers.get("reason") != "ELECTED"  # ElectionWon says that
+        sentence = self._narrator.sentences.get(rule, Sentence(""))  # a log has rules of its own
+        is_major = sentence.is_major and numbers.get("reason") != "ELECTED"  # ElectionWon says that
         file, line, function = "", 0, ""
         if "origin" in record:
             origin = Origin(*record["origin"])
@@ -93,11 +104,16 @@ class StoryBuilder:
             source = source_at(origin.path, origin.first_line)
             self._sources.setdefault(f"{file}:{function}", source)
         keys = {"rule": rule, "numbers": numbers, "file": file, "line": line}
+        keys |= roles_of(sentence, name, numbers)
         text, view = f"{name} {record['text']}", self._states[name]
         event = self._journal.add("decision", name, text, None, is_major, **keys, function=function)
-        if rule in SUSPICIONS:
+        if is_suspicion(event):
             # After a failover, a Sentinel marks the old primary again, now as a replica.
-            event["major"] = subject(event) not in view.get("suspects", ())
+            is_known = (name, subject(event)) in self._suspicions
+            event["major"] = not (is_known or subject(event) in view.get("suspects", ()))
+            self._suspicions.add((name, subject(event)))
+        elif "phase" not in event:
+            self._suspicions.discard((name, subject(event)))
         self._causes.on_decision(event, triggers, view)
         return event
 
@@ -107,13 +123,14 @@ class StoryBuilder:
 
     def _add_answer(self, name: str, answer: Answer) -> None:
         """Record a node's reply to SENTINEL WHY or CLUSTER WHY, if more than durations changed."""
-        lines, key = answer["lines"], (name, answer["group"])
-        if "not needed yet" in lines[0] and not self._states[name]["deadline"]:
+        lines, group, known = answer["lines"], answer["group"], self._answers.setdefault(name, {})
+        is_unchanged = known.get(group, "").partition("\n")[0] == answer["unmet"]
+        if is_unchanged and "not needed yet" in lines[0] and not self._states[name]["deadline"]:
             return  # a PING is outstanding, and its reply is not late
         decisive = (each for each in lines if each.startswith(("failover", "state", "suspects")))
         essence = _DURATION.sub("", "\n".join((answer["unmet"], *decisive)))
-        if essence != self._answers.get(key):
-            self._answers[key] = essence
+        if essence != known.get(group):
+            known[group] = essence
             text = lines[0].removeprefix("failover: ")
             self._journal.add("why", name, text, self._last_event(name), False, **answer)
 
@@ -124,7 +141,7 @@ class StoryBuilder:
         for group in known.get("groups", ()) if "groups" in changed else ():
             if group not in changed["groups"]:  # its last answer would stand forever
                 lines = ["failover: it does not monitor this group any more"]
-                answer: Answer = {"group": group, "lines": lines, "unmet": "SDOWN", "manual": False}
+                answer: Answer = {"group": group, "lines": lines, "unmet": "", "manual": False}
                 self._add_answer(name, answer)
         if changed:
             known |= changed

@@ -1,27 +1,23 @@
 """Causes by experiment: the simulator repeats a run without some of its steps.
 
-An *effect* is an outage, its end, a loss, a major decision or a sync. A *trial* is a run with the
-same seed that lacks some steps. It goes only as far as an effect needs, and effects share trials.
+An *effect* is an outage, a loss, a major decision or a sync. A *trial* is a run that lacks some
+steps. It goes only as far as an effect needs, and effects share trials.
 
-1. A step is *needed* if the effect does not occur without it.
-2. If the needed steps alone do not bring the effect about, others stand in for each other. Steps
-   are put back one by one, until a set remains of which any one suffices.
-3. Any step shifts the timing of what follows, and so can tip a race. Unless a step stops or starts
-   a process or a route, or changes a role, it must therefore make the same difference with other
-   random numbers. If it does not, the effect is put down to chance.
+A step is a *cause* of an effect if the trial without it lacks the effect. Any step shifts the
+timing of what follows, and so can tip a race. So the step must make the same difference with two
+other seeds, and with no seed may the effect occur without it.
 
 A trial has the effect if this holds:
 
-    outage     the client has an outage in the first half second of the original one
-    its end    the client is served at most a second later than in the original
-    loss       more than a tenth as many writes of the same time are lost
+    outage     the client is without service for at least half as long, at about the same time
+    loss       at least half as many writes of the same time are lost
     decision   it is made on the same subject, at most three seconds later, and nearer in time to
                this one than to an earlier one. Which node wins an election does not matter.
 
-The work has a limit, so that a long run with many steps stays cheap. An effect beyond that limit
-gets no cause.
+If either of two steps would suffice, neither is a cause, and the story names none. The work has a
+limit, so that a long run with many steps stays cheap. An effect beyond that limit gets no cause.
 
-Source: the but-for test; 1-minimal sets as in Zeller and Hildebrandt's delta debugging (2002).
+Source: the but-for test.
 """
 
 from __future__ import annotations
@@ -32,18 +28,17 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
+from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.client import NEVER_US
 from pyredis.lab.clients.outages import outages
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.simulator import KINDS, Runner
-from pyredis.lab.story import views
-from pyredis.lab.story.decisions import MAJOR, numbers_of
-from pyredis.lab.story.inference import subject
+from pyredis.lab.story.decisions import numbers_of, roles_of
+from pyredis.lab.story.inference import is_suspicion, subject
 from pyredis.lab.story.journal import Journal
-from pyredis.lab.story.phases import SHORTEST_US, describe_outage, gap_of
 from pyredis.lab.story.recorder import Recording, parts_of
 from pyredis.lab.story.summary import restate
-from pyredis.lab.story.wording import listed, quoted
+from pyredis.lab.wording import listed
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
@@ -63,18 +58,12 @@ WORK_MAX: Final = 4000
 operations a second. 200 take about a second."""
 
 _SLICE_US: Final = 250 * US_PER_MS
-_ONSET_US: Final = 500 * US_PER_MS
-_END_SLACK_US: Final = US_PER_S
+_OUTAGE_SLACK_US: Final = 2 * US_PER_S  # how far the outage of a trial may be shifted
 _DECISION_SLACK_US: Final = 3 * US_PER_S
 _SINGLE_MAX: Final = 5  # a line that repeats a step more often is left out as a whole
-_CONFIRMATIONS: Final = 3
-_EXTRA_SEEDS_MAX: Final = 6  # seeds to try in order to confirm a cause three times
-_DRASTIC: Final = (
-    *("kill", "power-off", "stop", "start", "restart", "pause", "resume", "erase", "switch"),
-    *("SHUTDOWN", "REPLICAOF", "SLAVEOF", "FAILOVER"),
-)
-_BLOCKING: Final = ("partition", "block")
-_OWN_VIEW: Final = ("MarkedSdown", "MarkedPfail", "TiltEntered", "TiltExited", "RoleChanged")
+_CONFIRMATIONS: Final = 2
+_EXTRA_SEEDS_MAX: Final = 5  # seeds to try, since the effect itself may be absent with some
+_OWN_VIEW: Final = ("TiltEntered", "TiltExited", "RoleChanged")
 _SYNCS: Final = ("FULLRESYNC", "CONTINUE")
 _SYNC_REPLIES: Final = tuple(f"+{each}".encode() for each in _SYNCS)
 
@@ -84,7 +73,7 @@ def _topic(event: Any) -> tuple[str, ...]:
     if "rule" not in event:
         return event["name"], event["to"]
     rule, numbers = event["rule"], event["numbers"]
-    node = event["node"] if rule in _OWN_VIEW else ""
+    node = event["node"] if rule in _OWN_VIEW or is_suspicion(event) else ""
     if rule == "RoleChanged":
         return rule, node, "replica" if numbers["primary_id"] else "primary"
     return rule, node, subject(event), numbers.get("group") or numbers.get("primary_id", "")
@@ -101,6 +90,7 @@ class _Trial(Simulation):
     def __init__(self, scenario: Scenario, seed: int, salt: int) -> None:
         """A ``salt`` other than 0 changes the seed of everything but the data nodes."""
         super().__init__(scenario, seed, _NoTrace(), KINDS[scenario.kind])
+        self._narrator = KINDS[scenario.kind].narrator
         self._names = Journal(self.network)
         self._times: dict[tuple[str, ...], list[int]] = defaultdict(list)  # by topic
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``
@@ -122,58 +112,54 @@ class _Trial(Simulation):
             name = _SYNCS[data.startswith(_SYNC_REPLIES[1])]
             self._times[name, endpoint.peer.host.name].append(self.world.now_us)
 
-    def has_decision(self, until_us: int, topic: tuple[str, ...], after_us: int) -> bool:
-        """Return whether a decision on a topic was made between two times."""
+    def has_decision(self, until_us: int, topic: tuple[str, ...], after_us: int) -> bool | None:
+        """Return True if a decision on a topic was made between two times."""
         for name, node in self.servers.items():
-            if node.incarnation and self.scenario.is_cluster:
-                self._names.ids[views.node_id(parts_of(node))] = name
+            if node.incarnation and (node_id := self._narrator.node_id(parts_of(node))):
+                self._names.ids[node_id] = name
         for name, node in self.servers.items():
             for time_us, decision in node.decisions[self._seen[name] :]:
-                if (rule := type(decision).__name__) in MAJOR:
+                rule = type(decision).__name__
+                if (sentence := self._narrator.sentences[rule]).is_major:
                     numbers = numbers_of(decision, self._names)
                     event = {"rule": rule, "node": name, "numbers": numbers}
-                    self._times[_topic(event)].append(time_us)
+                    self._times[_topic(event | roles_of(sentence, name, numbers))].append(time_us)
             self._seen[name] = len(node.decisions)
-        return any(after_us < each <= until_us for each in self._times[topic])
+        return any(after_us < each <= until_us for each in self._times[topic]) or None
 
-    def has_outage(self, _: int, name: str, from_us: int, before_us: int) -> bool:
-        """Return whether a client has an outage between two times."""
-        return any(
-            gap.start_us < before_us
-            and gap.end_us > from_us
-            and gap.end_us - gap.start_us >= SHORTEST_US
-            for gap in outages(self.clients[name], self.world.now_us)
+    def has_outage(self, until_us: int, name: str, window: range, least_us: int) -> bool | None:
+        """Return whether a client has no service for ``least_us`` within a window of time."""
+        client = self.clients[name]
+        total_us = sum(
+            max(0, min(gap.end_us, until_us) - max(gap.start_us, window.start))
+            for gap in outages(client, self.world.now_us)
         )
+        if total_us >= least_us:
+            return True
+        served_us = client.served[-1].time_us if client.served else 0
+        return False if total_us + window.stop - served_us < least_us else None
 
-    def has_service(self, until_us: int, name: str, after_us: int) -> bool:
-        """Return whether a write of a client was acknowledged between two times."""
-        marks = self.clients[name].acknowledged.values()
-        return any(after_us < each.time_us <= until_us for each in marks)
-
-    def has_loss(self, until_us: int, loss: Loss) -> bool:
-        """Return whether more than a tenth as many writes of that time are lost in the end."""
-        if self.world.now_us < until_us:
-            return False
-        count = 0
-        for writes in loss["writes"]:
-            client = self.clients[writes["client"]]
-            slack_us = 2 * client.load.interval_us
-            span = range(writes["from"] - slack_us, writes["until"] + slack_us)
-            count += sum(
-                client.acknowledged[number].time_us in span
-                for lost in self.checkers.loss_checker.findings(client).lost
-                for number in lost.numbers
-            )
-        return count * 10 > loss["count"]
+    def has_loss(self, until_us: int, loss: Loss, end_us: int) -> bool | None:
+        """Return whether at least half as many writes of that time are lost at ``end_us``."""
+        if self.world.now_us < end_us:
+            return None
+        client = self.clients[loss["client"]]
+        slack_us = 2 * client.load.interval_us
+        span = range(loss["from"] - slack_us, loss["until"] + slack_us)
+        count = sum(
+            client.acknowledged[number].time_us in span
+            for lost in self.checkers.loss_checker.findings(client).lost
+            for number in lost.numbers
+        )
+        return 2 * count >= loss["count"]
 
 
 class _Effect(NamedTuple):
     """Something that happened, and how to recognize it in a trial."""
 
-    is_in: Callable[[_Trial, int], bool]  # looks at the trial up to a time
+    is_in: Callable[[_Trial, int], bool | None]  # looks up to a time; None if it is still open
     until_us: int  # a trial that does not have it by then lacks it
-    steps: Sequence[int]  # its possible causes
-    later: Sequence[int] = ()  # these could bring it about again, so trials leave them out
+    steps: Sequence[int]  # its possible causes. Later steps could bring it about again.
 
 
 class _OutOfWorkError(Exception):
@@ -198,14 +184,17 @@ class Inquiry:
         self._steps: dict[int, Step] = {id_: scenario.steps[at] for id_, at in self._places.items()}
 
     def of_harm(self) -> Work[None]:
-        """Find the causes of the losses, and then of the outages, the longest first."""
+        """Find the causes of the losses and the outages, the largest first."""
+        # Losses come first: they are counted at the run's end, and an outage can take a shared
+        # trial beyond that.
         story = self._story
-        for loss in story["losses"]:
-            effect = _Effect(partial(_Trial.has_loss, loss=loss), story["end"], [*self._steps])
-            if because := (yield from self._because(effect)):
+        for loss in sorted(story["losses"], key=lambda each: -each["count"]):
+            is_in = partial(_Trial.has_loss, loss=loss, end_us=story["end"])
+            if because := (yield from self._because(_Effect(is_in, story["end"], [*self._steps]))):
                 loss["because"] = because
         for outage in sorted(story["outages"], key=lambda each: each["from"] - each["until"]):
-            yield from self._of_outage(outage)
+            if because := (yield from self._because(self._outage_effect(outage))):
+                outage["because"] = because
         restate(story)
 
     def of_events(self, events: Sequence[Event]) -> Work[None]:
@@ -225,68 +214,45 @@ class Inquiry:
             ]
             after_us = (earlier[-1] + time_us) // 2 if earlier else -1
             is_in = partial(_Trial.has_decision, topic=topic, after_us=after_us)
-            effect = self._before(event["id"], is_in, time_us + _DECISION_SLACK_US, steps)
-            if steps and (because := (yield from self._because(effect))):
+            effect = _Effect(is_in, time_us + _DECISION_SLACK_US, steps)
+            if because := (yield from self._because(effect)):
                 event["because"] = because
-                if event["cause"] is None and because["steps"]:
-                    event["cause"] = max(map(max, because["steps"]))
+                if event["cause"] is None:
+                    event["cause"] = max(because["steps"])
 
     def of_all(self) -> Work[None]:
         """Find the causes of all effects."""
         yield from self.of_harm()
         yield from self.of_events(self._story["events"])
 
-    def _of_outage(self, outage: Outage) -> Work[None]:
+    def _outage_effect(self, outage: Outage) -> _Effect:
         name, from_us, until_us = outage["client"], outage["from"], outage["until"]
-        load = next(each for each in self._scenario.loads if each.name == name)
-        onset_us = min(until_us, from_us + _ONSET_US)
-        steps = [id_ for id_, each in self._steps.items() if each.time_us < onset_us]
-        is_in = partial(_Trial.has_outage, name=name, from_us=from_us, before_us=onset_us)
-        # An outage shows only when the next write is overdue.
-        shown_us = onset_us + max(SHORTEST_US, 2 * load.interval_us + 1)
-        if not (because := (yield from self._because(_Effect(is_in, shown_us, steps)))):
-            return
-        repairs: Because | None = {"steps": [], "text": ""}
-        inside = [id_ for id_, each in self._steps.items() if from_us < each.time_us < until_us]
-        if outage["ended"] and inside:
-            is_in = partial(_Trial.has_service, name=name, after_us=from_us)
-            end = self._before(inside[-1], is_in, until_us + _END_SLACK_US, inside)
-            repairs = yield from self._because(end)
-        ended_by = None if repairs is None else [min(each) for each in repairs["steps"]]
-        events, states = self._story["events"], self._story["states"]
-        outage |= describe_outage(load, gap_of(outage), events, states, because, ended_by)
-
-    def _before(
-        self, last: int, is_in: Callable[[_Trial, int], bool], until_us: int, steps: Sequence[int]
-    ) -> _Effect:
-        """Return an effect that is to come about without the steps after the event ``last``."""
-        return _Effect(is_in, until_us, steps, [each for each in self._steps if each > last])
+        # The window must not reach back to the client's outage before this one.
+        own = (each for each in self._story["outages"] if each["client"] == name)
+        middles = [(each["until"] + from_us) // 2 for each in own if each["from"] < from_us]
+        slack_us = _OUTAGE_SLACK_US if outage["ended"] else 0  # nothing later is known
+        window = range(max([from_us - _OUTAGE_SLACK_US, *middles]), until_us + slack_us)
+        is_in = partial(
+            _Trial.has_outage, name=name, window=window, least_us=(until_us - from_us) // 2
+        )
+        steps = [id_ for id_, each in self._steps.items() if each.time_us < until_us]
+        return _Effect(is_in, window.stop, steps)
 
     # The search
 
     def _because(self, effect: _Effect) -> Work[Because | None]:
-        """Return the causes of an effect; None if that is too much work."""
+        """Return the causes of an effect; None if it has none, or if that is too much work."""
         units = self._units(effect.steps)
         if sum(not self._trials.get((each, 0)) for each in units) * effect.until_us > self._left_us:
             return None
-        groups: list[list[_Steps]] = []
+        causes = []
         try:
             for unit in units:
-                if not (yield from self._occurs(effect, unit)):
-                    groups.append([unit])
-            rest = [each for each in units if [each] not in groups]
-            while rest and not (yield from self._occurs(effect, _union(rest))):
-                groups.append((yield from self._smallest(effect, rest)))
-                rest = [each for each in rest if each not in groups[-1]]
-            certain = []
-            for group in groups:
-                if (yield from self._is_certain(effect, group)):
-                    certain.append(group)
+                if (yield from self._is_cause(effect, unit)):
+                    causes.append(unit)
         except _OutOfWorkError:
             return None
-        certain.sort(key=lambda group: (len(group) > 1, min(group[0])))
-        steps = [[min(unit) for unit in group] for group in certain]
-        return {"steps": steps, "text": self._sentence(certain, len(certain) < len(groups))}
+        return {"steps": [*map(min, causes)], "text": self._sentence(causes)} if causes else None
 
     def _units(self, steps: Sequence[int]) -> list[_Steps]:
         """Return the sets in which these steps are left out: one by one, or a whole ``every``."""
@@ -296,78 +262,46 @@ class Inquiry:
         whole = {id_: ids for ids in repeated.values() if len(ids) > _SINGLE_MAX for id_ in ids}
         return [*dict.fromkeys(frozenset(whole.get(each, [each])) for each in steps)]
 
-    def _smallest(self, effect: _Effect, units: list[_Steps]) -> Work[list[_Steps]]:
-        """Reduce units without which an effect is absent, until it returns with any one of them."""
-        count = 0
-        while count != len(units):  # a step that is put back can make an earlier one dispensable
-            count = len(units)
-            for unit in units:
-                others = [each for each in units if each != unit]
-                if not (yield from self._occurs(effect, _union(others))):
-                    units = others
-        return units
-
-    def _is_certain(self, effect: _Effect, group: list[_Steps]) -> Work[bool]:
-        """Return whether each unit of a group makes its difference with other seeds, too."""
-        absent = _union(group)
-        for unit in (each for each in group if not self._is_drastic(min(each))):
-            confirmed = 0
-            for salt in range(1, _EXTRA_SEEDS_MAX + 1):
-                if (yield from self._occurs(effect, absent, salt)):
-                    return False
-                confirmed += yield from self._occurs(effect, absent - unit, salt)
-                if confirmed == _CONFIRMATIONS:
-                    break
-            else:
+    def _is_cause(self, effect: _Effect, unit: _Steps) -> Work[bool]:
+        """Return whether an effect needs these steps, with the run's seed and with others."""
+        confirmed = 0
+        for salt in range(_EXTRA_SEEDS_MAX + 1):
+            if (yield from self._occurs(effect, unit, salt)):
                 return False
-        return True
+            if salt and (yield from self._occurs(effect, frozenset(), salt)):
+                confirmed += 1
+            if confirmed == _CONFIRMATIONS:
+                return True
+        return False
 
-    def _is_drastic(self, step: int) -> bool:
-        """Return whether a step stops or starts a process or a route, or changes a role."""
-        steps = (each.words for id_, each in self._steps.items() if id_ <= step)
-        verbs = [words[3].upper() if words[0] == "command" else words[0] for words in steps]
-        if verbs[-1] == "heal":  # it may end only a delay
-            verbs = ["heal", *(each for each in verbs[:-1] if each in ("heal", *_BLOCKING))]
-        return verbs[-1] in (*_DRASTIC, *_BLOCKING)
-
-    def _sentence(self, groups: list[list[_Steps]], is_chance: bool) -> str:
-        if not groups:
-            return "by chance" if is_chance else "regardless of the scenario's steps"
+    def _sentence(self, causes: list[_Steps]) -> str:
         events = self._story["events"]
         counts = Counter(events[each]["action"] for each in self._steps)
 
         def name(unit: _Steps) -> str:
             step = events[min(unit)]
             if len(unit) > 1:
-                return f"the repeated {quoted(step)}"
-            return quoted(step, with_time=counts[step["action"]] > 1)
+                return f"the repeated '{step['action']}'"
+            when = f" at {seconds(step['time'])}" if counts[step["action"]] > 1 else ""
+            return f"'{step['action']}'{when}"
 
-        needed = [name(each[0]) for each in groups if len(each) == 1]
-        choices = [
-            f"{' or '.join(map(name, each))} ({'either' if len(each) == 2 else 'any one'} suffices)"
-            for each in groups
-            if len(each) > 1
-        ]
-        text = listed(needed) + (" together" if len(needed) > 1 and not choices else "")
-        text = " together with ".join(filter(None, (text, *choices)))
-        return f"because of {text}" + (", and by chance" if is_chance else "")
+        return f"because of {listed(map(name, causes))}" + (" together" if causes[1:] else "")
 
     # Trials
 
-    def _occurs(self, effect: _Effect, absent: _Steps, salt: int = 0) -> Work[bool]:
-        """Return whether an effect occurs without these steps."""
-        if not (absent or salt):
-            return True
+    def _occurs(self, effect: _Effect, absent: _Steps, salt: int) -> Work[bool]:
+        """Return whether an effect occurs without these steps, and without all later ones."""
+        later = [each for each in self._steps if each not in effect.steps]
         # Up to the first later step, the trial that keeps these is as good, and is shared.
-        later_us = min((self._steps[each].time_us for each in effect.later), default=NEVER_US)
-        if (yield from self._run(effect, absent, salt, min(effect.until_us, later_us - 1))):
-            return True
-        if later_us > effect.until_us:
-            return False
-        return (yield from self._run(effect, absent.union(effect.later), salt, effect.until_us))
+        later_us = min((self._steps[each].time_us for each in later), default=NEVER_US)
+        if later_us <= effect.until_us:
+            if (yield from self._run(effect, absent, salt, later_us - 1)):
+                return True
+            absent = absent.union(later)
+        return (yield from self._run(effect, absent, salt, effect.until_us))
 
     def _run(self, effect: _Effect, absent: _Steps, salt: int, until_us: int) -> Work[bool]:
-        """Advance a trial until it has an effect, or has reached a time without it."""
+        """Advance a trial until it has an effect, or cannot have it by a time."""
         patches = partial(self._runner.patches, self._scenario)
         if (trial := self._trials.get((absent, salt))) is None:
             places = {self._places[each] for each in absent}
@@ -375,7 +309,7 @@ class Inquiry:
             scenario = replace(self._scenario, steps=steps, expectations=(), end_us=NEVER_US)
             with patches():
                 trial = self._trials[absent, salt] = _Trial(scenario, self._story["seed"], salt)
-        while not effect.is_in(trial, until_us):
+        while (is_in := effect.is_in(trial, until_us)) is None:
             slice_us = min(_SLICE_US, until_us - trial.world.now_us)
             if slice_us <= 0:
                 return False
@@ -385,11 +319,7 @@ class Inquiry:
             with patches():
                 trial.advance(trial.world.now_us + slice_us)
             yield
-        return True
-
-
-def _union(units: Sequence[_Steps]) -> _Steps:
-    return frozenset[int]().union(*units)
+        return is_in
 
 
 def _is_effect(event: Event) -> bool:

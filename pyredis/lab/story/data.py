@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.checks.losses import bitmap, ledgers
 from pyredis.lab.clients.client import LEDGER
-from pyredis.lab.story.views import ID_DIGITS, State, stream_state
+from pyredis.lab.run.narrator import ID_DIGITS, State, stream_state
+from pyredis.lab.world.world import US_PER_MS
 from pyredis.protocol.client.replies import text
 from pyredis.protocol.hash_slots import slot_of
 
@@ -34,13 +35,13 @@ class DataSampler:
     """A reader of the servers' data. It has no side effects on them."""
 
     def __init__(self) -> None:
-        self._named: set[bytes] = set()  # the arguments of the scenario's commands
+        self._named: set[bytes] = set()
         self._moved: set[int] = set()  # the slots that have been migrating
         self._versions: dict[str, tuple[Any, ...]] = {}  # by node, at its last sample
 
-    def on_command(self, arguments: Iterable[str]) -> None:
-        """Note the arguments of a step's command; keys with these names are shown."""
-        self._named.update(each.encode("utf-8", "surrogateescape") for each in arguments)
+    def show_keys(self, names: Iterable[str]) -> None:
+        """Show the keys with these names, such as the arguments of a step's command."""
+        self._named.update(each.encode("utf-8", "surrogateescape") for each in names)
 
     def samples(self, nodes: Iterable[SimDataNode]) -> Iterator[tuple[str, State]]:
         """Yield the name and the data of each node that has changed since its last sample."""
@@ -55,24 +56,33 @@ class DataSampler:
             version = history.replid, history.offset, engine.ks.dirty, disk, len(self._moved)
             if self._versions.get(node.name) != version:
                 self._versions[node.name] = version
-                yield node.name, self._sample(parts) | disk
+                yield node.name, self._sample(node) | disk
 
-    def _sample(self, node: DataNode) -> State:
-        backlog = node.replication.primary.backlog
+    def _sample(self, host: SimDataNode) -> State:
+        node = host.parts
+        backlog, db, keys = (
+            node.replication.primary.backlog,
+            node.engine.ks.dbs[0],
+            self._keys(node),
+        )
+        # The story's clock is not the server's.
+        offset_us = host.world.now_us - host.clock.now_us()
+        expiring = (key for key in keys if key in db.expires)
         return stream_state(node) | {
             "backlog": None if backlog is None else backlog.first,
             "writes": {client: set_bits(bits) for client, bits in ledgers(node.engine).items()},
-            "key_count": len(node.engine.ks.dbs[0].data),
-            "keys": self._keys(node),
+            "key_count": len(db.data),
+            "keys": [[text(key), _short_value(key, db.data[key])] for key in keys],
+            "expiries": {text(key): db.expires[key] * US_PER_MS + offset_us for key in expiring},
         }
 
-    def _keys(self, node: DataNode) -> list[list[str]]:
-        """Return the keys that commands have named or whose slots move, with short values."""
+    def _keys(self, node: DataNode) -> list[bytes]:
+        """Return some of the keys that were named, or whose slots move."""
         data = node.engine.ks.dbs[0].data
         keys = self._named & data.keys()
         if self._moved:
             keys |= {key for key in islice(data, _KEYS_SEARCHED) if slot_of(key) in self._moved}
-        return [[text(key), _short_value(key, data[key])] for key in sorted(keys)[:_KEYS_SHOWN]]
+        return sorted(keys)[:_KEYS_SHOWN]
 
 
 def _short_value(key: bytes, value: object) -> str:

@@ -22,7 +22,7 @@ from typing import (
 
 from pyredis.lab.history.picture import Picture
 
-VERSION: Final = 1
+VERSION: Final = 2
 MARKER: Final = "pyredis-story"
 """The key that identifies a story. Its value is the version."""
 
@@ -41,8 +41,8 @@ class Node(TypedDict):
 class Because(TypedDict):
     """The steps that caused something, as found by experiment (``counterfactual.py``)."""
 
-    steps: list[list[int]]  # event IDs: each list is needed, and any one step of a list suffices
-    text: str  # such as "because of 'kill n1'" or "by chance"
+    steps: list[int]  # event IDs; the effect is gone or much smaller without any one of them
+    text: str  # such as "because of 'kill n1'"
 
 
 class Event(TypedDict):
@@ -54,7 +54,7 @@ class Event(TypedDict):
     node: str  # "" if it concerns no single node
     text: str  # one sentence
     cause: int | None  # the ID of the event that it follows in the protocol (``inference.py``)
-    because: NotRequired[Because]  # of a major decision or a sync, if that was tested
+    because: NotRequired[Because]  # of a major decision or a sync, if experiments have found one
     major: bool  # whether summaries list it: a step, suspicion, election, sync and so on
     action: NotRequired[str]  # a step of the scenario, in its syntax
     line: NotRequired[int]  # in ``file``; for a fault, in the scenario (0 if it is random)
@@ -63,6 +63,9 @@ class Event(TypedDict):
     reply: NotRequired[str]  # to a step's command that has a label
     rule: NotRequired[str]  # a decision's class name, such as "VoteGranted"
     numbers: NotRequired[dict[str, Any]]  # the decision's fields
+    phase: NotRequired[str]  # the phase of an outage that a decision ends
+    subject: NotRequired[str]  # the node that it suspects, clears or replaces
+    successor: NotRequired[str]  # the node that it makes a primary
     file: NotRequired[str]  # "" if the decision is known from a log, as those of Redis are
     function: NotRequired[str]
     to: NotRequired[str]
@@ -74,6 +77,7 @@ class Event(TypedDict):
     lines: NotRequired[list[str]]  # the whole reply to SENTINEL WHY or CLUSTER WHY
     unmet: NotRequired[str]  # the name of the first of ``Story.conditions`` that is not met
     manual: NotRequired[bool]  # whether an operator has requested the failover
+    until: NotRequired[int]  # the end of a client's lease, by its own count
     status: NotRequired[str]  # "up", "down" or "paused"
     kind: NotRequired[str]  # the name of the check that failed
 
@@ -85,7 +89,7 @@ EVENT_KEYS: Final = {
     "decision": ("rule", "numbers", "file", "line", "function"),
     "message": ("to", "arrived", "name", "fields"),
     "why": ("group", "lines", "unmet", "manual"),
-    "lock": (),
+    "lock": ("until",),
     "process": ("status",),
     "violation": ("kind",),
 }
@@ -149,6 +153,7 @@ class State(TypedDict, total=False):
     writes: dict[str, list[list[int]]]  # by client: the ranges of write numbers that it has
     key_count: int  # in database 0
     keys: list[list[str]]  # a few of them: the name, and the value if it is a short string
+    expiries: dict[str, int]  # when those of these keys that have a TTL expire
     synced: int | None  # with an AOF: the offset up to which that is fsynced
     unsaved: int | None  # without one: the changes since the last snapshot
     snapshots: bool  # whether it has save points
@@ -162,13 +167,13 @@ class State(TypedDict, total=False):
     deadline: Deadline | None  # the timer that expires next
     reports: Reports | None
     ballot: Ballot | None
+    refuses: str  # why it serves no clients, as a sentence without its subject; "" if it does
     # Sentinels
     groups: dict[str, str]  # each group's primary; the other keys describe the first group
     # Cluster nodes
     slots: list[list[int]]  # its own, as ranges
     migrating: list[list[Any]]  # slots that it is moving: first, last and the target
     importing: list[list[Any]]  # slots that it is receiving: first, last and the source
-    ok: bool  # whether it serves clients
     primaries: list[str]  # the owners of slots, in its view
     # Clients
     server: str  # the server that acknowledged the last write
@@ -185,10 +190,20 @@ class StateChange(TypedDict):
     set: State
 
 
+Reason = TypedDict("Reason", {"node": str, "from": int, "until": int, "text": str})
+"""A time in which a node had one and the same reason to wait, or to refuse clients."""
+
 Phase = TypedDict(
-    "Phase", {"name": str, "from": int, "until": int, "text": str, "event": int | None}
+    "Phase",
+    {
+        "name": str,  # ``phases.py`` lists them
+        "from": int,
+        "until": int,
+        "text": str,  # what ended it; "" if the outage did not end
+        "event": int | None,  # the decision that ended it
+        "reasons": list[Reason],
+    },
 )
-"""A part of an outage, and the event that ends it; ``phases.py`` lists the names."""
 
 Outage = TypedDict(
     "Outage",
@@ -197,36 +212,26 @@ Outage = TypedDict(
         "from": int,
         "until": int,
         "ended": bool,  # False if it lasted until the client or the run stopped
-        "servers": NotRequired[list[str]],  # that served the client before and after it, or ""
-        "cause": int | None,  # the last step in ``because``
         "because": NotRequired[Because],
-        "text": str,
+        "note": NotRequired[str],  # a limit of the measurement
         "phases": list[Phase],  # they cover the outage without gaps
     },
 )
 
-Writes = TypedDict(
-    "Writes",
+Loss = TypedDict(
+    "Loss",
     {
         "client": str,
         "count": int,
         "ranges": list[list[int]],  # ranges of write numbers: first and last
-        "nodes": list[str],  # the servers that acknowledged the writes
+        "node": str,  # the server that acknowledged the writes
         "from": int,
         "until": int,
-        "why": str,
+        "reached": list[str] | None,  # the other servers that ever had them; None if unknown
+        "because": NotRequired[Because],
     },
 )
-
-
-class Loss(TypedDict):
-    """The acknowledged writes that were lost in one way, and its kind (``checks/losses.py``)."""
-
-    cause: str
-    count: int
-    text: str
-    writes: list[Writes]
-    because: NotRequired[Because]
+"""Acknowledged writes that are lost, and that had the same copies."""
 
 
 class Unavailable(TypedDict):
@@ -249,10 +254,21 @@ class Condition(TypedDict):
 
     name: str
     text: str  # a sentence about the deciding node, which holds if the condition is met
+    waiting: str  # what that node does while this is its first unmet condition
     automatic: bool  # whether only automatic failovers have this condition
     file: str
     line: int
     function: str
+
+
+class Scene(TypedDict):
+    """A step of an introduction (``course/introduction.py``)."""
+
+    time: int
+    event: int | None
+    nodes: list[str]  # those that appear on the stage
+    parts: list[str]  # the parts of the picture that appear, as in a scenario's ``view``
+    text: str
 
 
 class Story(TypedDict):
@@ -276,9 +292,12 @@ class Story(TypedDict):
     outages: list[Outage]
     losses: list[Loss]
     unavailable: list[Unavailable]
+    flags: list[str]  # the protocol's words for ``suspects`` and ``failed``
+    terms: dict[str, str]  # the definitions of its words
     conditions: list[Condition]  # in the order of the checks
     sources: dict[str, Source]  # by "file:function"
     unmeasured: NotRequired[bool]  # the clients are a student's: outages and losses are unknown
+    introduction: NotRequired[list[Scene]]  # the page opens with it
     history: NotRequired[Picture]  # if clients have recorded operations
 
 
@@ -340,10 +359,10 @@ def _check_references(story: Story) -> None:
         if event["id"] != at or any(each is not None and not 0 <= each < at for each in earlier):
             raise StoryError(f"damaged story: events[{at}] has an invalid ID or cause")
     for at, outage in enumerate(story["outages"]):
-        ids = (outage["cause"], *(phase["event"] for phase in outage["phases"]))
+        ids = (phase["event"] for phase in outage["phases"])
         if any(each is not None and not 0 <= each < len(events) for each in ids):
             raise StoryError(f"damaged story: outages[{at}] refers to an unknown event")
     effects: list[Any] = [*events, *story["outages"], *story["losses"]]
-    groups = (ids for each in effects if "because" in each for ids in each["because"]["steps"])
-    if any(not 0 <= each < len(events) for ids in groups for each in ids):
+    steps = (step for each in effects if "because" in each for step in each["because"]["steps"])
+    if any(not 0 <= each < len(events) for each in steps):
         raise StoryError("damaged story: a cause is an unknown event")

@@ -19,11 +19,6 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Event
 
-SUSPICIONS: Final = ("MarkedSdown", "MarkedPfail")
-_ON_HEALTH: Final = (
-    *SUSPICIONS,
-    *("ClearedSdown", "PfailCleared", "FailCleared", "MarkedFail", "FailReceived"),
-)
 _REQUESTS: Final = {
     "up": re.compile(r"(start|restart|resume) "),
     "down": re.compile(r"(kill|power-off|stop|restart) |\S+: (?i:shutdown)"),
@@ -34,9 +29,12 @@ _REQUESTS: Final = {
 
 def subject(event: Event) -> str:
     """Return the node whose health a decision is about, or ""."""
-    if event.get("rule") not in _ON_HEALTH:
-        return ""
-    return str(event["numbers"].get("member") or event["numbers"]["node_id"])
+    return "" if "successor" in event else event.get("subject", "")
+
+
+def is_suspicion(event: Event) -> bool:
+    """Return whether an event is a node's own conclusion from another one's silence."""
+    return event.get("phase") == "detect"
 
 
 def _group(event: Event) -> str:
@@ -70,7 +68,7 @@ class CauseFinder:
         node's state.
         """
         own = self.by_node[event["node"]]
-        if event["rule"] not in (*SUSPICIONS, "TiltEntered"):
+        if not is_suspicion(event) and event["rule"] != "TiltEntered":
             earlier = chain((self._events[each] for each in triggers), reversed(own))
             related = (each["id"] for each in earlier if self._may_cause(each, event, view))
             event["cause"] = next(related, None)
@@ -96,6 +94,6 @@ class CauseFinder:
             return node == subject(decision)
         if not node or decision["rule"] == "ClusterStateChanged":
             return True
-        if earlier["rule"] in SUSPICIONS and not earlier["major"]:
+        if is_suspicion(earlier) and not earlier["major"]:
             return False  # a Sentinel marks a replaced primary again, now as a replica
         return node == primary or node in decision["numbers"].values()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -12,18 +12,6 @@ if TYPE_CHECKING:
     from pyredis.lab.world.network import SimNetwork
 
 _ID_OR_ADDRESS: Final = re.compile(r"\b[0-9a-f]{40}\b|(\[[0-9a-f:.]+\]|[\w.]+):2?6379\b")
-
-
-class Names(Protocol):
-    """The translation of addresses and IDs to the names of nodes."""
-
-    ids: dict[str, str]  # the names of Sentinels and cluster nodes, by ID
-
-    def host(self, address: str, port: int = 0) -> str:
-        """Return the name of the node at an address, or the address if it is unknown."""
-
-    def named(self, text: str) -> str:
-        """Replace the IDs and the ``host:port`` addresses in a text by the names of the nodes."""
 
 
 class EventLog:

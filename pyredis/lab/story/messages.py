@@ -8,12 +8,10 @@ message that says the same as the last one of its type between the same two host
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.cluster.model import messages as bus
-from pyredis.cluster.model import packets, slots
-from pyredis.lab.story.wording import listed
+from pyredis.lab.run.narrator import Content, MessageReader, Narrator
 from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, show, text
 
 if TYPE_CHECKING:
@@ -21,14 +19,8 @@ if TYPE_CHECKING:
     from pyredis.lab.story.journal import Journal
     from pyredis.lab.world.network import Endpoint
 
-_PACKET_NAMES: Final = (
-    "PING PONG MEET FAIL PUBLISH AUTH_REQUEST AUTH_ACK UPDATE MFSTART MODULE PUBLISHSHARD".split()
-)
-_IS_MASTER_DOWN: Final = "SENTINEL is-master-down-by-addr"
 _GET_MASTER_ADDR: Final = "SENTINEL get-master-addr-by-name"
 _ROLE_COMMANDS: Final = ("SLAVEOF", "REPLICAOF", "FAILOVER")
-HELLO_CHANNEL: Final = b"__sentinel__:hello"
-_HELLO_FIELDS: Final = 8
 REFUSALS: Final = (
     *("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "READONLY", "MASTERDOWN", "LOADING"),
     *("NOREPLICAS", "MISCONF", "BUSY", "NOAUTH", "NOPERM", "DENIED", "OOM", "NOMASTERLINK"),
@@ -36,22 +28,12 @@ REFUSALS: Final = (
 """Error codes that are caused by the server's state, unlike WRONGTYPE, for example."""
 
 
-class Content(NamedTuple):
-    """A decoded message. One without a description is routine, and is recorded as a heartbeat."""
-
-    name: str
-    description: str = ""  # what the sender did, such as "asked a for a full sync"
-    fields: dict[str, Any] | None = None
-    topic: str | None = None  # a repetition of the last message with this topic is a heartbeat
-    is_major: bool = False
-
-
 class _Stream:
     """One direction of a connection."""
 
-    def __init__(self, sender: str, receiver: str, is_bus: bool) -> None:
+    def __init__(self, sender: str, receiver: str, reader: MessageReader | None) -> None:
         self.sender, self.receiver = sender, receiver
-        self.packets = packets.PacketReader() if is_bus else None
+        self.reader = reader  # None for RESP
         self.values = ReplyReader()
         self.is_opaque = False  # it carries a snapshot or a replication stream
         self.unanswered: deque[tuple[str, int | None]] = deque()  # the requests: name, event
@@ -63,7 +45,8 @@ class _Stream:
 class MessageRecorder:
     """An observer of the network that adds messages to a journal."""
 
-    def __init__(self, journal: Journal, clients: Collection[str]) -> None:
+    def __init__(self, journal: Journal, clients: Collection[str], narrator: Narrator) -> None:
+        self._narrator = narrator
         self.heartbeats: dict[tuple[str, str, str], Heartbeats] = {}
         self._journal = journal
         self._clients = clients
@@ -77,19 +60,16 @@ class MessageRecorder:
             return
         stream = self._streams.get((endpoint.name, receiver))
         if stream is None:
-            is_bus = data.startswith(packets.SIGNATURE)
-            stream = self._streams[endpoint.name, receiver] = _Stream(sender, receiver, is_bus)
+            reader = self._narrator.reader(data)
+            stream = self._streams[endpoint.name, receiver] = _Stream(sender, receiver, reader)
         stream.sent_bytes += len(data)
         if stream.is_opaque:
             self._add(stream, Content("stream"))
             return
         try:
-            if stream.packets is not None:
-                for packet in stream.packets.feed(data):
-                    self._add(
-                        stream,
-                        describe_packet(packets.decode(packet), receiver, self._journal.named),
-                    )
+            if stream.reader is not None:
+                for content in stream.reader.messages(data, receiver, self._journal):
+                    self._add(stream, content)
             elif endpoint.name.startswith(f"{sender}-"):
                 self._on_requests(stream, data)
             else:
@@ -167,33 +147,18 @@ class MessageRecorder:
             name += " " + text(argv[1]).lower()
         elif stream.sender in self._clients and name not in ("ROLE", "WAIT"):
             return Content("write")
-        if name == "PUBLISH" and argv[1] == HELLO_CHANNEL:
-            return self._hello(argv[2], to)
-        if name == _IS_MASTER_DOWN:
-            primary, epoch = journal.host(text(argv[2])), int(argv[4])
-            fields = {"primary": primary, "epoch": epoch, "candidate": journal.named(text(argv[5]))}
-            question = f"for a vote in epoch {epoch}"
-            if argv[5] == b"*":
-                question = f"whether {primary} is down"
-            return Content(name, f"asked {to} {question}", fields, f"{name} {primary}")
+        if content := self._narrator.request(name, argv, to, journal):
+            return content
         if name == "PSYNC":
             fields = {"replid": text(argv[1]), "offset": text(argv[2])}
             wanted = "a full sync" if argv[1] == b"?" else f"the stream from offset {text(argv[2])}"
             return Content(name, f"asked {to} for {wanted}", fields)
         if name in _ROLE_COMMANDS:
             words = list(map(text, argv))
-            return Content(name, f"sent {' '.join(words)} to {to}", {"arguments": words[1:]})
+            fields = {"arguments": " ".join(words[1:])}
+            is_promotion = [each.upper() for each in words[1:]] == ["NO", "ONE"]
+            return Content(name, f"sent {' '.join(words)} to {to}", fields, is_major=is_promotion)
         return Content(name)
-
-    def _hello(self, payload: bytes, to: str) -> Content:
-        parts = text(payload).split(",")
-        if len(parts) != _HELLO_FIELDS or parts[7] == "0":
-            return Content("hello")
-        author, group = self._journal.named(parts[2]), parts[4]
-        primary, epoch = self._journal.host(parts[5]), int(parts[7])
-        fields = {"sentinel": author, "group": group, "primary": primary, "config_epoch": epoch}
-        summary = f"sent {to} a hello: the primary of {group} is {primary} (config epoch {epoch})"
-        return Content("hello", summary, fields, f"hello {group}")
 
     def _on_replies(self, stream: _Stream, requests: _Stream | None, data: bytes) -> None:
         unanswered = deque() if requests is None else requests.unanswered
@@ -201,10 +166,8 @@ class MessageRecorder:
             data = data.lstrip(b"\n")  # keep-alives, while the snapshot is prepared
         stream.values.receive(data)
         for reply in stream.values.replies():
-            if isinstance(reply, list) and reply[:2] == [b"message", HELLO_CHANNEL]:
-                self._add(stream, self._hello(reply[2], stream.receiver))
-                continue
-            name, request = unanswered.popleft() if unanswered else ("", None)
+            is_push = isinstance(reply, list) and reply[:1] == [b"message"]
+            name, request = unanswered.popleft() if unanswered and not is_push else ("", None)
             content = self._reply(name, reply, stream.receiver)
             self._add(stream, content._replace(topic=None) if request else content, request)
             if name == "PSYNC" and not isinstance(reply, Failure):
@@ -218,11 +181,8 @@ class MessageRecorder:
             if kind in REFUSALS or name in (*_ROLE_COMMANDS, "PSYNC"):
                 is_major = to in self._clients
                 return Content(kind, f"replied to {to}: {error}", {"error": error}, kind, is_major)
-        elif name == _IS_MASTER_DOWN and isinstance(reply, list):
-            down, vote, epoch = reply[0] == 1, self._journal.named(text(reply[1])), reply[2]
-            answer = f"replied to {to}: the primary is {'down' if down else 'not down'}"
-            answer += "" if vote == "*" else f"; its vote in epoch {epoch} is for {vote}"
-            return Content("reply", answer, {"down": down, "vote": vote, "epoch": epoch}, name)
+        elif content := self._narrator.reply(name, reply, to, self._journal):
+            return content
         elif name == _GET_MASTER_ADDR and isinstance(reply, list):
             primary = self._journal.host(text(reply[0]))
             return Content("reply", f"sent {to} to {primary}", {"primary": primary}, name)
@@ -233,48 +193,3 @@ class MessageRecorder:
         elif name in _ROLE_COMMANDS:
             return Content("reply", f"accepted the {name} of {to}", {"reply": show(reply)})
         return Content("PONG" if name == "PING" else "reply")
-
-
-def describe_packet(message: bus.Message, to: str, named: Callable[[str], str]) -> Content:
-    """Describe a bus message for the node ``to``; ``named`` converts an ID to a name."""
-    header, body = message.header, message.body
-    name, epoch = _PACKET_NAMES[message.type], message.current_epoch
-    fields = {"epoch": epoch, "config_epoch": header.config_epoch, "offset": message.offset}
-    if isinstance(body, bus.Heartbeat):
-        return _heartbeat(name, header, body, to, fields, named)
-    if isinstance(body, bus.Failure):
-        node = named(body.node_id)
-        return Content(name, f"notified {to} that {node} has failed", {**fields, "node": node})
-    if isinstance(body, bus.Update):
-        node, owned = named(body.node_id), slots.describe(body.slots)
-        claim = f"{node} has slots {owned} (config epoch {body.config_epoch})"
-        return Content(
-            name, f"notified {to} that {claim}", {**fields, "node": node, "slots": owned}
-        )
-    descriptions = {
-        bus.AUTH_REQUEST: f"asked {to} for a vote in epoch {epoch}",
-        bus.AUTH_ACK: f"sent its vote to {to} in epoch {epoch}",
-        bus.MFSTART: f"asked {to} to pause writes for a manual failover",
-    }
-    return Content(name, descriptions.get(message.type, ""), fields, name)
-
-
-def _heartbeat(
-    name: str,
-    header: bus.Header,
-    body: bus.Heartbeat,
-    to: str,
-    fields: dict[str, Any],
-    named: Callable[[str], str],
-) -> Content:
-    """Decode PING, PONG or MEET, which is an event if its role, slots or suspects changed."""
-    down = (each for each in body.gossip if each.flags & (bus.PFAIL | bus.FAILED))
-    suspects = sorted(named(bus.text(each.raw_id)) for each in down)
-    primary, owned = named(header.primary_id), slots.describe(header.slots)
-    summary = f"has slots {owned or 'none'} (config epoch {header.config_epoch})"
-    if primary:
-        summary = f"is a replica of {primary}"
-    if suspects:
-        summary += f" and suspects {listed(suspects)}"
-    fields |= {"primary": primary or None, "slots": owned, "suspects": suspects}
-    return Content(name, f"reported to {to} that it {summary}", fields, "header")

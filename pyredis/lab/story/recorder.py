@@ -14,8 +14,9 @@ a timer or a heartbeat began it, ``inference.py`` finds the cause.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
+from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.lab.checks.losses import ranges, seconds
@@ -26,28 +27,31 @@ from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.scenario.render import render, show_action
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.simulator import Runner
-from pyredis.lab.story import views
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.data import DataSampler, acknowledgements
 from pyredis.lab.story.decisions import to_record
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
-from pyredis.lab.story.summary import cache_line, group_losses, short_command, summarize
+from pyredis.lab.story.summary import cache_line, short_command, summarize
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.node import SimNode
+    from pyredis.lab.run.narrator import State
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario, Step
-    from pyredis.lab.story.format import Story, Writes
+    from pyredis.lab.story.format import Loss, Story
+    from pyredis.lab.world.network import Route
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.node.node import Node
 
 _SAMPLE_US: Final = 100 * US_PER_MS  # the interval at which an idle node's state is sampled
 _PART_US: Final = 10_000 * US_PER_MS
 _SLICE_US: Final = 20 * US_PER_MS
+
+_Holders = Callable[[str, int], list[str]]  # the servers that have ever had a client's write
 
 
 class Recording(NamedTuple):
@@ -140,11 +144,12 @@ class _Recorder(StoryBuilder):
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._journal: Journal = Journal(run.network)
-        super().__init__(self._journal)
-        self._messages = MessageRecorder(self._journal, run.clients)
+        super().__init__(self._journal, run.scenario.kind)
+        self._messages = MessageRecorder(self._journal, run.clients, self._narrator)
         self._operations: dict[tuple[str, ...], int] = {}  # event IDs of steps, by their words
         self._labelled: dict[tuple[str, str], int] = {}  # those of unanswered commands with labels
         self._data = DataSampler()
+        self._data.show_keys(each.user.key for each in run.clients.values() if each.user)
         self._next_data_us = 0  # when the data of all nodes are sampled next
         # By node
         self._decided = dict.fromkeys(run.servers, 0)  # how many of its decisions are recorded
@@ -167,14 +172,14 @@ class _Recorder(StoryBuilder):
         self._operations[step.words] = event["id"]
         self._sample_data()
         if verb == "command":
-            self._data.on_command(args[3:])
+            self._data.show_keys(args[3:])
             self._journal.inputs[node] = event["id"]
             if args[1]:
                 self._labelled[node, " ".join(args[2:])] = event["id"]
 
     def after_step(self) -> None:
         """Record the state of the network, which only steps change."""
-        self._update_state("", views.network_state(self._run.network.routes))
+        self._update_state("", network_state(self._run.network.routes))
 
     def on_operator_command(self, words: tuple[str, ...], node: str, command: str) -> None:
         """Record a command sent to a node by the step ``words``, such as a ``reshard``."""
@@ -191,14 +196,16 @@ class _Recorder(StoryBuilder):
             self._sample_data()
         if kind == "data":
             self._messages.on_arrival(*record[2:])
-        elif kind == "ack":
+        elif kind in ("ack", "served"):
             client = self._run.clients[record[2]]
-            server = client.acknowledged[record[3]].node
+            server = client.served[-1].node
             self._update_state(client.name, {"server": server})
             self._messages.on_served(server, client.name)
+            if client.user is not None:
+                self._sample_data()  # the value on each server belongs to this moment
         elif kind == "lock":
             text = f"{record[2]} took the lock, and holds it until {seconds(record[3])}"
-            journal.add("lock", record[2], text, None, True)
+            journal.add("lock", record[2], text, None, True, until=record[3])
         elif kind == "ask" and record[2:4] in self._labelled:
             name, command, reply = *record[2:4], journal.named(record[4])
             text, cause = f"{name} replied to {command}: {reply}", self._labelled.pop(record[2:4])
@@ -222,13 +229,17 @@ class _Recorder(StoryBuilder):
             previous(node)
         journal, name = self._journal, node.name
         parts = parts_of(node)
-        journal.ids[views.node_id(parts)] = name
+        journal.ids[self._narrator.node_id(parts)] = name
         journal.ids.pop("", None)
         triggers = [journal.inputs.pop(name)] if name in journal.inputs else []
         for _, decision in node.decisions[self._decided[name] :]:
             triggers.insert(
-                0, self._add_decision(name, to_record(decision, journal), triggers)["id"]
+                0,
+                self._add_decision(name, to_record(decision, self._narrator, journal), triggers)[
+                    "id"
+                ],
             )
+        has_decided = self._decided[name] < len(node.decisions)
         self._decided[name] = len(node.decisions)
         journal.contexts[name] = triggers[0] if triggers else self._last_event(name)
         if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
@@ -240,11 +251,12 @@ class _Recorder(StoryBuilder):
                 self._sample_data()
             # WHY is expensive, so it is not asked while the node's view is stable.
             state = self._states[name]
-            suspects = set(state.get("suspects", ()))
+            suspects = {*state.get("suspects", ()), *state.get("failed", ())}
             if "groups" in state:  # a Sentinel's answer is about its primaries
                 suspects &= set(state["groups"].values())
-            if changed.keys() - {"offset"} or suspects or state.get("phase"):
-                for answer in views.why(parts, node.clock, journal):
+            is_unknown = name not in self._answers  # it has just started
+            if changed or has_decided or is_unknown or suspects or state.get("phase"):
+                for answer in self._narrator.answers(parts, node.clock, journal):
                     self._add_answer(name, answer)
         # Without clients, data change so rarely that every change is recorded.
         if triggers or journal.now_us >= self._next_data_us or not self._run.clients:
@@ -256,14 +268,14 @@ class _Recorder(StoryBuilder):
         for name, state in self._data.samples(booted):
             self._update_state(name, state)
 
-    def _node_state(self, node: SimNode) -> views.State:
-        return views.node_state(parts_of(node), node.clock, self._journal)
+    def _node_state(self, node: SimNode) -> State:
+        return self._narrator.state(parts_of(node), node.clock, self._journal)
 
     # The result
 
     def story(self, outcome: Outcome, without: tuple[str, ...]) -> Story:
         """Return the story of the finished run."""
-        run, story = self._run, self._story(self._run.scenario.kind)
+        run, story = self._run, self._story()
         story["without"], story["trace"] = [*without], outcome.trace_hash
         story["heartbeats"] = [*self._messages.heartbeats.values()]
         story["acks"] = [*acknowledgements(run.clients.values())]
@@ -272,10 +284,13 @@ class _Recorder(StoryBuilder):
             for client, found in run.checkers.findings.items()
             for where, count in found.unavailable.items()
         ]
-        return finished_story(story, outcome, run.clients.values())
+        reached = run.checkers.loss_checker.copies.ever_on
+        return finished_story(story, outcome, run.clients.values(), reached)
 
 
-def finished_story(story: Story, outcome: Outcome, clients: Collection[SimClient]) -> Story:
+def finished_story(
+    story: Story, outcome: Outcome, clients: Collection[SimClient], ever_on: _Holders | None = None
+) -> Story:
     """Add a run's scenario, verdict, outages, losses and summary to its story, and return it."""
     scenario, end_us = outcome.scenario, story["end"]
     names = tuple(each.name for each in clients)
@@ -284,8 +299,8 @@ def finished_story(story: Story, outcome: Outcome, clients: Collection[SimClient
     story["scenario"] = render(scenario)
     story["passed"] = outcome.succeeded
     story["nodes"] = [{"name": name, "type": kind} for kind in hosts for name in hosts[kind]]
-    story["outages"] = find_outages(clients, story["events"], story["states"], end_us)
-    story["losses"] = group_losses(_lost_writes(outcome))
+    story["outages"] = find_outages(clients, story)
+    story["losses"] = [loss for each in clients for loss in _losses(outcome, each, ever_on)]
     longest_us = longest_outage_us(clients, end_us)
     load_end_us = max((each.load.end_us for each in clients), default=0)
     story["summary"] = summarize(story, outcome.counters["acked"], longest_us, load_end_us)
@@ -305,16 +320,37 @@ def parts_of(node: SimNode) -> Node:
     return node.parts
 
 
-def _lost_writes(outcome: Outcome) -> Iterator[tuple[str, Writes]]:
-    """Yield the cause and the description of each group of lost writes."""
-    for lost in outcome.lost:
-        writes: Writes = {
-            "client": lost.client,
-            "count": len(lost.numbers),
-            "ranges": [[*each] for each in ranges(lost.numbers)],
-            "nodes": [*lost.nodes],
-            "from": lost.first_us,
-            "until": lost.last_us,
-            "why": lost.why,
-        }
-        yield lost.cause, writes
+def _losses(outcome: Outcome, client: SimClient, ever_on: _Holders | None) -> Iterator[Loss]:
+    """Yield a client's lost writes, in series that had the same copies."""
+
+    lost = {n for each in outcome.lost if each.client == client.name for n in each.numbers}
+
+    def fate(number: int) -> tuple[str, list[str] | None] | None:
+        node = client.acknowledged[number].node
+        if number not in lost:
+            return None
+        if ever_on is None:
+            return node, None
+        return node, [each for each in ever_on(client.name, number) if each != node]
+
+    for copies, series in groupby(client.acknowledged, fate):
+        if copies is not None:
+            numbers = [*series]
+            yield {
+                "client": client.name,
+                "count": len(numbers),
+                "ranges": [[*each] for each in ranges(numbers)],
+                "node": copies[0],
+                "from": client.acknowledged[numbers[0]].time_us,
+                "until": client.acknowledged[numbers[-1]].time_us,
+                "reached": copies[1],
+            }
+
+
+def network_state(network: Mapping[tuple[str, str], Route]) -> State:
+    """Return the blocked and the delayed routes among those of a network."""
+    routes = sorted(network.items())
+    return {
+        "blocked": [[*hosts] for hosts, route in routes if route.blocked],
+        "slow": [[*hosts, route.lag_us] for hosts, route in routes if route.lag_us],
+    }

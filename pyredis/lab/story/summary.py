@@ -1,24 +1,33 @@
-"""A story as text: the summary that ends ``lab run``, and the answer of ``lab explain``."""
+"""A story as text: the summary that ends ``lab run``, and the answer of ``lab explain``.
+
+Each sentence is of one of three kinds. What is none of them is not said.
+
+    a measurement   a time, a count, or the servers that had a write
+    a decision      a node's own typed event, or its own reason with the time for which that held
+    a cause         a step without which an effect was gone (``counterfactual.py``)
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.story.wording import after, counted, duration, listed
+from pyredis.lab.story.phases import SHORTEST_US
+from pyredis.lab.wording import counted, duration, listed
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.cache import CacheUser
-    from pyredis.lab.story.format import Event, Loss, Outage, Story, Writes
+    from pyredis.lab.story.format import Event, Loss, Outage, Reason, Story
 
-_EVENT_LINES_MAX: Final = 10
+_EVENT_LINES_MAX: Final = 12
 _CLIENTS_MAX: Final = 3
 _LOSSES_MAX: Final = 4
+_REASONS_MAX: Final = 3  # of one phase
 _RECENT: Final = 5  # major events that ``explain`` lists
-_KEY_EVENTS: Final = 4  # those that it lists with the causes of a decision
+_KEY_EVENTS: Final = 6  # those that it lists with the causes of a decision
 _SIMULTANEOUS_US: Final = 100 * US_PER_MS  # events this close need no separate times
 _MINOR_SHARE: Final = 0.05  # a shorter phase of an outage gets no explanation in the summary
 _SLOT: Final = re.compile(r"(?<=SLOT )\d+")
@@ -26,14 +35,14 @@ _NUMBER: Final = re.compile(r"(?<!\w)\d[\d.]*( m?s\b)?")
 
 
 def summarize(story: Story, acknowledged: int, longest_us: int, load_end_us: int) -> list[str]:
-    """Return about ten lines: the major events, the outages and the losses.
+    """Return the major events, the outages and the losses, in about fifteen lines.
 
     ``acknowledged`` counts the writes of all clients. ``longest_us`` is their longest outage, which
     may be too short to be in the story. ``load_end_us`` is when the last client stops.
     """
     lines = ["What happened", *_major_events(story["events"])]
     if not any(node["type"] == "client" for node in story["nodes"]):
-        return [*lines, "No client ran, so the run shows no outage and no loss."]
+        return [*lines, "No load ran, so outages and losses were not measured."]
     lines += [*_outages(story["outages"])] or [_no_outage(story, longest_us, load_end_us)]
     return [*lines, *_losses(story, acknowledged)]
 
@@ -77,7 +86,7 @@ def _priority(event: Event) -> int:
     """Return an event's priority, 0 being the highest. A long summary omits the lowest first."""
     if event["type"] == "violation":
         return 0
-    if event["type"] == "fault" or event.get("rule") in ("ReplicaPromoted", "ElectionWon"):
+    if event["type"] == "fault" or "successor" in event:
         return 1
     return 2 if event["type"] in ("decision", "process") else 3
 
@@ -107,9 +116,9 @@ def _group_text(group: list[Event]) -> str:
     elif first["type"] == "decision" and first["rule"].startswith("Tilt"):
         text = listed(nodes) + text.removeprefix(first["node"])
     elif others := _other_nodes(group):
-        text += f"; so did {listed(others)}"
+        text += f"; likewise {listed(others)}"
     if len(set(nodes)) < len(nodes):
-        text += f" ({len(group)} times in all, the last at {seconds(last_us)})"
+        text += f" ({len(group)} such events, the last at {seconds(last_us)})"
     elif last_us - first["time"] >= _SIMULTANEOUS_US:
         text += f" (the last at {seconds(last_us)})"
     return text
@@ -147,7 +156,7 @@ def _no_outage(story: Story, longest_us: int, load_end_us: int) -> str:
     """Return the line for a run without outages. It names a step that no client could notice."""
     line = "Outage: none"
     if longest_us:
-        line += f"; the longest delay of a write was {duration(longest_us)}"
+        line += f" of {duration(SHORTEST_US)} or more; the longest was {duration(longest_us)}"
     steps = (each for each in story["events"] if each["type"] == "fault")
     if late := next((each for each in steps if each["time"] >= load_end_us), None):
         line += f"; the load ended at {seconds(load_end_us)}, before '{late['action']}'"
@@ -162,61 +171,73 @@ def _outages(outages: Sequence[Outage]) -> Iterator[str]:
     for longest, *others in list(by_client.values())[:_CLIENTS_MAX]:
         total = duration(sum(map(_length_us, others)))
         more = f"; also {counted(len(others), 'shorter outage')}, {total} in all" if others else ""
-        if not all(each["servers"][0] for each in others):
-            more += " (one before its first acknowledged write)"
-        yield f"Outage: {longest['text']}{more}"
-        minor = []
-        for phase in filter(_length_us, longest["phases"]):
-            length = duration(_length_us(phase))
-            if _length_us(phase) < _MINOR_SHARE * _length_us(longest):
-                minor.append(f"{phase['name']} {length}")
-            else:
-                yield f"{length:>12}  {phase['name']}: {phase['text']}"
-        if minor:
-            yield f"{'the rest':>12}  {', '.join(minor)}"
+        yield f"Outage: {_outage_text(longest)}{more}"
+        yield from _phase_lines(longest, _MINOR_SHARE)
     if rest := list(by_client)[_CLIENTS_MAX:]:
         yield f"Outage: shorter ones also for {listed(rest)}"
 
 
+def _outage_text(outage: Outage) -> str:
+    length = duration(_length_us(outage))
+    text = f"{outage['client']} had no service for {length} from {seconds(outage['from'])}"
+    if "because" in outage:
+        text += f", {outage['because']['text']}"
+    if not outage["ended"]:  # the client or the run has stopped, so nothing later is known
+        text += f", and still had none at {seconds(outage['until'])}"
+    return text + (f"; {outage['note']}" if "note" in outage else "")
+
+
+def _phase_lines(outage: Outage, minor_share: float) -> Iterator[str]:
+    """Yield the phases with their reasons. Those under ``minor_share`` get one line together."""
+    minor = []
+    for phase in filter(_length_us, outage["phases"]):
+        length = duration(_length_us(phase))
+        if _length_us(phase) < minor_share * _length_us(outage):
+            minor.append(f"{phase['name']} {length}")
+            continue
+        if len(outage["phases"]) > 1 or phase["text"]:
+            yield f"{length:>12}  {phase['name']}" + (phase["text"] and f": {phase['text']}")
+        longest = sorted(phase["reasons"], key=_length_us, reverse=True)[:_REASONS_MAX]
+        yield from (f"{'':16}{_reason_text(each)}" for each in phase["reasons"] if each in longest)
+    if minor:
+        yield f"{'the rest':>12}  {', '.join(minor)}"
+
+
+def _reason_text(reason: Reason) -> str:
+    when = f"for {duration(_length_us(reason))} from {seconds(reason['from'])}"
+    return f"{when}, {reason['node']} {reason['text']}"
+
+
 def _losses(story: Story, acknowledged: int) -> Iterator[str]:
-    """Yield the numbers of lost and unavailable writes, and a line for each loss."""
+    """Yield the number of lost writes, and a line for each loss and for unavailable writes."""
     if not acknowledged:
-        yield "Lost: none, because no write was acknowledged"
+        yield "Lost: nothing to count, since no client has counted an acknowledged write"
         return
     lost = sum(loss["count"] for loss in story["losses"])
-    line = f"Lost: {lost or 'none'} of {counted(acknowledged, 'acknowledged write')}"
-    if unavailable := story["unavailable"]:
-        count, places = sum(each["count"] for each in unavailable), unavailable[0]["where"]
-        line += f"; no primary serves {count} of them, which are on {places}"
-        line += " or elsewhere" if any(each["where"] != places for each in unavailable) else ""
-    yield line
+    has_mix = re.search(r"(?m)^load .* mix (?!none)", story["scenario"])
+    aside = "; the commands of a mix are not counted" if has_mix else ""
+    yield f"Lost: {lost or 'none'} of {counted(acknowledged, 'acknowledged write')}{aside}"
     yield from _loss_lines(story["losses"])
+    for each in story["unavailable"]:
+        writes = f"{counted(each['count'], 'write')} of {each['client']}"
+        yield f"Unavailable: {writes}, held only by {each['where']}"
 
 
 def _loss_lines(losses: Sequence[Loss]) -> Iterator[str]:
     largest = sorted(losses, key=lambda loss: -loss["count"])
     yield from (f"{loss['count']:>12}  {_loss_text(loss)}" for loss in largest[:_LOSSES_MAX])
     if rest := sum(loss["count"] for loss in largest[_LOSSES_MAX:]):
-        yield f"{rest:>12}  in other ways, which 'pyredis lab explain' lists"
+        yield f"{rest:>12}  more, which 'pyredis lab explain' lists"
 
 
 def _loss_text(loss: Loss) -> str:
     """Describe a loss, without its number of writes."""
-    clients = listed(each["client"] for each in loss["writes"])
-    because = f", {loss['because']['text']}" if "because" in loss else ""
-    return f"of {clients}{because} ({loss['cause']}): {loss['writes'][0]['why']}"
-
-
-def group_losses(lost: Iterable[tuple[str, Writes]]) -> list[Loss]:
-    """Join the writes that were lost in the same way, and so in the same group of servers."""
-    losses: dict[tuple[str, str], Loss] = {}
-    for cause, writes in lost:
-        empty: Loss = {"cause": cause, "count": 0, "text": "", "writes": []}
-        loss = losses.setdefault((cause, writes["why"]), empty)
-        loss["count"] += writes["count"]
-        loss["writes"].append(writes)
-        loss["text"] = f"{counted(loss['count'], 'write')} ({cause}): {writes['why']}"
-    return [*losses.values()]
+    when = f"from {seconds(loss['from'])} to {seconds(loss['until'])}"
+    text = f"of {loss['client']}, acknowledged by {loss['node']} "
+    text += when if loss["count"] > 1 else f"at {seconds(loss['from'])}"
+    if (reached := loss["reached"]) is not None:
+        text += f", and copied to {listed(reached) or 'no other server'}"
+    return text + (f"; lost {loss['because']['text']}" if "because" in loss else "")
 
 
 def cache_line(client: str, user: CacheUser) -> str:
@@ -231,14 +252,15 @@ def cache_line(client: str, user: CacheUser) -> str:
 # lab explain
 
 
-def overview(story: Story) -> Iterator[str]:
-    """Yield lines for all major events, all outages with their phases, and all losses."""
+def overview(story: Story, is_complete: bool = False) -> Iterator[str]:
+    """Yield lines for all major events or all events, all outages, and all losses."""
     yield "What happened"
-    yield from (_line(each["time"], each["text"]) for each in story["events"] if each["major"])
+    for event in story["events"]:
+        if event["major"] or (is_complete and event["type"] != "why"):
+            yield _line(event["time"], event["text"])
     for outage in story["outages"]:
-        yield f"Outage: {outage['text']}"
-        for phase in outage["phases"]:
-            yield f"{duration(_length_us(phase)):>12}  {phase['name']}: {phase['text']}"
+        yield f"Outage: {_outage_text(outage)}"
+        yield from _phase_lines(outage, minor_share=0)
     yield from (f"Lost: {loss['count']} {_loss_text(loss)}" for loss in story["losses"])
 
 
@@ -269,12 +291,10 @@ def _why(story: Story, decision: Event, is_complete: bool) -> Iterator[str]:
     """Yield the causes of a decision, and the major events that led to it, or all of them."""
     events, because = story["events"], decision.get("because")
     place = f" ({decision['file']}, line {decision['line']})" if decision["file"] else ""
-    yield f"Why the last decision was made{place}"
+    yield f"What led to the last decision{place}"
     if because is not None:
         yield f"  It was made {because['text']}."
-    else:
-        yield f"  It was made at {seconds(decision['time'])}{after(events[: decision['id']])}."
-    steps = [events[each] for group in (because["steps"] if because else ()) for each in group]
+    steps = [events[each] for each in because["steps"]] if because else []
     chain = [each for each in causes(story, decision) if each["type"] != "fault"]
     shown = chain if is_complete else [each for each in chain if each["major"]][-_KEY_EVENTS:]
     for event in sorted([*steps, *shown], key=lambda each: each["id"]):
@@ -315,10 +335,8 @@ def explain(story: Story, time_us: int, is_complete: bool = False) -> Iterator[s
 
 def _client_status(story: Story, name: str, state: dict[str, Any], time_us: int) -> str:
     for outage in story["outages"]:
-        for phase in outage["phases"] if outage["client"] == name else ():
-            if phase["from"] <= time_us < phase["until"]:
-                waited = duration(time_us - outage["from"])
-                return f"no service for {waited}; {phase['name']}: {phase['text']}"
+        if outage["client"] == name and outage["from"] <= time_us < outage["until"]:
+            return f"no service for {duration(time_us - outage['from'])}"
     return f"last served by {state['server']}" if state.get("server") else "not served yet"
 
 
@@ -345,4 +363,4 @@ def _state_phrases(state: dict[str, Any]) -> Iterator[str]:
         if state.get(key):
             yield f"{verb} {listed(state[key])}"
     if deadline := state.get("deadline"):
-        yield f"{deadline['name']} ends at {seconds(deadline['at'])}"
+        yield f"its timer '{deadline['name']}' would expire at {seconds(deadline['at'])}"

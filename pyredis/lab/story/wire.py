@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from pyredis.cluster.model import packets
-from pyredis.lab.story.messages import HELLO_CHANNEL, describe_packet
+from pyredis.lab.cluster.narrator import describe_packet
+from pyredis.lab.sentinel.narrator import HELLO_CHANNEL
 from pyredis.lab.world.trace import Record, show_line, show_record
 from pyredis.protocol.client.replies import ReplyReader, show, text
 

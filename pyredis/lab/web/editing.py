@@ -14,7 +14,7 @@ from pyredis.base.quorum import majority
 from pyredis.lab.scenario.groups import monitored
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import show_time
-from pyredis.lab.story.wording import counted
+from pyredis.lab.wording import counted
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 SIZES: Final = {
@@ -67,7 +67,7 @@ def add_client(text: str, time_us: int) -> str:
     lines = text.rstrip().split("\n")
     # It precedes the steps, because "partition n1" applies only to the hosts declared so far.
     at = min((step.line - 1 for step in scenario.steps), default=len(lines))
-    lines.insert(at, f"load {name} to {target} from {_time(time_us)} mix none")
+    lines.insert(at, f"load {name} to {target} from {_time(time_us)}")
     return _with_tail("\n".join([*lines, ""]), time_us)
 
 

@@ -9,6 +9,7 @@ loses power or the processes are killed earlier, only a prefix of the operations
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import deepcopy
 from typing import TYPE_CHECKING
 
 from pyredis.server.inmemory.disk import SimDisk, SimOutput
@@ -31,6 +32,10 @@ class NodeDisk(SimDisk):
         """Apply injected faults (OSError, PowerCut) and notify the owner before a change."""
         super().act(action)
         self._on_action(action)
+
+    def copy_files(self, other: NodeDisk) -> None:
+        """Replace all files by copies of those that a program would see on another disk."""
+        self._names, self._folders = deepcopy((other._names, other._folders))
 
     # A child's work
 

@@ -10,6 +10,7 @@ The main kinds of record, and their fields:
     open link from to         data link to bytes      close link node    stall link node
     lost link node reason     disk node action        log node level text
     fault text                ask node command reply  ack client number  fail kind text
+    served client             lock client until
     lost-write text           (at the end of the run)
 """
 

@@ -66,14 +66,14 @@ def _run_levels(exercise: Client, load: Load, options: argparse.Namespace) -> in
 
     first = exercise.trial(exercise.level[0], 1)
     with loaded(load, first, runs.addresses(first)) as modules:
+        search = runs.Search(exercise, modules)
         for number in [options.level] if options.level else range(1, len(exercise.level) + 1):
             level, scores = exercise.level[number - 1], []
             for seed in options.seeds:
-                trial = exercise.trial(level, seed)
                 if options.real:
-                    session = _run_real(trial, load, options.server)
+                    session = _run_real(exercise.trial(level, seed), load, options.server)
                 else:
-                    session = runs.simulate(trial, modules)
+                    session = runs.simulate(search.trial(level, seed), modules)
                 if options.verbose:
                     echo(*session.details(session.application.calls), sep="\n")
                 if session.finding is not None:

@@ -27,8 +27,8 @@ from pyredis.lab.scenario.render import render, show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.wording import counted
 from pyredis.lab.web.page import render_page
+from pyredis.lab.wording import counted
 from pyredis.tools.lab.arguments import (
     Commands,
     LabError,

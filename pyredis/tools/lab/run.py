@@ -8,6 +8,7 @@ from contextlib import nullcontext
 from pathlib import Path
 
 from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.course.introduction import SCENARIO, add_introduction
 from pyredis.lab.display import echo, status_line
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario
@@ -51,7 +52,7 @@ def add_commands(commands: Commands) -> None:
     explained.add_argument("--at", type=virtual_time, metavar="TIME", help="a moment, such as 6.5s")
     explained.add_argument("--seed", type=seed_number, help="the random seed (default: 1)")
     explained.add_argument(
-        "--all", action="store_true", help="with --at: list every step that led to the decision"
+        "--all", action="store_true", help="also list the messages and the smaller decisions"
     )
     add_changes(explained)
 
@@ -155,6 +156,10 @@ def _run_scenario(options: argparse.Namespace) -> int:
         if not options.no_causes:
             inquiry = Inquiry(recording, runner)
             finish(inquiry.of_all() if saves_story else inquiry.of_harm())
+        # The introduction states facts of one run, so any change of that run leaves it out.
+        is_changed = options.seed != 1 or options.set or options.without or options.functions
+        if options.file == SCENARIO and not (is_changed or Path(SCENARIO).exists()):
+            add_introduction(story)
     if story is not None and options.story is not None:
         write_file(options.story, dumps(story).encode())
     if story is not None and options.html is not None:
@@ -249,6 +254,10 @@ def _explain(options: argparse.Namespace) -> int:
         finish(inquiry.of_harm())
     if options.at is not None and options.at > story["end"]:
         raise LabError(f"--at {show_time(options.at)}: the run ends at {show_time(story['end'])}")
-    lines = overview(story) if options.at is None else explain(story, options.at, options.all)
+    lines = (
+        overview(story, options.all)
+        if options.at is None
+        else explain(story, options.at, options.all)
+    )
     echo("\n".join(lines))
     return 0

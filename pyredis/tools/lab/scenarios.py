@@ -122,8 +122,8 @@ def _compare(options: argparse.Namespace) -> int:
     """
     name, _, values = options.vary.partition("=")
     variants = {f"{name}={each}": prepare(options, f"{name}={each}") for each in values.split(",")}
-    if all(load.only_reads for scenario, _ in variants.values() for load in scenario.loads):
-        raise LabError(f"{options.file} has no client that writes, so it has no outages to compare")
+    if not any(scenario.loads for scenario, _ in variants.values()):
+        raise LabError(f"{options.file} has no client, so it has no outages to compare")
     results, seeds = {}, options.seeds
     for setting, (scenario, runner) in variants.items():
         runs = compare.measure(runner, scenario, seeds, options.jobs)

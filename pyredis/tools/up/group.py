@@ -13,7 +13,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.lab.story.wording import counted, duration
+from pyredis.lab.wording import counted, duration
 from pyredis.local import Node, State
 from pyredis.real.group import Group, exit_reason
 from pyredis.real.hub import Report

@@ -16,7 +16,7 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from pyredis.lab.story.wording import duration
+from pyredis.lab.wording import duration
 from pyredis.local import Node, State
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout

@@ -18,7 +18,6 @@ from pyredis.data.keyspace.digest import data_digest
 from pyredis.data.keyspace.keyspace import Keyspace
 from pyredis.lab.clients import workload
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.persistence.rdb import payload, writer
 from pyredis.persistence.rdb.format import Key
 from pyredis.persistence.rdb.reader import Reader
@@ -30,6 +29,7 @@ from pyredis.tools.files.rdb_view import TYPES, key_filter, plain_text
 from tests.commands.modules.examples import EXAMPLES, Example
 from tests.support import ROOT, EngineClient, Push, ReplyError, hostile, new_client
 from tests.support.payloads import seal
+from tests.support.scenarios import parse_demanding
 from tests.support.simlog import again, rewrite
 from tests.support.simserver import SimServer
 
@@ -342,7 +342,7 @@ at 4s kill b
 at 5s start b
 end 15s
 """
-    outcome = Simulation(parse_scenario(text % ",".join(workload.MODULE_MIX)), 1).run()
+    outcome = Simulation(parse_demanding(text % ",".join(workload.MODULE_MIX)), 1).run()
     assert not outcome.violations
 
 

@@ -76,7 +76,7 @@ class Server(Stub):
         self.erase()
 
     def erase(self) -> None:
-        self.disk = Stub(room_bytes=None, exists=lambda name: self.has_snapshot)
+        self.disk = Stub(room_bytes=None, actions=0, lives=0, exists=lambda name: self.has_snapshot)
         self.files = Stub(disk=self.disk)
 
 

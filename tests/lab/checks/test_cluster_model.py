@@ -115,20 +115,6 @@ HOPELESS = {"a.state": DOWN, "b.state": DOWN}
 ONE_VOTE = "1 of 3 primaries can vote, and a replica needs 2 votes"
 
 
-@table(
-    ({"a.state": DOWN}, ""),
-    ({"a.state": DOWN, "d>b.blocked": True}, ""),
-    (HOPELESS, ONE_VOTE),
-    (HOPELESS | {"d>c.blocked": True}, ONE_VOTE),
-    (HOPELESS | {"b.incarnation": 0, "b.cluster": None}, ONE_VOTE),
-    (HOPELESS | {"d.me.primary": None, "e.sees.a.slots": 2 << SLOT}, ""),
-)
-def test_why_no_replica_can_win(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    run.apply(changes)
-    assert ClusterFailoverModel(run).obstacle(run.w) == expected
-
-
 # Slot migrations
 
 MIGRATING = {"a.cluster.migrating": {SLOT: Stub(id="B")}}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from pyredis.lab.checks.loss_checker import LossChecker
 from pyredis.lab.checks.losses import Cause, LostWrites, Verdict, bitmap, ledgers
 from tests.lab.checks.stubs import NOW, Changes, Node, Run, S, ScriptedModel, command, table
@@ -159,13 +161,18 @@ ON_B = {"b (a replica)": 2}
     ({"is_down": True, "b_has": (0,)}, ({(1,): "not-persisted"}, {"b (a replica)": 1}, 0)),
     (
         {"is_down": True, "b_has": (), "a.has_snapshot": True},
-        ({}, {"a (down, possibly in its files)": 2}, 0),
+        ({}, {"a (down, in its files)": 2}, 0),
     ),
     ({"a_keeps": (1,)}, ({(0,): "violation"}, {}, 0)),
     ({"a_keeps": (1,), "model.not_serving": "c"}, ({(0,): "violation"}, {}, 0)),
     ({"a_keeps": (), "is_down": True}, ({(0, 1): "violation"}, {}, 0)),
 )
-def test_kept_lost_and_unavailable_writes(changes: Changes, expected: object) -> None:
+def test_kept_lost_and_unavailable_writes(
+    changes: Changes, expected: object, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        "pyredis.lab.checks.copies.load_files", lambda n: [n.engine] * n.has_snapshot
+    )
     group = Group()
     case = group.apply(changes, is_down=False, a_keeps=(0, 1), b_has=(0, 1))
     group.write(group.a, 0)

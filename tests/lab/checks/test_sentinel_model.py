@@ -13,7 +13,7 @@ from pyredis.sentinel.model.events import (
     ReplicaAdded,
     ReplicaSelected,
 )
-from tests.lab.checks.sentinels import PRIMARY, Deployment, everywhere, member
+from tests.lab.checks.sentinels import PRIMARY, Deployment, member
 from tests.lab.checks.stubs import DOWN, NOW, PAUSED, Changes, S, command, event, table
 
 BEGUN = 90 * S
@@ -118,20 +118,3 @@ def test_a_reelection_is_a_selection_after_the_start_of_a_tenure() -> None:
 
 
 LONELY = {"t.state": DOWN, "u.state": PAUSED}
-
-
-@table(
-    ({}, ""),
-    ({"s>t.blocked": True, "s>u.blocked": True}, ""),
-    (everywhere("state", DOWN), "no Sentinel runs"),
-    (LONELY, "1 of 3 Sentinels can vote, and a leader needs 2 votes"),
-    (LONELY | {"w.load.group": "g"}, "1 of 3 Sentinels can vote, and a leader needs 2 votes"),
-    (LONELY | {"w.load.group": "other"}, ""),
-    (
-        everywhere("group.settings.quorum", 3) | {"s>t.blocked": True, "s>u.blocked": True},
-        "2 of 3 Sentinels can vote, and a leader needs 3 votes",
-    ),
-)
-def test_why_there_is_no_leader(changes: Changes, expected: str) -> None:
-    run, model = failover(changes)
-    assert model.obstacle(run.w) == expected

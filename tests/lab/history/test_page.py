@@ -61,4 +61,4 @@ def test_the_page_of_a_run_shows_the_fault_beside_the_marked_operations(
     before = page.locator(".operations .now").get_attribute("d")
     page.locator(".culprit").last.click()
     assert page.locator(".operations .now").get_attribute("d") != before
-    assert "reads from n2" in "".join(page.locator(".card").all_text_contents())
+    assert "read → 4" in "".join(page.locator(".card").all_text_contents())

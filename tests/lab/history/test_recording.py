@@ -55,7 +55,10 @@ def test_a_redirected_operation_is_recorded_once() -> None:
 
 
 def test_errors_have_no_effect_and_the_story_keeps_the_history() -> None:
-    text = ONE + "load w1 to n1 rate 4 register write,read\nat 2s n1: CONFIG SET maxmemory 1\n"
+    text = (
+        ONE
+        + "load w1 to n1 rate 2 from 750ms register write,read\nat 2s n1: CONFIG SET maxmemory 1\n"
+    )
     outcome, story = record(parse_scenario(text + "expect linearizable"), 1)
     assert outcome.violations == []
     labels = [bar["label"] for bar in loads(dumps(story))["history"]["bars"]]
@@ -74,7 +77,6 @@ def test_errors_have_no_effect_and_the_story_keeps_the_history() -> None:
         ),
         ("load w1 to n1 lock 1s\nexpect double-locks == 0", "only one client"),
         ("load w1 to n1 register read\nexpect not linearizable", "it holds for all"),
-        ("load w1 to n1 register read\nexpect outage < 1s", "only a client that writes"),
         ("load w1 to n1 mix none\nexpect unanswered == 0", "no client has the option"),
         ("load w1 to n1 counter read\nat 2s n1: INCR counter\nexpect linearizable", "read -> 1"),
     ],

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
+from pyredis.lab.exercises.clients.aims import LENGTHS_US, Aim
 from pyredis.lab.exercises.clients.applications import APPLICATIONS
 from pyredis.lab.exercises.model import (
     Exercise,
@@ -17,7 +18,7 @@ from pyredis.lab.exercises.model import (
 )
 from pyredis.lab.scenario.model import Scenario, Step
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.world.world import US_PER_MS, World
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 _SHIFT_MAX_US: Final = 100 * US_PER_MS
 
@@ -37,6 +38,9 @@ standard library, `print`, and the module `lab`:
 
 Pub/Sub and the commands of operators are refused. Lua scripts work, except on a site that runs the
 servers inside the browser. Every exercise can be solved without them."""
+_SEARCH: Final = """\
+The grader searches for your mistakes: it aims the faults of a level at each of your commands in
+turn, briefly and for long. Where it makes a fault last 2 s longer, a call may take 2 s longer."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -46,6 +50,7 @@ class Level:
     name: str
     faults: tuple[str, ...] = ()  # each has the steps of one fault and its repair
     pauses: int = 0  # how often a client's process stops where it could go on, in percent
+    aims: tuple[str, ...] = ()  # kinds of fault to aim at each command, in further runs
     grace: tuple[float, ...] = ()  # the start and end of a period in which registers may lose data
     outage: float  # the most seconds that a call may take
     round_trips: float = 0  # the most that the average call may need; 0 is no limit
@@ -62,11 +67,36 @@ class Trial(NamedTuple):
     seed: int
     scenario: Scenario  # each ``load`` gives only a client's name, rate and period
     faults: tuple[tuple[Step, ...], ...] = ()  # the scenario's steps, by fault
+    aim: Aim | None = None  # a fault that strikes in the clients
 
     def with_faults(self, faults: Sequence[tuple[Step, ...]]) -> Trial:
         """Return the trial with these faults in place of its own."""
         steps = tuple(sorted(itertools.chain(*faults), key=lambda step: step.time_us))
         return self._replace(scenario=replace(self.scenario, steps=steps), faults=tuple(faults))
+
+    def moved(self, start_us: int, longer_us: int) -> Trial:
+        """Return the trial with its first fault at ``start_us``, and each fault this much longer.
+
+        The clients work for as much longer, and a call may take as much longer.
+        """
+        shift_us = start_us - self.faults[0][0].time_us
+        faults = [
+            tuple(
+                replace(
+                    each,
+                    time_us=each.time_us + shift_us + longer_us * (each.time_us > steps[0].time_us),
+                )
+                for each in steps
+            )
+            for steps in self.faults
+        ]
+        later_us, scenario, level = shift_us + longer_us, self.scenario, self.level
+        loads = tuple(each._replace(end_us=each.end_us + later_us) for each in scenario.loads)
+        scenario = replace(scenario, loads=loads, end_us=scenario.end_us + later_us)
+        changes_s = shift_us / US_PER_S, later_us / US_PER_S
+        grace = tuple(map(sum, zip(level.grace, changes_s, strict=False)))
+        level = replace(level, grace=grace, outage=level.outage + longer_us / US_PER_S)
+        return self._replace(scenario=scenario, level=level).with_faults(faults)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -84,17 +114,16 @@ class Client(Exercise):
     def plan(self, secret: str) -> list[Planned]:
         """Return a check for each level, with the seed of its first run."""
         return [
-            Planned(f"level {number}: {level.name}", self.seeds(level, secret)[0], level.points)
+            Planned(f"level {number}: {level.name}", self.first_seed(level, secret), level.points)
             for number, level in enumerate(self.level, 1)
         ]
 
-    def seeds(self, level: Level, secret: str) -> range:
-        """Return the seeds of a level's runs."""
-        first = 1 + derived_seed(secret, self.name, level.name) % 1_000_000
-        return range(first, first + level.runs)
+    def first_seed(self, level: Level, secret: str) -> int:
+        """Return the seed of a level's first run. The other runs have the following ones."""
+        return 1 + derived_seed(secret, self.name, level.name) % 1_000_000
 
     def trial(self, level: Level, seed: int) -> Trial:
-        """Return a run of a level. The seed delays each fault by up to 100 ms."""
+        """Return a run of a level without an aim. The seed delays each fault by up to 100 ms."""
         rng, faults = World(seed).stream("faults"), []
         for text in level.faults:
             shift_us = rng.randrange(_SHIFT_MAX_US // US_PER_MS) * US_PER_MS
@@ -124,6 +153,8 @@ class Client(Exercise):
         if not self.level or any(e.runs < 1 or len(e.grace) not in (0, 2) for e in self.level):
             raise ExerciseError("at least one [[level]] is needed, with runs, and grace [FROM, TO]")
         for level in self.level:
+            if not set(level.aims) <= set(LENGTHS_US) - (set() if level.faults else {"faults"}):
+                raise ExerciseError(f"aims must be some of {', '.join(LENGTHS_US)} (with faults)")
             parse_scenario("\n".join((self.setup, *level.faults)), f"the level {level.name!r}")
 
     def _details(self) -> Iterator[str]:
@@ -133,4 +164,6 @@ class Client(Exercise):
             trips = f"{level.round_trips:g}" if level.round_trips else "any"
             rows.append(f"| {number} | {level.name} | {level.outage:g} s | {trips} |")
         yield "\n".join(rows)
-        yield "The *score* is the same two figures, over all levels. Lower is better."
+        if any(each.aims for each in self.level):
+            yield _SEARCH
+        yield "The *score* is the same two figures, over the runs without an aim. Lower is better."

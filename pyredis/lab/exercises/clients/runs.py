@@ -10,6 +10,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.exercises.clients.aims import Aim, Shape, aims_at
 from pyredis.lab.exercises.clients.calls import Finding, Score
 from pyredis.lab.exercises.clients.session import Session, loaded
 from pyredis.lab.exercises.marks import Sheet, printable
@@ -20,9 +21,10 @@ from pyredis.lab.scenario.configuration import resolve
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.story.recorder import record_run
+from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
-    from pyredis.lab.exercises.clients.exercise import Client, Trial
+    from pyredis.lab.exercises.clients.exercise import Client, Level, Trial
     from pyredis.lab.scenario.model import Scenario
     from pyredis.lab.story.format import State, Story
 
@@ -90,6 +92,47 @@ def simulate(trial: Trial, modules: Modules) -> Session:
     return run.session
 
 
+class Search:
+    """The runs of one submission. A level and a seed determine a run, with its aim if it has one.
+
+    The constructor and ``trial`` run the student's code, and raise SubmissionError.
+    """
+
+    def __init__(self, exercise: Client, modules: Modules) -> None:
+        """Survey the commands that the submission sends."""
+        self._exercise, self._modules = exercise, modules
+        sent = self._survey(exercise.trial(replace(exercise.level[0], pauses=0), 1), until_us=None)
+        self._shapes = [*dict.fromkeys(shape for _, shape in sent)]
+
+    def _survey(self, trial: Trial, until_us: int | None) -> list[tuple[int, Shape]]:
+        run = ClientRun(trial.with_faults(()), self._modules)
+        run.start()
+        run.advance(until_us or trial.scenario.end_us)
+        return run.session.sent
+
+    def aims(self, level: Level) -> list[Aim | None]:
+        """Return the aim of each run that a level needs. As many successive seeds have them all."""
+        faults = self._exercise.trial(level, 1).faults
+        can_last = any(steps[0].time_us < steps[-1].time_us for steps in faults)
+        return [*[None] * level.runs, *aims_at(level.aims, self._shapes, can_last)]
+
+    def trial(self, level: Level, seed: int) -> Trial:
+        """Return the run of a level that has this seed."""
+        trial, aims = self._exercise.trial(level, seed), self.aims(level)
+        aim = aims[seed % len(aims)]
+        if aim is None:
+            return trial
+        if aim.kind != "faults":
+            return trial.with_faults(())._replace(aim=aim)
+        # Up to its first fault, a run is the same as the run without faults.
+        start_us = trial.faults[0][0].time_us
+        sent = self._survey(trial, start_us + US_PER_S // 2)
+        times = (time_us for time_us, shape in sent if time_us >= start_us and shape in aim.shapes)
+        return trial.moved(next(times, start_us), aim.length_us)._replace(
+            aim=aim._replace(shapes=frozenset())
+        )
+
+
 class _TrialShrinker(Shrinker):
     """A search among the reductions that keep the task solvable: whole faults, and clients.
 
@@ -136,7 +179,7 @@ def explain(session: Session, modules: Modules) -> tuple[Session, Story]:
     story["states"].sort(key=lambda change: change["time"])
     # The lab's own clients are absent, and with them its figures of outages and losses.
     story["unmeasured"] = True
-    story["summary"] = [*takewhile(lambda line: "No client" not in line, story["summary"]), verdict]
+    story["summary"] = [*takewhile(lambda line: "No load" not in line, story["summary"]), verdict]
     return run.session, story
 
 
@@ -152,15 +195,20 @@ def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
     load = partial(loaded, partial(sheet.load, text), first, addresses(first))
     totals, failed = [], []
     with load() as modules:
+        search = Search(exercise, modules)
         for level in exercise.level:
-            scores = []
-            for seed in exercise.seeds(level, sheet.secret):
-                session = simulate(exercise.trial(level, seed), modules)
+            scores, first_seed = [], exercise.first_seed(level, sheet.secret)
+            aims = search.aims(level)
+            # The runs without an aim come first, since their failures are the easiest to read.
+            seeds = range(first_seed, first_seed + len(aims))
+            for seed in sorted(seeds, key=lambda seed: seed % len(aims)):
+                session = simulate(search.trial(level, seed), modules)
                 if finding := session.finding:
                     failed.append(session)
                     sheet.add(finding.text, session.hint)
                     break
-                scores.append(session.score)
+                if session.trial.aim is None:
+                    scores.append(session.score)
                 yield
             else:
                 totals.append(total(scores))

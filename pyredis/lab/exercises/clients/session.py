@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.exercises.clients.aims import Shape, shape_of
 from pyredis.lab.exercises.clients.applications import APPLICATIONS, Conditions
 from pyredis.lab.exercises.clients.calls import Call, Finding, Score
 from pyredis.lab.exercises.submission import Module, SubmissionError
@@ -87,7 +88,7 @@ class Session:
         """
         level, servers = trial.level, trial.exercise.servers
         grace_us = [round(each * US_PER_S) for each in level.grace]
-        is_calm = not level.faults and not level.pauses
+        is_calm = not (level.faults or level.pauses or level.aims)
         conditions = Conditions(servers, is_calm, bool(level.pauses), grace_us)
         self.trial, self.application = trial, APPLICATIONS[trial.exercise.application](conditions)
         self.world, self.network = world, network
@@ -96,6 +97,7 @@ class Session:
         self.finding: Finding | None = None
         self.is_over = False
         self.requests = 0
+        self.sent: list[tuple[int, Shape]] = []  # the time and the shape of each round trip
         self.paused_until_us = 0  # the end of the latest pause of any client
         self._on_end = on_end
         for module in modules.values():
@@ -172,6 +174,7 @@ class _Connection:
     unsent: bytes | None = b""  # None once the connection is open
     loss: str = ""  # why it was lost, until the client has been told
     reader: ReplyReader = field(default_factory=ReplyReader)
+    late_until_us: int = 0  # when a request that is held back will be sent
 
 
 @dataclass(eq=False)
@@ -181,6 +184,7 @@ class _Exchange:
     server: str
     commands: list[list[bytes]]
     replies: list[Reply] = field(default_factory=list)
+    silence_us: int | None = None  # if its reply is lost: until the connection is reset
 
 
 class _Client:
@@ -196,6 +200,7 @@ class _Client:
         self._origin_us = self._rng.randrange(1000 * US_PER_S)  # of its clock
         self._connections: dict[str, _Connection] = {}  # by address
         self._exchange: _Exchange | None = None
+        self._struck: Call | None = None  # the last call that an aimed fault has met
         self._world.at(load.start_us + self._rng.randrange(load.interval_us), self._begin)
 
     def _after(self, delay_us: int, call: Callable[..., None], *args: Any) -> None:
@@ -300,28 +305,62 @@ class _Client:
     # Connections
 
     def _send(self, call: Call, exchange: _Exchange, timeout_us: int) -> None:
+        session = self._session
         data = b"".join(map(_checked_command, exchange.commands))
         if len(data) > _REQUEST_MAX_BYTES:
             raise ValueError(f"a request of more than {_REQUEST_MAX_BYTES:,} bytes")
-        server, network = exchange.server, self._session.network
+        shape = shape_of(call.function, exchange.commands)
+        kind, length_us = self._strike(call, exchange.server, shape)
+        if kind == "pause":
+            self._log(call, f"the process is paused for {seconds(length_us)}")
+            call.paused_us += length_us
+            session.paused_until_us = self._world.now_us + length_us
+            self._after(length_us, self._send, call, exchange, timeout_us)
+            return
+        session.sent.append((self._world.now_us, shape))
+        server = exchange.server
         if server not in self._connections:
             host, _, port = server.rpartition(":")
-            endpoint = network.connect(self, self._host, host, int(port) & 0xFFFF)
+            endpoint = session.network.connect(self, self._host, host, int(port) & 0xFFFF)
             self._connections[server] = _Connection(endpoint)
         connection, self._exchange = self._connections[server], exchange
         call.round_trips += 1
+        if kind == "lost":
+            exchange.silence_us = length_us
         if connection.loss:
             self._after(0, self._fail, exchange, "lost", connection.loss)
+        elif kind == "late":
+            self._log(call, f"the network holds the next request back for {seconds(length_us)}")
+            connection.late_until_us = self._world.now_us + length_us
+            self._after(length_us, connection.endpoint.send, data)
         elif connection.unsent is None:
             connection.endpoint.send(data)
         else:
             connection.unsent = data
         self._after(timeout_us, self._fail, exchange, "timeout", "no reply in time")
 
+    def _strike(self, call: Call, server: str, shape: Shape) -> tuple[str, int]:
+        """Return the kind and the length of the aimed fault that meets a request, or ("", 0)."""
+        session, now_us = self._session, self._world.now_us
+        aim, connection = session.trial.aim, self._connections.get(server)
+        if aim is None or shape not in aim.shapes or call is self._struck:
+            return "", 0
+        is_open = connection is not None and connection.unsent is None
+        is_due = session.paused_until_us <= now_us <= self._load.end_us
+        # A mistake shows only if other calls succeed while a fault lasts, so half are spared.
+        if not (is_open and is_due) or self._rng.randrange(2):
+            return "", 0
+        self._struck = call
+        return aim.kind, self._rng.randint(aim.length_us * 3 // 4, aim.length_us * 5 // 4)
+
     def _fail(self, exchange: _Exchange, kind: str, reason: str) -> None:
         """End an exchange with an exception, and close its connection, unless it has ended."""
         if exchange is self._exchange:
-            self._connections.pop(exchange.server).endpoint.close()
+            connection = self._connections.pop(exchange.server)
+            if connection.late_until_us >= self._world.now_us:  # the end travels behind the request
+                self._world.at(connection.late_until_us, connection.endpoint.close)
+            else:
+                connection.endpoint.close()
             self._finish(exchange, kind, f"{exchange.server}: {reason}", f"({reason})")
 
     def _finish(self, exchange: _Exchange, kind: str, value: object, shown: str) -> None:
@@ -354,6 +393,9 @@ class _Client:
         endpoint.acknowledge(len(data))
         connection, exchange = self._find(endpoint)
         if connection is None or exchange is None:
+            return
+        if exchange.silence_us is not None:
+            self._after(exchange.silence_us, self._fail, exchange, "lost", "connection reset")
             return
         connection.reader.receive(data)
         try:

@@ -1,4 +1,5 @@
-// The elastic time axis: quiet periods shrink and bursts of events expand.
+// The time axis. It is linear, unless the reader makes it elastic: then
+// quiet periods shrink and bursts of events expand.
 
 import { clamp } from "./dom.js";
 import { lastAtMost } from "./run.js";

@@ -1,6 +1,6 @@
 // What the stage says about each node: the facts, or what one observer believes.
 //
-// A card is { look, role, lines, corner?, tag?, isWrong?, timer?, keys?, target?, redirect? }. `look`
+// A card is { look, role, lines, corner?, tag?, isWrong?, timer?, lease?, keys?, target?, redirect? }. `look`
 // selects shape and color, and `target` is the other end of its arrow. `lines` are { text, short?,
 // alert?, timed?, marks? } in order of importance; `short` and `shortest` replace a text that is too long.
 
@@ -13,17 +13,13 @@ const REDIRECT_US = 90_000; // how long a command and its redirection stay on th
 
 const line = (text, alert = false) => ({ text, alert });
 
-function failureFlags(run) {
-  return run.story.kind === "cluster" ? ["PFAIL", "FAIL"] : ["SDOWN", "ODOWN"];
-}
-
 /** Return the nodes that a node believes to be primaries. */
 function primariesOf({ primaries, groups, primary, server }) {
   return primaries ?? (groups ? Object.values(groups) : [primary ?? server]);
 }
 
 function suspicions(run, { suspects = [], failed = [], reports }) {
-  const [suspected, confirmed] = failureFlags(run);
+  const [suspected, confirmed] = run.story.flags;
   const isCounting = run.shows("votes") && reports && !failed.includes(reports.about);
   const unconfirmed = suspects.filter(
     (name) => !failed.includes(name) && !(isCounting && name === reports.about),
@@ -37,8 +33,9 @@ function suspicions(run, { suspects = [], failed = [], reports }) {
   return [
     flag(failed, (names) => `agreed: ${names} down`, confirmed),
     isCounting && {
-      text: `${reports.about} down? ${counted(reports.count, "report")}, needs ${reports.needed}`,
-      short: `${reports.about} down? needs ${reports.needed}`,
+      text: `${suspected} ${reports.about}: ${counted(reports.count, "report")}, needs ${reports.needed}`,
+      short: `${suspected} ${reports.about}, needs ${reports.needed}`,
+      shortest: suspected,
       marks: { names: Array(reports.count).fill(""), needed: reports.needed },
       alert: true,
     },
@@ -46,12 +43,15 @@ function suspicions(run, { suspects = [], failed = [], reports }) {
   ];
 }
 
+// An introduction shows the reports first, and the votes only together with the epochs.
+const showsBallot = (run) => run.shows("votes") && (!run.isPlain || run.shows("epochs"));
+
 /** Return the lines on what a Sentinel or a cluster node suspects, and on its part in an election. */
 function activity(run, name, state, time) {
   const { deadline, phase, ballot, vote, epoch } = state;
   const votes = ballot && `${counted(ballot.voters.length, "vote")}, needs ${ballot.needed}`;
   return [
-    run.shows("votes") &&
+    showsBallot(run) &&
       ballot && {
         text: `${votes} in epoch ${ballot.epoch}`,
         short: votes,
@@ -72,22 +72,46 @@ function openSlots(verb, ranges = []) {
 
 const epochOf = (run, { epoch }) => run.shows("epochs") && epoch !== undefined && `epoch ${epoch}`;
 
-/** Return the card of a client that only reads, or undefined for any other client. */
-function readerCard({ story }, name, time) {
-  const load = story.scenario.match(
-    `\nload ${name} .* (?:register|counter) read(?: as (\\S+))?\\s`,
-  );
-  if (!load) return undefined;
-  const isRead = (bar) => bar.client === (load[1] ?? name) && bar.label.startsWith("read");
-  const last = story.history?.bars.findLast((bar) => isRead(bar) && bar.end_time <= time);
-  const server = last?.node || undefined;
-  const text = server ? `reads from ${server}` : "only reads";
-  return { look: "client", role: "client", lines: [{ text, short: server }], target: server };
+/** Return the part of a lease that is left at a time, or undefined if none is. */
+function remaining(lease, time) {
+  const left = lease?.until - time;
+  return left > 0 ? { left, share: Math.min(1, left / (lease.until - lease.from)) } : undefined;
+}
+
+const leaseLine = ({ left }) => ({ text: `lease ${duration(left, 2)}`, timed: true });
+
+/** Return the card of a client whose operations are recorded, or undefined for any other client. */
+function actorCard(run, name, state, time) {
+  const { scenario, history, events } = run.story;
+  const load = scenario.match(`\nload ${name} .* (?:register|counter|lock) (\\S+)(?: as (\\S+))?`);
+  if (!load || !history) return undefined;
+  // Two connections of one client have the same name in the history.
+  const isOwn = ({ client, label }) =>
+    client === (load[2] ?? name) &&
+    (label.startsWith("acquire") || load[1].split(",").some((f) => label.startsWith(f)));
+  const last = history.bars.findLast((bar) => isOwn(bar) && bar.call_time <= time);
+  const isOpen = last && (last.end_time === null || time < last.end_time);
+  const call = last?.label.split(/:| ->/)[0];
+  const outcome = { ok: last?.label.replace("->", "→"), info: `${call}: no reply` }[last?.status];
+  const grant = events.findLast((e) => e.type === "lock" && e.node === name && e.time <= time);
+  const lease = remaining(grant && { from: grant.time, until: grant.until }, time);
+  const status = isOpen ? `${call} …` : (outcome ?? last?.label ?? "idle");
+  return {
+    look: "client",
+    role: "client",
+    lines: [
+      lease && leaseLine(lease),
+      { text: status, short: call, alert: !isOpen && last?.status === "info", look: "strong" },
+    ].filter(Boolean),
+    lease,
+    target: last && (isOpen ? (last.instants[0]?.node ?? state.server) : last.node || state.server),
+    broken: !!run.outage(name, time),
+  };
 }
 
 function clientCard(run, name, state, time) {
-  const reader = readerCard(run, name, time);
-  if (reader) return reader;
+  const actor = actorCard(run, name, state, time);
+  if (actor) return actor;
   const outage = run.outage(name, time);
   const error = run.messages.findLast((e) => e.to === name && e.fields.error && e.time <= time);
   const redirect = time - error?.time < REDIRECT_US ? run.redirect(error) : undefined;
@@ -127,10 +151,24 @@ function clientCard(run, name, state, time) {
   };
 }
 
-/** Return the card with the scenario's latest commands, up to the selected `event` or else `time`. */
-export function consoleCard(run, time, event, box) {
+/**
+ * Return the card with the latest commands of an actor, or of the whole scenario if that is "", up
+ * to the selected `event` or else `time`.
+ */
+export function consoleCard(run, actor, time, event, box) {
   const isPast = (each) => each && (event ? each.id <= event.id : each.time <= time);
-  const sent = run.commands.filter((each) => isPast(each.event));
+  const isOwn = (each) => run.consoles().length === 1 || each.actor === actor;
+  const sent = run.commands.filter((each) => isOwn(each) && isPast(each.event));
+  const isAbout = (each) => [`pause ${actor}`, `resume ${actor}`].includes(each.action);
+  const isPaused = run.story.events.findLast((e) => isAbout(e) && isPast(e))?.action[0] === "p";
+  const grant = sent.findLast(
+    (each) => / NX PX \d+$/.test(each.text) && each.answer?.reply === "OK",
+  );
+  const from = grant?.event.time;
+  const lease = remaining(
+    grant && { from, until: from + 1000 * grant.text.split(" ").at(-1) },
+    time,
+  );
   const isWide = box.width >= WIDE_CARD;
   const lines = sent.flatMap(({ node, text, answer }, at) => {
     const reply = isPast(answer) && answer.reply.replace(/^\(\w+\) /, "");
@@ -142,8 +180,11 @@ export function consoleCard(run, time, event, box) {
   const redirect = isPast(answer) ? run.redirect(answer) : undefined;
   const isRecent = time - (isPast(answer) ? answer : step)?.time < REDIRECT_US;
   return {
-    look: "client",
-    role: "",
+    look: isPaused ? "paused" : "client",
+    role: isPaused ? "paused" : "",
+    lease: actor && lease,
+    tag: actor && grant && (lease ? leaseLine(lease).text : "lease expired"),
+    isWrong: !lease,
     lines: lines.slice(-Math.floor((box.height - HEADER) / ROW)),
     target: (isRecent && !redirect) || (answer && !isPast(answer)) ? node : undefined,
     redirect: isRecent ? redirect : undefined,
@@ -168,8 +209,8 @@ function backlogLine(run, { primary, link, status, replid, offset }, time) {
   return isTooOld && { text, short: "beyond the backlog", alert: true };
 }
 
-function idLine({ streams }, name, { replid }) {
-  const isShown = replid && streams.has(name);
+function idLine({ streams, isPlain }, name, { replid }) {
+  const isShown = replid && streams.has(name) && !isPlain;
   return isShown && { text: shortId(replid), look: `id ${streams.color(name, replid)}` };
 }
 
@@ -189,13 +230,20 @@ function dataCard(run, name, state, time) {
     isWrong: !!tag,
     tag: tag || undefined,
     corner: epochOf(run, state),
-    keys: run.shows("keys") && (state.keys ?? []),
-    keyCount: state.key_count ?? 0,
+    keys:
+      run.shows("keys") &&
+      (state.keys ?? []).map(([key, value]) => [
+        key,
+        value,
+        remaining(run.lease(name, key, time), time),
+      ]),
+    // The ledgers are drawn as cells.
+    keyCount: (state.key_count ?? 0) - Object.keys(state.writes ?? {}).length,
     lines: [
       openSlots("migrating", state.migrating),
       openSlots("importing", state.importing),
       ...activity(run, name, state, time),
-      state.ok === false && { text: "refuses clients", short: "refuses", alert: true },
+      state.refuses && { text: "refuses clients", short: "refuses", alert: true },
       backlogLine(run, state, time),
       run.shows("priorities") &&
         primary &&
@@ -204,14 +252,16 @@ function dataCard(run, name, state, time) {
       run.shows("disk") && diskLine(state),
       slots > 0 && run.shows("slots") && line(counted(slots, "slot")),
       idLine(run, name, state),
-      run.shows("streams") && offset > 0 && { text: `offset ${count(offset)}`, look: "quiet" },
+      !run.isPlain &&
+        run.shows("streams") &&
+        offset > 0 && { text: `offset ${count(offset)}`, look: "quiet" },
     ],
   };
 }
 
 function sentinelCard(run, name, state, time) {
   const short = `primary: ${primariesOf(state).join(", ")}`;
-  const hasEpoch = epochOf(run, state) && primariesOf(state).length === 1;
+  const hasEpoch = epochOf(run, state) && primariesOf(state).length === 1 && !run.isPlain;
   const belief = { text: hasEpoch ? `${short}, config epoch ${state.config_epoch}` : short, short };
   const doing = activity(run, name, state, time).filter(Boolean);
   const urgent = doing.filter((each) => each.alert || each.marks);
@@ -228,7 +278,7 @@ function sentinelCard(run, name, state, time) {
     look: "sentinel",
     isWrong,
     tag: isWrong ? "two leaders!" : undefined,
-    role: run.shows("votes") && state.ballot ? (isLeading ? "leader" : "candidate") : "Sentinel",
+    role: showsBallot(run) && state.ballot ? (isLeading ? "leader" : "candidate") : "Sentinel",
     corner: epochOf(run, state),
     lines: [...urgent, belief, ...doing.filter((each) => !urgent.includes(each))],
   };
@@ -250,8 +300,10 @@ export function actualCard(run, node, time) {
     ];
     return { look, role: look, lines: lines.filter(Boolean) };
   }
-  const card = (look === "sentinel" ? sentinelCard : dataCard)(run, node.name, state, time);
-  const { since, at } = state.deadline ?? {};
+  // An introduction explains only the timer that leads to a suspicion.
+  const shown = run.isPlain && state.suspects?.length ? { ...state, deadline: null } : state;
+  const card = (look === "sentinel" ? sentinelCard : dataCard)(run, node.name, shown, time);
+  const { since, at } = shown.deadline ?? {};
   const timer = run.shows("timers") &&
     time < at && { left: at - time, share: (at - time) / Math.max(1, at - since) };
   return { ...card, timer, lines: card.lines.filter(Boolean) };
@@ -268,7 +320,7 @@ export function believedCard(run, node, time, observer) {
   if (!isRunning || node.type === "client" || !(monitors || primaries.includes(node.name))) {
     return { look: "unknown", role: "", lines: [line("not tracked")] };
   }
-  const [suspected, confirmed] = failureFlags(run);
+  const [suspected, confirmed] = run.story.flags;
   const flag =
     (view.failed?.includes(node.name) && confirmed) ||
     (view.suspects?.includes(node.name) && suspected);

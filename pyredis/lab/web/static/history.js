@@ -166,7 +166,23 @@ export class Operations {
       mayAct && svg("path", { d: `M${until - 4} ${y + 24}q0 3 4 3H${width}` }),
       svg("rect", { x, y, width: until - x, height: 24, rx: 4 }),
       svg("text", { x: x + 6, y: y + 17 }, bar.text),
+      bar.instants.map(({ time, node }) =>
+        svg(
+          "circle.instant",
+          { cx: this.#place(time), cy: y + 24, r: 4 },
+          svg("title", {}, `${node} executed it at ${clock(time, 4)}`),
+        ),
+      ),
     );
+  }
+
+  /** Return where a time lies between the calls and replies around it. */
+  #place(time) {
+    const timed = this.points.filter((point) => point.time !== null && point.time !== undefined);
+    const before = timed.findLast((point) => point.time <= time) ?? timed[0];
+    const after = timed.find((point) => point.time > time);
+    const share = after ? (time - before.time) / (after.time - before.time || 1) : 0;
+    return before.x + (after ? share * (after.x - before.x) : GAP);
   }
 }
 
@@ -263,6 +279,7 @@ function legend({ bars }) {
     "p.note",
     {},
     "Each bar goes from a call to its reply, in order but not to scale.",
+    bars.some((bar) => bar.instants.length) && " A dot: the instant at which a server executed it.",
     bars.some((bar) => bar.marked) && " Red: the operations of the verdict.",
     has("info") && " Dashed: no reply, so it may take effect at any later time, or never.",
   );

@@ -1,10 +1,10 @@
 // The inspector: the story in words, the causes of an event, and the reasons for waiting.
 
-import { clock, duration, fill, html } from "./dom.js";
+import { clock, counted, duration, fill, html } from "./dom.js";
 
 const TABS = { story: "Story", why: "Why?", whyNot: "Why not?", scenario: "Scenario" };
-const KEY_EVENTS = 4; // of a chain, which are shown with the steps that caused it
-const LAST_STEPS = 3;
+const KEY_EVENTS = 6; // of a chain, which are shown with the steps that caused it
+const REASONS_MAX = 3; // of one phase
 const EXCERPT_LINES = 3; // before the deciding line; one more follows it
 
 const longestFirst = (a, b) => b.until - b.from - (a.until - a.from);
@@ -13,8 +13,6 @@ const longestFirst = (a, b) => b.until - b.from - (a.until - a.from);
 const unbroken = (text) => text.replace(/(?<=\d) (?=m?s\b)/g, "\u00a0");
 
 const sentence = (text) => `${text[0].toUpperCase()}${unbroken(text.slice(1))}.`;
-
-const clientsOf = (writes) => [...new Set(writes.map((each) => each.client))].join(", ");
 
 export class Inspector {
   /**
@@ -68,16 +66,7 @@ export class Inspector {
       longest.slice(0, 2).map((outage) => this.#outage(run, outage)),
       isMeasured && !outages.length && html("p.figure", {}, html("strong", {}, "No"), " outage"),
       longest.length > 2 && html("p.note", {}, `The timeline shows all ${longest.length} outages.`),
-      losses.map(({ count, cause, writes, because }) => [
-        html(
-          "p.figure",
-          {},
-          html("strong", {}, `${count}`),
-          ` write${count > 1 ? "s" : ""} of ${clientsOf(writes)} lost: ${cause}`,
-        ),
-        because && html("p.because", {}, sentence(because.text)),
-        html("p.note", {}, unbroken(writes[0].why)),
-      ]),
+      losses.map(loss),
       isMeasured && !losses.length && html("p.note", {}, "No write was lost."),
       unavailable.map(({ client, count, where }) =>
         html("p", {}, `Unavailable but not lost: ${count} of ${client}'s writes (${where}).`),
@@ -103,23 +92,26 @@ export class Inspector {
       bar.style.width = `${(98 * length) / total}%`;
       const event = run.story.events[phase.event];
       const attributes = event ? { onclick: () => this.actions.onEvent(event) } : { disabled: "" };
-      return html(
-        "button.phase",
-        { title: phase.text, ...attributes },
-        html("span", {}, phase.name),
-        html("span", {}, bar),
-        html("span.time", {}, duration(length)),
-      );
+      const reason = ({ node, from, until, text }) =>
+        html("p.note.reason", {}, unbroken(`For ${duration(until - from)}, ${node} ${text}.`));
+      return [
+        html(
+          "button.phase",
+          { title: phase.text, ...attributes },
+          html("span", {}, phase.name),
+          html("span", {}, bar),
+          html("span.time", {}, duration(length)),
+        ),
+        phase.reasons.slice(0, REASONS_MAX).map(reason),
+      ];
     });
     const figure = html("strong", {}, `${ended ? "" : "over "}${duration(total)}`);
-    const [longest] = phases.toSorted(longestFirst);
     return html(
       "section.outage",
       {},
       html("p.figure", {}, figure, ` without service for ${client}`),
       because && html("p.because", {}, sentence(because.text)),
       rows,
-      longest && html("p.note", {}, unbroken(`${longest.name}: ${longest.text}`)),
     );
   }
 
@@ -152,16 +144,14 @@ export class Inspector {
     // Only major events are tested. A smaller one is explained by the last of those before it.
     const tested = chain.find((each) => each.major);
     const because = tested?.because;
-    const steps = because
-      ? because.steps.flat().map((id) => events[id])
-      : events.filter((each) => each.type === "fault" && each.id < event.id).slice(-LAST_STEPS);
+    const steps = because?.steps.map((id) => events[id]) ?? [];
     const earlier = chain.slice(1).reverse();
     const major = earlier.filter((each) => each.major).slice(-KEY_EVENTS);
     const shown = [...steps, ...major].sort((a, b) => a.id - b.id);
     const subject = tested === event ? "" : `Before this, ${tested?.text}, `;
     const note = because
       ? "The simulator has repeated the run without each step."
-      : "This is the order in time. No experiment has shown a cause.";
+      : "These events came before it. No experiment has shown a cause.";
     return [
       (because || shown.length > 0) && [
         html("h2", {}, because ? "Because" : "After"),
@@ -232,6 +222,16 @@ export class Inspector {
       events.map((event) => html("li", {}, item(event))),
     );
   }
+}
+
+function loss({ client, count, node, from, until, reached, because }) {
+  const when = count > 1 ? `from ${clock(from)} to ${clock(until)}` : `at ${clock(from)}`;
+  const copies = reached ? `, and copied to ${reached.join(", ") || "no other server"}` : "";
+  return [
+    html("p.figure", {}, html("strong", {}, counted(count, "write")), ` of ${client} lost`),
+    because && html("p.because", {}, sentence(because.text)),
+    html("p.note", {}, unbroken(`Acknowledged by ${node} ${when}${copies}.`)),
+  ];
 }
 
 /** List the conditions of a failover for one node, and explain the first one that is not met. */

@@ -5,7 +5,6 @@
 // Nothing is ever scaled down: if the cards do not fit, they wrap, and the stage becomes higher.
 
 import { clamp } from "./dom.js";
-import { CONSOLE } from "./run.js";
 
 export const SLOT_BAND = 40;
 export const HEADER = 32; // heights of the parts of a card
@@ -38,10 +37,10 @@ function bands(run, width) {
   const extra = (group) =>
     (run.streams.has(group[0]) ? STREAM : 0) + (run.shows("keys") ? CHIPS : 0);
   const [clients, sentinels] = ["client", "sentinel"].map((type) => run.bySide(run.names(type)));
-  const consoles = run.shows("commands") ? [CONSOLE] : [];
+  const consoles = run.consoles();
   const above = [
     ...wrapped(
-      clients.map((name) => column([name], 180, [1, 1], 0, 3 * GAP)),
+      clients.map((name) => column([name], 180, [1, run.story.history ? 2 : 1], 0, 3 * GAP)),
       width,
     ),
     ...consoles.map((name) => [column([name], 440, [2, 3], 0, 4 * GAP)]),

@@ -2,7 +2,7 @@
 
 import { Streams } from "./streams.js";
 
-/** The name of the card that stands for whoever sends the scenario's commands. No node has it. */
+/** The names of the cards of whoever sends the scenario's commands begin so, and no node's does. */
 export const CONSOLE = ">";
 
 /** Return the index of the last item whose key is at most `value`, or -1. */
@@ -17,7 +17,6 @@ export function lastAtMost(items, value, key = (item) => item) {
 }
 
 const STREAMS_MAX = 9; // with more servers, streams are drawn only on request
-const PROMOTIONS = ["ReplicaPromoted", "ElectionWon"];
 
 const latest = (items, time) => items[lastAtMost(items, time, (item) => item.time)];
 
@@ -52,6 +51,8 @@ export class Run {
     this.chosenParts = story.scenario.match(/^view (.*)/m)?.[1].split(" ");
     this.parts = this.chosenParts ?? this.#usualParts();
     this.showsAll = false;
+    this.hidden = new Set(); // the nodes that an introduction has not shown yet
+    this.isPlain = false; // cards leave out the details of replication
     this.streams = new Streams(this);
   }
 
@@ -130,9 +131,25 @@ export class Run {
     const { events } = this.story;
     const answers = new Map(events.filter((e) => e.type === "reply").map((e) => [e.cause, e]));
     return events.flatMap((event) => {
-      const [, node, text] = event.action?.match(/^([\w-]+)(?:\/\S+)?: (.*?)(?: -> \S+)?$/) ?? [];
-      return node ? [{ event, node, text, answer: answers.get(event.id) }] : [];
+      const [, node, actor = "", text] =
+        event.action?.match(/^([\w-]+)(?:\/(\S+))?: (.*?)(?: -> \S+)?$/) ?? [];
+      return node ? [{ event, node, actor, text, answer: answers.get(event.id) }] : [];
     });
+  }
+
+  /** Return the names of the cards with commands: one for all, or one for each connection. */
+  consoles() {
+    if (!this.shows("commands")) return [];
+    const actors = this.parts.includes("actors") ? this.commands.map((each) => each.actor) : [""];
+    return [...new Set(actors)].map((actor) => CONSOLE + actor);
+  }
+
+  /** Return when a key that a server shows has got its present TTL, and when that ends. */
+  lease(name, key, time) {
+    const until = this.state(name, time).expiries?.[key];
+    // The end is converted from the server's clock, which may drift.
+    const isSame = (state) => Math.abs(state.expiries?.[key] - until) < 5000;
+    return until && { from: this.history(name).find(isSame).time, until };
   }
 
   /** Return { kind, from, to } if an event is the reply MOVED or ASK. */
@@ -236,7 +253,7 @@ export class Run {
       const progress = (time - sent[index]) / delay[index];
       if (progress > 0 && progress < 1) found.push({ from, to, progress });
     }
-    return found;
+    return found.filter(({ from, to }) => !this.hidden.has(from) && !this.hidden.has(to));
   }
 
   /** Return the event at which the page opens: what went wrong, or else what changed. */
@@ -248,18 +265,30 @@ export class Run {
         .filter((span) => span.value === "primary"),
     );
     const promoted = Math.min(...promotions.map((span) => span.from));
-    const [worst] = this.story.losses.flatMap((l) => l.writes).sort((a, b) => b.count - a.count);
+    const [worst] = this.story.losses.toSorted((a, b) => b.count - a.count);
     const isMove = (event) => event.command?.startsWith("MIGRATE") && event.time < promoted;
     return (
       events.find((event) => event.type === "violation") ??
       this.majorEvents.find((event) => event.time >= worst?.until) ??
       this.majorEvents.find(isMove) ??
       this.majorEvents.findLast((event) => event.time === promoted) ??
-      this.majorEvents.find((event) => event.time > promoted && PROMOTIONS.includes(event.rule)) ??
+      this.majorEvents.find((event) => event.time > promoted && event.successor) ??
       this.majorEvents.find((event) => event.time > promoted) ??
       this.firstStep ??
       this.majorEvents[0]
     );
+  }
+
+  /** Return the time and the node at which a failover is stuck for good, or undefined. */
+  obstacle() {
+    const { outages, conditions, passed } = this.story;
+    const rank = ({ text }) => conditions.findIndex((each) => each.waiting === text);
+    const [furthest] = outages
+      .flatMap((outage) => (outage.ended ? [] : outage.phases.at(-1).reasons))
+      .filter((reason) => rank(reason) >= 0)
+      .sort((a, b) => rank(b) - rank(a));
+    if (!furthest || !passed) return undefined;
+    return { node: furthest.node, time: Math.round((furthest.from + furthest.until) / 2) };
   }
 
   /** Return the first major event of this run that `other` does not have at the same time. */

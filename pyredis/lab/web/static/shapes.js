@@ -85,12 +85,22 @@ export function cardShapes(name, card, { width, height }, stream) {
     hasRole && text("role", nameWidth + 14, 22, card.role),
     hasCorner && text("corner", width - PAD, 22, corner),
     flow(lines, isBeside ? [beside, ...rows] : rows, width - PAD, isBeside),
+    card.lease && leaseBar(card.lease, PAD, height - 5, width - 2 * PAD),
     card.keys && chips(card, bottom + 2, width),
     stream && svg("g.stream", { transform: `translate(${PAD} ${height - STREAM - 1})` }, stream),
     card.timer && timerRing(card.timer, width, height, card.tag),
     card.tag && pill(card.isWrong ? "tag held" : "tag", card.tag, tagPlace(card.tag, width)),
   ];
 }
+
+/** Draw the time that a lease has left, as a bar that runs out. */
+const leaseBar = ({ share }, x, y, width) =>
+  svg(
+    "g.lease",
+    {},
+    svg("rect.elapsed", { x, y, width: round(width), height: 4, rx: 2 }),
+    svg("rect", { x, y, width: round(width * share), height: 4, rx: 2 }),
+  );
 
 const tagPlace = (tag, width) => ({ x: Math.min(width / 2, 64 + pillWidth(tag) / 2), y: -4 });
 
@@ -145,11 +155,12 @@ function tally({ names, needed }) {
 function chips({ keys, keyCount }, y, width) {
   let x = PAD;
   const drawn = [];
-  for (const [key, value] of keys) {
+  for (const [key, value, lease] of keys) {
     const label = fit(value ? `${key} = ${value}` : key, width - 2 * PAD - 50, TEXT, 600);
     const size = round(pillWidth(label));
     if (x + size > width - PAD - (drawn.length + 1 < keyCount ? 34 : 0)) break;
     const shapes = [svg("rect", { width: size, height: 22, rx: 5 }), text("", size / 2, 16, label)];
+    if (lease) shapes.push(leaseBar(lease, 0, 20, size));
     drawn.push(svg("g.key", { "data-key": key, transform: translate({ x, y }) }, shapes));
     x += size + 5;
   }
@@ -234,14 +245,20 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
       found.missing.length > 1 &&
       about("quiet", found.missing, "behind", "behind"),
     hasBacklog && { look: "strong", span: span(found.backlog), texts: ["backlog"] },
-    ...forks.map((fork) => ({ look: "strong", span: [forkX(fork), forkX(fork)], texts: ["fork"] })),
-    // The card itself names the current ID.
-    ...byId(found.held.filter((write) => write.replid !== replid)).map(([replid, part]) => ({
-      look: `id ${streams.color(name, replid)}`,
-      span: span(part),
-      texts: [shortId(replid)],
-      isLoose: true,
+    ...(run.isPlain ? [] : forks).map((fork) => ({
+      look: "strong",
+      span: [forkX(fork), forkX(fork)],
+      texts: ["fork"],
     })),
+    // The card itself names the current ID.
+    ...byId(found.held.filter((write) => write.replid !== replid && !run.isPlain)).map(
+      ([replid, part]) => ({
+        look: `id ${streams.color(name, replid)}`,
+        span: span(part),
+        texts: [shortId(replid)],
+        isLoose: true,
+      }),
+    ),
     streams.isCounted &&
       streams.groups.some((group) => group.names[0] === name) && {
         look: "quiet",
@@ -263,7 +280,8 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
     hasBacklog && frame("backlog", found.backlog, 3.5),
     isAtRisk && frame("risk", found.alone, 2),
     isUnsynced && frame("risk", found.unsynced, 2),
-    forks.map((fork) => svg("path.fork", { d: `M${round(forkX(fork))} -4v${CELL.height + 8}` })),
+    !run.isPlain &&
+      forks.map((fork) => svg("path.fork", { d: `M${round(forkX(fork))} -4v${CELL.height + 8}` })),
     streamLabels(labels.filter(Boolean), width),
     clickable &&
       svg(

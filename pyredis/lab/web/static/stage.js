@@ -70,10 +70,13 @@ export class Stage {
     const { run } = this;
     const cardOf = observer ? believedCard : actualCard;
     const cards = new Map(
-      run.story.nodes.map((each) => [each.name, cardOf(run, each, time, observer)]),
+      run.story.nodes
+        .filter((each) => !run.hidden.has(each.name))
+        .map((each) => [each.name, cardOf(run, each, time, observer)]),
     );
-    if (run.shows("commands") && !observer) {
-      cards.set(CONSOLE, consoleCard(run, time, event, this.layout.boxes.get(CONSOLE)));
+    for (const name of observer ? [] : run.consoles()) {
+      const box = this.layout.boxes.get(name);
+      cards.set(name, consoleCard(run, name.slice(CONSOLE.length), time, event, box));
     }
     const network = observer ? {} : run.state("", time);
     const moves = observer ? [] : slotMoves(run, time);
@@ -109,8 +112,9 @@ export class Stage {
     const box = this.layout.boxes.get(name);
     const { x, y, width, height } = box;
     const transform = translate({ x: x - width / 2, y: y - height / 2 });
-    if (name === CONSOLE) {
-      return svg("g.console.client", { transform }, cardShapes("commands", card, box));
+    if (name.startsWith(CONSOLE)) {
+      const label = name.slice(CONSOLE.length) || "commands";
+      return svg("g.console", { class: card.look, transform }, cardShapes(label, card, box));
     }
     const onLost = () => fill(this.popover, twoHistories(run, name, time)).showPopover();
     const hasStream = time !== false && run.streams.has(name);
@@ -123,13 +127,13 @@ export class Stage {
       role: "button",
       tabindex: 0,
       "data-node": name,
+      "aria-label": description.filter(Boolean).join("; "),
       onpointerdown: () => this.onNode(name),
       onkeydown: ({ key }) => key === "Enter" && this.onNode(name),
     };
     return svg(
       "g.card",
       attributes,
-      svg("title", {}, description.filter(Boolean).join("\n")),
       isActive &&
         svg("rect.halo", { x: -5, y: -5, width: width + 10, height: height + 10, rx: 15 }),
       cardShapes(name, card, box, hasStream && streamShapes(run, name, time, width, onLost)),
@@ -220,7 +224,7 @@ export class Stage {
     const isStacked = !isClient && this.run.story.kind !== "cluster";
     const shift = isClient ? SHIFTS.client : SHIFTS.stream;
     const points = this.layout.route(from, to, isStacked ? MESSAGE_LENGTH : 0, shift);
-    if (isApart(from, to) && name !== CONSOLE) return arrow("link broken faint", points);
+    if (isApart(from, to) && !name.startsWith(CONSOLE)) return arrow("link broken faint", points);
     if (isCut(from, to)) return cutLink("", points);
     if (directed.some((route) => route[0] === from && route[1] === to)) return null;
     return arrow(`link ${card.broken ? "broken" : card.look}`, points);

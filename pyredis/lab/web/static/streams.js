@@ -107,9 +107,9 @@ export class Streams {
 
   /** Return the report of the run's end that lists a write as lost, if there is one. */
   loss({ client, number }) {
-    return this.run.story.losses
-      .flatMap((loss) => loss.writes)
-      .find((each) => each.client === client && inRanges(each.ranges, number));
+    return this.run.story.losses.find(
+      (each) => each.client === client && inRanges(each.ranges, number),
+    );
   }
 
   /**

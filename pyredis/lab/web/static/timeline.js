@@ -1,4 +1,4 @@
-// The timeline: a lane for each node on the elastic axis, below a ruler in uniform time.
+// The timeline: a lane for each node, below a ruler of the whole run.
 
 import { clamp, clock, duration, fill, fit, html, svg, textWidth, zoom } from "./dom.js";
 import { appearance, sentence } from "./run.js";
@@ -89,7 +89,7 @@ export class Timeline {
   resize(axis, difference) {
     const { run } = this;
     const { outages, losses } = run.story;
-    const affected = [...outages, ...losses.flatMap((loss) => loss.writes)].map((e) => e.client);
+    const affected = [...outages, ...losses].map((e) => e.client);
     const clients = run.names("client").filter((name) => affected.includes(name));
     const names = [...run.groups.flat(), ...run.names("sentinel"), ...clients];
     const widest = Math.max(...names.map((name) => textWidth(name, TEXT, 600)));
@@ -184,7 +184,7 @@ export class Timeline {
     let bands;
     if (node.type === "client") {
       const phases = run.story.outages.filter((o) => o.client === name).flatMap((o) => o.phases);
-      const writes = run.story.losses.flatMap((l) => l.writes).filter((w) => w.client === name);
+      const writes = run.story.losses.filter((w) => w.client === name);
       bands = [
         band("client", { from: 0, until: run.story.end }),
         phases.map((p) => band("outage", p, `${p.name} ${duration(p.until - p.from)}`, p.name)),

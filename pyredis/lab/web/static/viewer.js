@@ -11,6 +11,7 @@ import { Operations } from "./history.js";
 import { Inspector } from "./inspector.js";
 import { Run, sentence } from "./run.js";
 import { Stage } from "./stage.js";
+import { Glossary } from "./terms.js";
 import { Timeline } from "./timeline.js";
 
 // What can be shown below the stage. The last one that suits a story is shown first.
@@ -75,6 +76,7 @@ export class Viewer {
   show(stories) {
     const [run, other] = this.#load(stories);
     const event = run.highlight();
+    this.glossary ??= new Glossary(this.root, () => this.runs[0].story.terms);
     this.view = {
       run,
       event,
@@ -82,7 +84,7 @@ export class Viewer {
       node: null,
       observer: null,
       tab: "story",
-      elastic: true,
+      elastic: false,
       inspecting: false,
       interval: undefined, // of the time axis, if that is zoomed
       messages: false,
@@ -164,6 +166,8 @@ export class Viewer {
     const keys = "elastic inspecting interval messages presenting everything panel".split(" ");
     if (keys.some((key) => this.view[key] !== before[key])) this.resize();
     else this.draw();
+    // On a phone, the inspector opens below the screen.
+    if (changes.inspecting) this.inspector.element.scrollIntoView({ block: "nearest" });
   }
 
   /** Show `factor` times as much of the time axis, around the cursor. */
@@ -269,7 +273,9 @@ export class Viewer {
     cancelAnimationFrame(this.frame);
     if (this.view.playing) return this.update({ playing: false });
     this.update({ interval: undefined });
-    const totalMs = clamp(this.axis.times.length * PLAY_MS_PER_EVENT, 10_000, 120_000);
+    const { times, end } = this.axis;
+    const wantedMs = this.view.elastic ? times.length * PLAY_MS_PER_EVENT : end / 1000;
+    const totalMs = clamp(wantedMs, 10_000, 120_000);
     const first = this.axis.position(this.view.time) % 1;
     const startMs = performance.now();
     const advance = () => {
@@ -305,6 +311,7 @@ export class Viewer {
       element.classList.toggle("current", run === view.run);
       if (view.messages) diagram.draw({ ...view, event }, this.axis);
       else stage.draw({ ...view, event, observer });
+      this.glossary.underline(stage.drawing);
       if (!view.presenting) panels[view.panel].draw(view);
       this.#caption(pane, event, observer);
     }
@@ -337,7 +344,7 @@ export class Viewer {
     pane.text = (since || "") + text;
     fill(
       caption,
-      html("p", {}, since && html("span.time", {}, since), tagged(text, run)),
+      html("p", {}, since && html("span.time", {}, since), this.glossary.marked(text, run)),
       next &&
         html("small", {}, `Next step, at ${next.time / 1e6} s: `, tagged(steps.join("; "), run)),
     );
@@ -442,6 +449,7 @@ export class Viewer {
       zoom("+", "Zoom in", 0.5),
       panels.length > 1 && panels,
       html("span.spacer"),
+      html("button", { onclick: () => this.update({ tab: "why", inspecting: true }) }, "Why?"),
       this.#switch("messages", "Messages"),
       this.#switch("inspecting", "Inspector"),
       this.#switch("presenting", "Present"),

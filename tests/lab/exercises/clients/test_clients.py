@@ -194,7 +194,8 @@ def test_graded_clients_share_nothing_and_cannot_reach_the_simulator(
     assert main(["grade", "client-counter", str(tmp_path)]) == 0
     rows = {line.split()[0]: line for line in capsys.readouterr().out.splitlines() if line.strip()}
     assert "round trips per call" in rows["right"]
-    assert "An increment is missing" in rows["shares"]
+    # The first run has ended at its second call, since two clients had counted to 1.
+    assert "returned 2 after only 1 calls" in rows["shares"]
     assert "pyredis" in rows["imports"]
 
 

@@ -1,0 +1,330 @@
+"""What the cluster tells the story of a run; ``lab/run/narrator.py`` defines the interface."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.base.quorum import majority
+from pyredis.cluster.model import messages as bus
+from pyredis.cluster.model import packets, slots
+from pyredis.cluster.model.events import DownReason, Ineligibility
+from pyredis.cluster.rules import election as rules
+from pyredis.cluster.rules.availability import why_down
+from pyredis.cluster.rules.election import why_ineligible
+from pyredis.cluster.rules.health import count_agreeing_voters
+from pyredis.cluster.server import explain
+from pyredis.cluster.server.service import ClusterNode
+from pyredis.lab.run.narrator import (
+    OVERDUE_MS,
+    Answer,
+    Clock,
+    Content,
+    MessageReader,
+    Names,
+    Narrator,
+    Requirement,
+    Sentence,
+    State,
+    Timer,
+    answer_lines,
+    clock_ms,
+    next_deadline,
+)
+from pyredis.lab.wording import listed
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.failover import Election
+    from pyredis.node.node import Node
+
+_PACKET_NAMES: Final = (
+    "PING PONG MEET FAIL PUBLISH AUTH_REQUEST AUTH_ACK UPDATE MFSTART MODULE PUBLISHSHARD".split()
+)
+
+_SENTENCES: Final = {
+    "MarkedPfail": Sentence(
+        "suspected {node_id} (PFAIL): "
+        "silent for {silence_ms:ms}, node timeout {node_timeout_ms:ms}",
+        is_major=True,
+        ends="detect",
+        about="node_id",
+    ),
+    "MarkedFail": Sentence(
+        "marked {node_id} as failed (FAIL): {reports} reports, {needed} needed",
+        is_major=True,
+        ends="agree",
+        about="node_id",
+    ),
+    "FailReceived": Sentence("learned from {sender_id} that {node_id} has failed", about="node_id"),
+    "PfailCleared": Sentence(
+        "saw {node_id} answer again, after {flagged_ms:ms} of PFAIL", about="node_id"
+    ),
+    "FailCleared": Sentence(
+        "saw {node_id} answer again, after {flagged_ms:ms} of FAIL", about="node_id"
+    ),
+    "ElectionScheduled": Sentence("scheduled an election in {delay_ms:ms} (rank {rank})"),
+    "ElectionStarted": Sentence(
+        "started an election in epoch {epoch} to replace {primary_id} (votes needed: {needed})"
+    ),
+    "VoteReceived": Sentence("got the vote of {voter_id}: {votes} of {needed} in epoch {epoch}"),
+    "ElectionTimedOut": Sentence(
+        "lost the election in epoch {epoch}: {votes} of {needed} votes", is_major=True
+    ),
+    "ElectionWon": Sentence(
+        "won the election in epoch {epoch} with the votes of {voter_ids:list}, "
+        "and replaced {primary_id}",
+        is_major=True,
+        ends="elect",
+        about="primary_id",
+        promotes="self",
+    ),
+    "VoteGranted": Sentence("voted for {candidate_id} in epoch {epoch}"),
+    "VoteRefused": Sentence("refused to vote for {candidate_id} in epoch {epoch}: {reason:words}"),
+    "ClaimWon": Sentence(
+        "assigned slots {slots} to {claimant_id} (config epoch {config_epoch}): {reason:words}"
+    ),
+    "ClaimLost": Sentence("rejected the claim of {claimant_id} to slots {slots}: {reason:words}"),
+    "SlotImported": Sentence("finished importing slot {slot} from {source_id}"),
+    "EpochCollisionResolved": Sentence(
+        "took config epoch {new_epoch}, because {other_id} also had {old_epoch}"
+    ),
+    "RoleChanged": Sentence("became {primary_id:role}: {reason:words}", is_major=True),
+    "ReplicaMigrated": Sentence(
+        "left {old_primary_id} for {new_primary_id}, which had no replica", is_major=True
+    ),
+    "ClusterStateChanged": Sentence(
+        "{reason:service} ({reachable_voters} of {voters} voters reached)"
+    ),
+    "ManualFailoverStarted": Sentence("began a manual failover of {primary_id} ({mode:words})"),
+    "ManualFailoverPaused": Sentence("paused writes, so that {replica_id} can catch up"),
+    "ManualFailoverCaughtUp": Sentence("caught up with the paused primary at offset {offset}"),
+    "ManualFailoverTimedOut": Sentence(
+        "gave up the manual failover after {limit_ms:ms}", is_major=True
+    ),
+}
+
+
+def _eligibility(
+    code: Ineligibility, met: str, waiting: str, is_automatic: bool = False
+) -> Requirement:
+    return Requirement(code, met, waiting, why_ineligible, is_automatic)
+
+
+_REQUIREMENTS: Final = (
+    _eligibility(Ineligibility.NOT_A_REPLICA, "it is a replica", "was a primary"),
+    _eligibility(Ineligibility.PRIMARY_UNKNOWN, "it knows its primary", "did not know its primary"),
+    _eligibility(Ineligibility.LOADING, "it has loaded its data", "was loading its data"),
+    _eligibility(
+        Ineligibility.PRIMARY_WITHOUT_SLOTS, "its primary has slots", "had a primary without slots"
+    ),
+    _eligibility(
+        Ineligibility.PRIMARY_NOT_FAILED,
+        "its primary is FAIL",
+        "did not see its primary flagged FAIL",
+        is_automatic=True,
+    ),
+    _eligibility(
+        Ineligibility.NO_FAILOVER,
+        "it is allowed to fail over",
+        "was no candidate, since it has cluster-replica-no-failover",
+        is_automatic=True,
+    ),
+    _eligibility(
+        Ineligibility.DATA_TOO_OLD,
+        "its data is recent",
+        "was no candidate, since its data was too old",
+        is_automatic=True,
+    ),
+    _eligibility(
+        Ineligibility.POSTPONED,
+        "it waits for no better copy",
+        "waited for a node with a better copy",
+    ),
+    Requirement(
+        explain.Wait.DELAY,
+        "its election delay is over",
+        "waited for its turn to ask for votes",
+        rules.run,
+        is_automatic=True,
+    ),
+    Requirement(
+        explain.Wait.VOTES,
+        "most voters have voted for it",
+        "was a candidate without enough votes",
+        rules.count_votes,
+    ),
+)
+
+_REFUSALS: Final[dict[DownReason | None, str]] = {
+    DownReason.NO_MAJORITY: "refused clients, since it reached no majority of the primaries",
+    DownReason.UNASSIGNED_SLOTS: "refused clients, since some slots had no owner",
+    DownReason.FAILED_OWNER: "refused clients, since a primary with slots was flagged FAIL",
+}
+
+_TERMS: Final = {
+    "slot": "One of 16,384 parts into which the keys are divided. Each belongs to one primary.",
+    "PFAIL": "Possibly failed: this node has had no answer from the other for the node timeout.",
+    "FAIL": "A majority of the primaries have reported that this node does not answer.",
+    "node timeout": "How long a node may be silent before another one suspects it.",
+    "report": "One primary's word that it has had no answer from a node.",
+    "election delay": "A replica waits before it asks for votes; the less data it has, the longer.",
+    "config epoch": "The epoch in which a primary got its slots. Of two claims, the higher wins.",
+    "migrating": "This node is moving the keys of a slot to another node.",
+    "importing": "This node is receiving the keys of a slot from another node.",
+    "refuses": "The node answers CLUSTERDOWN, because in its view not all slots are served.",
+    "MOVED": "A reply: another node owns this slot. Ask that node from now on.",
+    "ASK": "A reply: this key has already moved. Ask the other node, this once.",
+    "CLUSTERDOWN": "An error reply: in this node's view, not all slots are served.",
+}
+
+
+class ClusterNarrator(Narrator):
+    """The narrator of clusters."""
+
+    sentences = _SENTENCES
+    requirements = _REQUIREMENTS
+    terms = _TERMS
+    flags = ("PFAIL", "FAIL")
+
+    def node_id(self, node: Node) -> str:
+        """Return the ID of a cluster node."""
+        assert isinstance(node, ClusterNode)
+        return node.service.cluster.myself.id
+
+    def state(self, node: Node, clock: Clock, names: Names) -> State:
+        """Return the state of a cluster node."""
+        assert isinstance(node, ClusterNode)
+        return super().state(node, clock, names) | _state(node, clock, names)
+
+    def answers(self, node: Node, clock: Clock, names: Names) -> Iterator[Answer]:
+        """Yield the node's reply to CLUSTER WHY."""
+        assert isinstance(node, ClusterNode)
+        cluster = node.service.cluster
+        yield Answer(
+            group="",
+            lines=answer_lines(explain.why(cluster), names),
+            unmet=explain.first_unmet(cluster)[0].name,
+            manual=cluster.manual_failover.is_electing,
+        )
+
+    def reader(self, first: bytes) -> MessageReader | None:
+        """Return a decoder if the connection is a link of the cluster bus."""
+        return _BusReader() if first.startswith(packets.SIGNATURE) else None
+
+
+def _state(node: ClusterNode, clock: Clock, names: Names) -> State:
+    cluster, ids = node.service.cluster, names.ids
+    election = None if why_ineligible(cluster) else cluster.election  # the last one is kept
+    return {
+        "epoch": cluster.current_epoch,
+        "config_epoch": cluster.myself.config_epoch,
+        "vote": ids.get(cluster.voted_for or ""),
+        "suspects": sorted(names.named(each.id) for each in cluster.pfail_nodes),
+        "failed": sorted(names.named(each.id) for each in cluster.fail_nodes),
+        "phase": "" if election is None else "delay" if election.epoch is None else "election",
+        "deadline": next_deadline(clock, _timers(node, clock, names)),
+        "slots": [[*each] for each in slots.ranges(cluster.myself.slots)],
+        **_open_slots(node, names),
+        "refuses": "" if cluster.is_ok else _REFUSALS.get(why_down(cluster), "refused clients"),
+        "primaries": sorted(ids.get(each.id, each.id[:8]) for each in cluster.voters()),
+        **_counts(node, names, election),
+    }
+
+
+def _counts(node: ClusterNode, names: Names, election: Election | None) -> State:
+    """Return the keys for the reports and the votes that a cluster node is collecting."""
+    cluster = node.service.cluster
+    counts: State = {"reports": None, "ballot": None}
+    suspects = [(count_agreeing_voters(cluster, each), each.id) for each in cluster.pfail_nodes]
+    if suspects:
+        count, suspect = max(suspects)
+        needed = majority(len(cluster.voters()))
+        counts["reports"] = {"about": names.named(suspect), "count": count, "needed": needed}
+    if election is not None and election.epoch is not None:
+        voters, needed = sorted(map(names.named, election.votes)), majority(len(cluster.voters()))
+        counts["ballot"] = {"epoch": election.epoch, "voters": voters, "needed": needed}
+    return counts
+
+
+def _open_slots(node: ClusterNode, names: Names) -> State:
+    """Return the keys for the slots that are moving."""
+    cluster = node.service.cluster
+    moves: dict[str, Counter[str]] = {"migrating": Counter(), "importing": Counter()}
+    for key, peers in (("migrating", cluster.migrating), ("importing", cluster.importing)):
+        for slot, peer in peers.items():
+            moves[key][peer.id] |= 1 << slot
+    return {
+        key: [[*each, names.named(peer)] for peer in masks for each in slots.ranges(masks[peer])]
+        for key, masks in moves.items()
+    }
+
+
+def _timers(node: ClusterNode, clock: Clock, names: Names) -> Iterator[Timer]:
+    cluster, overdue_ms = node.service.cluster, clock_ms(clock) - OVERDUE_MS
+    for peer in cluster.nodes.values():
+        since_ms = peer.silent_since_ms()
+        if since_ms is not None and since_ms < overdue_ms:
+            name = f"node timeout of {names.named(peer.id)}"
+            yield since_ms + cluster.node_timeout_ms, since_ms, name
+    if (election := cluster.election) is not None and election.start_ms > cluster.now_ms:
+        yield election.start_ms, election.scheduled_ms, "election delay"
+
+
+# The bus
+
+
+class _BusReader:
+    """The ``MessageReader`` of a link of the cluster bus."""
+
+    def __init__(self) -> None:
+        self._packets = packets.PacketReader()
+
+    def messages(self, data: bytes, to: str, names: Names) -> Iterator[Content]:
+        for packet in self._packets.feed(data):
+            yield describe_packet(packets.decode(packet), to, names.named)
+
+
+def describe_packet(message: bus.Message, to: str, named: Callable[[str], str]) -> Content:
+    """Describe a bus message for the node ``to``; ``named`` converts an ID to a name."""
+    header, body = message.header, message.body
+    name, epoch = _PACKET_NAMES[message.type], message.current_epoch
+    fields = {"epoch": epoch, "config_epoch": header.config_epoch, "offset": message.offset}
+    if isinstance(body, bus.Heartbeat):
+        return _heartbeat(name, header, body, to, fields, named)
+    if isinstance(body, bus.Failure):
+        node = named(body.node_id)
+        return Content(name, f"notified {to} that {node} has failed", {**fields, "node": node})
+    if isinstance(body, bus.Update):
+        node, owned = named(body.node_id), slots.describe(body.slots)
+        claim = f"{node} has slots {owned} (config epoch {body.config_epoch})"
+        return Content(
+            name, f"notified {to} that {claim}", {**fields, "node": node, "slots": owned}
+        )
+    descriptions = {
+        bus.AUTH_REQUEST: f"asked {to} for a vote in epoch {epoch}",
+        bus.AUTH_ACK: f"sent its vote to {to} in epoch {epoch}",
+        bus.MFSTART: f"asked {to} to pause writes for a manual failover",
+    }
+    return Content(name, descriptions.get(message.type, ""), fields, name)
+
+
+def _heartbeat(
+    name: str,
+    header: bus.Header,
+    body: bus.Heartbeat,
+    to: str,
+    fields: dict[str, Any],
+    named: Callable[[str], str],
+) -> Content:
+    """Decode PING, PONG or MEET, which is an event if its role, slots or suspects changed."""
+    down = (each for each in body.gossip if each.flags & (bus.PFAIL | bus.FAILED))
+    suspects = sorted(named(bus.text(each.raw_id)) for each in down)
+    primary, owned = named(header.primary_id), slots.describe(header.slots)
+    summary = f"has slots {owned or 'none'} (config epoch {header.config_epoch})"
+    if primary:
+        summary = f"is a replica of {primary}"
+    if suspects:
+        summary += f" and suspects {listed(suspects)}"
+    fields |= {"primary": primary or None, "slots": owned, "suspects": suspects}
+    return Content(name, f"reported to {to} that it {summary}", fields, "header")

@@ -1,0 +1,307 @@
+"""What Sentinel tells the story of a run; ``lab/run/narrator.py`` defines the interface."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.lab.run.narrator import (
+    OVERDUE_MS,
+    Answer,
+    Clock,
+    Content,
+    Names,
+    Narrator,
+    Requirement,
+    Sentence,
+    State,
+    Timer,
+    answer_lines,
+    clock_ms,
+    next_deadline,
+)
+from pyredis.protocol.client.replies import Reply, text
+from pyredis.sentinel.model.failover import Mode
+from pyredis.sentinel.rules import detection, election, failover, timer
+from pyredis.sentinel.rules.detection import confirms_sdown, down_at
+from pyredis.sentinel.rules.election import next_attempt_ms, votes_needed
+from pyredis.sentinel.rules.tilt import Tilt
+from pyredis.sentinel.server import explain
+from pyredis.sentinel.server.service import SentinelNode
+
+if TYPE_CHECKING:
+    from pyredis.node.node import Node
+    from pyredis.sentinel.model.group import Group
+
+HELLO_CHANNEL: Final = b"__sentinel__:hello"
+_HELLO_FIELDS: Final = 8
+_IS_MASTER_DOWN: Final = "SENTINEL is-master-down-by-addr"
+
+_SENTENCES: Final = {
+    "MonitoringStarted": Sentence("began to monitor {primary} as {group}, with quorum {quorum}"),
+    "GroupReset": Sentence("forgot the replicas and Sentinels of {group}"),
+    "ReplicaAdded": Sentence("listed {replica} as a replica"),
+    "MarkedSdown": Sentence(
+        "marked {member} as down (SDOWN): {reason:words} "
+        "(silent for {silence_ms:ms}, down-after {down_after_ms:ms})",
+        is_major=True,
+        ends="detect",
+        about="member",
+    ),
+    "ClearedSdown": Sentence(
+        "saw {member} answer again, after {down_ms:ms} of SDOWN", about="member"
+    ),
+    "MarkedOdown": Sentence(
+        "reached the quorum of {quorum} for {group} (ODOWN), counting {agreeing:list}",
+        is_major=True,
+        ends="agree",
+    ),
+    "ClearedOdown": Sentence(
+        "cleared ODOWN: the quorum of {quorum} no longer sees the primary down"
+    ),
+    "TiltEntered": Sentence(
+        "entered TILT mode after a {reason:words} of {gap_ms:ms}, and suspended failure detection",
+        is_major=True,
+    ),
+    "TiltExited": Sentence("left TILT mode", is_major=True),
+    "EpochAdvanced": Sentence("advanced to epoch {epoch}"),
+    "ElectionScheduled": Sentence("scheduled an election in {delay_ms:ms} (rank {rank})"),
+    "ElectionStarted": Sentence(
+        "started an election in epoch {epoch} to replace {primary}, "
+        "needing {needed} of {voters} votes"
+    ),
+    "VoteGranted": Sentence("voted for {candidate} in epoch {epoch}"),
+    "VoteRefused": Sentence("refused to vote for {candidate} in epoch {epoch}: {reason:words}"),
+    "VoteReceived": Sentence(
+        "learned that {voter} voted for {vote[leader]} in epoch {vote[epoch]}"
+    ),
+    "Elected": Sentence(
+        "became the leader for {group} in epoch {epoch}", is_major=True, ends="elect"
+    ),
+    "ElectionLost": Sentence(
+        "lost the election in epoch {epoch} (votes needed: {tally[needed]})", is_major=True
+    ),
+    "ReplicaIneligible": Sentence("excluded {replica} from the selection: {reason:words}"),
+    "ReplicaSelected": Sentence("selected {replica} to replace {primary}", is_major=True),
+    "FailoverStateChanged": Sentence("set the failover state to {new:lower} ({transition:words})"),
+    "FailoverAborted": Sentence(
+        "aborted the failover of epoch {epoch}: {reason:words}", is_major=True
+    ),
+    "ReplicaPromoted": Sentence(
+        "confirmed the promotion of {replica} in epoch {epoch}",
+        is_major=True,
+        ends="promote",
+        promotes="replica",
+    ),
+    "PrimarySwitched": Sentence("began to send clients to {new} instead of {old}"),
+    "ReconfigurationSent": Sentence("made {server} a replica of {primary}: {reason:words}"),
+}
+
+_Code = explain.Requirement
+_REQUIREMENTS: Final = (
+    Requirement(_Code.NO_TILT, "it is not in TILT mode", "was in TILT mode", Tilt.check),
+    Requirement(
+        _Code.SDOWN,
+        "it sees the primary as down",
+        "did not see the primary as down",
+        detection.check_sdown,
+        is_automatic=True,
+    ),
+    Requirement(
+        _Code.QUORUM,
+        "a quorum agrees (ODOWN)",
+        "saw the primary as down, but had no quorum for that",
+        detection.check_odown,
+        is_automatic=True,
+    ),
+    Requirement(
+        _Code.TURN,
+        "it has made or voted for no recent attempt",
+        "paused for twice failover-timeout after an attempt that it had made or voted for",
+        election.start_if_needed,
+        is_automatic=True,
+    ),
+    Requirement(
+        _Code.NO_DELAY,
+        "the time to start an election has come",
+        "waited to start an election",
+        timer.tick,
+        is_automatic=True,
+    ),
+    Requirement(
+        _Code.VOTES,
+        "it has the votes of a majority of all Sentinels, and of a quorum",
+        "was a candidate without enough votes",
+        failover.wait_start,
+    ),
+    Requirement(
+        _Code.SELECTION,
+        "it has selected a replica",
+        "was the leader, and had not selected a replica",
+        failover.select_slave,
+    ),
+    Requirement(
+        _Code.PROMOTION,
+        "that replica is a primary",
+        "waited for the selected replica to report that it is a primary",
+        failover.wait_promotion,
+    ),
+    Requirement(
+        _Code.RECONFIGURATION,
+        "the other replicas follow it",
+        "waited for the other replicas to follow the new primary",
+        failover.reconf_slaves,
+    ),
+)
+
+_TERMS: Final = {
+    "Sentinel": "A watchdog process. It holds no data, replaces a primary that has failed, and "
+    "tells clients which server is the primary.",
+    "SDOWN": "Subjectively down: one Sentinel has had no answer for the time down-after. It may "
+    "be wrong, so it asks the others.",
+    "ODOWN": "Objectively down: a quorum of Sentinels see the primary as down. Only then may an "
+    "election begin.",
+    "quorum": "How many Sentinels must see the primary as down before any of them acts.",
+    "down-after": "How long a server may be silent before a Sentinel suspects it.",
+    "report": "One Sentinel's word that it sees the primary as down.",
+    "candidate": "A Sentinel that asks the others for their votes, to lead a failover.",
+    "leader": "The one Sentinel that may promote a replica. It has the votes of a majority.",
+    "config epoch": "The epoch in which this primary was chosen. If two Sentinels name different "
+    "primaries, the higher config epoch wins.",
+    "TILT": "A Sentinel that notices a stall or a jump of its clock distrusts its own timeouts, "
+    "and only watches for 30 seconds.",
+    "next attempt": "After a Sentinel has voted, it starts no election for twice the setting "
+    "failover-timeout, so that the winner has time to finish.",
+    "priority": "Sentinel prefers the replica with the lowest number, but never one with 0.",
+}
+
+
+class SentinelNarrator(Narrator):
+    """The narrator of groups that Sentinels monitor."""
+
+    sentences = _SENTENCES
+    requirements = _REQUIREMENTS
+    terms = _TERMS
+    flags = ("SDOWN", "ODOWN")
+
+    def node_id(self, node: Node) -> str:
+        """Return the ID of a Sentinel; "" for a data node."""
+        return node.service.machine.settings.my_id if isinstance(node, SentinelNode) else ""
+
+    def state(self, node: Node, clock: Clock, names: Names) -> State:
+        """Return the state of a Sentinel or a data node."""
+        if isinstance(node, SentinelNode):
+            return _state(node, clock, names)
+        return super().state(node, clock, names)
+
+    def answers(self, node: Node, clock: Clock, names: Names) -> Iterator[Answer]:
+        """Yield a Sentinel's reply to SENTINEL WHY for each of its groups."""
+        if not isinstance(node, SentinelNode):
+            return
+        machine, now_ms = node.service.machine, clock_ms(clock)
+        for name, group in machine.groups.items():
+            yield Answer(
+                group=name,
+                lines=answer_lines(explain.why(group, machine.tilt, now_ms), names),
+                unmet=explain.first_unmet(group, machine.tilt, now_ms)[0].name,
+                manual=group.failover.is_active and group.failover.mode is not Mode.AUTOMATIC,
+            )
+
+    def request(self, name: str, argv: list[Any], to: str, names: Names) -> Content | None:
+        """Describe a hello, or a request for a report or a vote."""
+        if name == "PUBLISH" and argv[1] == HELLO_CHANNEL:
+            return _hello(argv[2], to, names)
+        if name != _IS_MASTER_DOWN:
+            return None
+        primary, epoch = names.host(text(argv[2])), int(argv[4])
+        fields = {"primary": primary, "epoch": epoch, "candidate": names.named(text(argv[5]))}
+        question = (
+            f"whether {primary} is down" if argv[5] == b"*" else f"for a vote in epoch {epoch}"
+        )
+        return Content(name, f"asked {to} {question}", fields, f"{name} {primary}")
+
+    def reply(self, request: str, reply: Reply, to: str, names: Names) -> Content | None:
+        """Describe a hello that a server passes on, or a report with perhaps a vote."""
+        if not isinstance(reply, list):
+            return None
+        if reply[:2] == [b"message", HELLO_CHANNEL]:
+            return _hello(reply[2], to, names)
+        if request != _IS_MASTER_DOWN:
+            return None
+        down, vote, epoch = reply[0] == 1, names.named(text(reply[1])), reply[2]
+        answer = f"replied to {to}: the primary is {'down' if down else 'not down'}"
+        answer += "" if vote == "*" else f"; its vote in epoch {epoch} is for {vote}"
+        return Content("reply", answer, {"down": down, "vote": vote, "epoch": epoch}, request)
+
+
+def _hello(payload: bytes, to: str, names: Names) -> Content:
+    parts = text(payload).split(",")
+    if len(parts) != _HELLO_FIELDS or parts[7] == "0":
+        return Content("hello")
+    author, group = names.named(parts[2]), parts[4]
+    primary, epoch = names.host(parts[5]), int(parts[7])
+    fields = {"sentinel": author, "group": group, "primary": primary, "config_epoch": epoch}
+    summary = f"sent {to} a hello: the primary of {group} is {primary} (config epoch {epoch})"
+    return Content("hello", summary, fields, f"hello {group}")
+
+
+def _state(node: SentinelNode, clock: Clock, names: Names) -> State:
+    def host(member: Any) -> str:
+        return names.host(member.host, member.port)
+
+    machine = node.service.machine
+    groups = list(machine.groups.values())
+    down = (each for group in groups for each in group.members() if each.is_down)
+    active = (group.failover.state.value for group in groups if group.failover.is_active)
+    return {
+        "role": "sentinel",
+        "primary": host(groups[0].announced_primary) if groups else None,
+        "groups": {group.name: host(group.announced_primary) for group in groups},
+        "epoch": machine.shared.current_epoch,
+        "config_epoch": groups[0].config_epoch if groups else 0,
+        "vote": (names.ids.get(groups[0].vote.leader) if groups else None),
+        "suspects": sorted({host(each) for each in down}),
+        "failed": [host(each.primary) for each in groups if each.odown_since_ms is not None],
+        "phase": "tilt" if machine.shared.in_tilt else next(active, ""),
+        "deadline": next_deadline(clock, _timers(node, clock, names)),
+        "reports": next(_reports(groups, clock_ms(clock), names), None),
+        "ballot": next(_ballots(groups, names), None),
+    }
+
+
+def _reports(groups: list[Group], now_ms: int, names: Names) -> Iterator[State]:
+    for group in groups:
+        if group.primary.is_down:
+            others = sum(confirms_sdown(group, now_ms, peer) for peer in group.peers.values())
+            about = names.host(group.primary.host, group.primary.port)
+            yield {"about": about, "count": 1 + others, "needed": group.settings.quorum}
+
+
+def _ballots(groups: list[Group], names: Names) -> Iterator[State]:
+    for group in groups:
+        if group.failover.is_active and group.failover.mode is not Mode.FORCED:
+            votes = {peer.run_id: peer.reported_vote for peer in group.peers.values()}
+            wanted = group.my_id, group.failover.epoch
+            voters = (
+                names.named(voter)
+                for voter, vote in {group.my_id: group.vote, **votes}.items()
+                if (vote.leader, vote.epoch) == wanted
+            )
+            yield {"epoch": wanted[1], "voters": [*voters], "needed": votes_needed(group)}
+
+
+def _timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator[Timer]:
+    machine = node.service.machine
+    if machine.shared.in_tilt:
+        yield machine.tilt.ends_ms, machine.tilt.since_ms, "TILT"
+        return
+    for group in machine.groups.values():
+        primary = group.primary
+        since_ms = primary.link.ping_pending_since_ms
+        if not primary.is_down and since_ms is not None and since_ms + OVERDUE_MS < clock_ms(clock):
+            name = f"down-after of {names.host(primary.host, primary.port)}"
+            yield down_at(group, primary)[0], since_ms, name
+        if group.odown_since_ms is not None and not group.failover.is_active:
+            yield next_attempt_ms(group), group.voted_ms, "next attempt"
+            if delay := group.extensions.delay(clock_ms(clock)):
+                yield delay.end_ms, group.odown_since_ms, "election delay"

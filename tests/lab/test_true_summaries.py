@@ -1,0 +1,128 @@
+"""Each sentence of a summary is true, by the judge of ``python -m tests.soak summaries``."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.soak.summaries.judge import Case, Judge, Told, problems, tell
+from tests.soak.summaries.scenarios import random_text
+
+PAIR = 'nodes n1 n2; config n2: replicaof {n1}; config *: save ""; set repl-diskless-sync-delay 0; '
+GROUP = (
+    "nodes n1 n2 n3; config {n2,n3}: replicaof {n1}; set repl-diskless-sync-delay 0; "
+    "sentinels s1 s2 s3; monitor mymaster n1 quorum 2 down-after 1s failover-timeout 4s; "
+    "load w1 to mymaster rate 20; "
+)
+CLUSTER = "cluster 3 x 2; set node-timeout 2s; load w to cluster rate 10; "
+
+
+def case(lines: str, seed: int = 1) -> Case:
+    return Case("", lines.replace("; ", "\n"), seed)
+
+
+@pytest.mark.parametrize(
+    ("lines", "expected"),
+    [
+        (
+            f"{PAIR}load w1 to primary rate 2 until 2700ms register write; "
+            "at 2200ms partition n1 from n2; at 2800ms kill n1; at 3s n2: REPLICAOF NO ONE; end 4s",
+            r"Lost: 1 of 3 .*copied to no other server",
+        ),
+        (
+            f"{PAIR}load w1 to n1 until 2s; at 2s kill n2; at 3s kill n1; end 4s",
+            r"Lost: (\d+) of \1 .*copied to n2; lost because of 'kill n2' and 'kill n1' together",
+        ),
+        (
+            f"{PAIR}set appendonly yes; load w1 to n1 until 2s; at 2s kill {{n1,n2}}; end 3s",
+            r"Lost: none .*Unavailable: 19 writes of w1, held only by n1 \(down, in its files\)",
+        ),
+        ("cluster 3 x 1; load w to slot 7 rate 5; end 4s", "Outage: none"),
+    ],
+)
+def test_losses_are_those_of_the_clients_own_writes(lines: str, expected: str) -> None:
+    told = tell(case(lines))
+    assert re.search(expected, "\n".join(told.summary), re.S)
+    assert [*problems(case(lines), told)] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("lines", "expected"),
+    [
+        (
+            f"{GROUP}at 4s pause {{n2,n3}}; at 5s kill n1; at 8s resume {{n2,n3}}; end 20s",
+            r"'pause n2', 'pause n3' and 'kill n1' together.*elect: .*twice failover-timeout",
+        ),
+        (
+            f"{CLUSTER}at 5s partition {{a1,wa}}; at 12s heal; end 14s",
+            r"Outage: wb [^O]*b1 refused clients, since a primary with slots was flagged FAIL",
+        ),
+        (
+            f"{CLUSTER}at 4s restart c2; at 8s kill a1; end 14s",
+            r"Outage: wb had no service for [\d.]+ m?s from [\d.]+ s, because of 'kill a1'\n",
+        ),
+        (
+            "cluster 3 x 3; set node-timeout 1s; load w to slot 7; at 5s kill a1; "
+            "at 5s partition w; at 8s kill primary of slot 7; at 8s heal; end 13s",
+            r"detect: [^\n]* a1 .*elect: .*detect: [^\n]* a[23] ",
+        ),
+    ],
+)
+def test_an_outage_has_the_reasons_of_the_deciding_nodes(lines: str, expected: str) -> None:
+    told = tell(case(lines))
+    assert re.search(expected, "\n".join(told.summary), re.S)
+    assert [*problems(case(lines), told)] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 9))
+def test_random_scenarios(seed: int) -> None:
+    drawn = Case("", random_text(seed), seed)
+    assert [*problems(drawn, tell(drawn))] == []
+
+
+LOSSY = case(f"{GROUP}at 2s n2: PING; at 4s partition n1 from {{n2,n3}}; at 4500ms kill n1; end 8s")
+
+
+@pytest.fixture(scope="module")
+def lossy() -> tuple[Judge, Told]:
+    return Judge(LOSSY), tell(LOSSY)
+
+
+@pytest.mark.slow
+def test_the_judge_notices_each_changed_number_and_node(lossy: tuple[Judge, Told]) -> None:
+    judge, told = lossy
+    summary = [re.sub(r"[,;] (lost )?because of .*", "", line) for line in told.summary]
+    assert [*judge.check(summary)] == []
+    changes = 0
+    for at, line in enumerate(summary):
+        for found in re.finditer(r"\b[ns]\d\b|\b\d[\d.]*", line):
+            word = found[0]
+            # A number grows by at least a second, which no rounding hides.
+            wrong = "w1" if word[0] in "ns" else f"{word}000" if word.isdigit() else f"1{word}"
+            changed = line[: found.start()] + wrong + line[found.end() :]
+            assert [*judge.check([*summary[:at], changed, *summary[at + 1 :]])], changed
+            changes += 1
+    assert changes > 50
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "problem"),
+    [
+        (r"s, because of .*", "s, because of 'n2: PING'", "remain without"),
+        (r"lost because of .*", "lost because of 'n2: PING'", "are lost without"),
+        (r"waited for the selected replica.*", "was in TILT mode", "another reason"),
+        (r"no other server", "n2", "was on"),
+        (r"Lost: \d+", "Lost: none", "no server or disk has"),
+        (r"  promote:", "  detect:", "a wrong name"),
+        (r"What happened", "It was probably the network", "no known form"),
+    ],
+)
+def test_the_judge_notices_a_false_statement(
+    lossy: tuple[Judge, Told], old: str, new: str, problem: str
+) -> None:
+    judge, told = lossy
+    assert problem in "".join(judge.check([re.sub(old, new, line) for line in told.summary]))

@@ -1,0 +1,160 @@
+"""The check of the sentences about single events: steps, decisions and messages."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from tests.soak.summaries.evidence import Evidence
+
+TIME = r"(\d+\.\d{3}) s"
+DURATION = r"([\d.]+ m?s)"
+
+# How a sentence begins after its subject, the class of its decision, and its line in the log
+_DECISIONS = (
+    (r"marked (\w+) as down \(SDOWN\)", "MarkedSdown", r"\+sdown .*\b{}\b"),
+    (r"reached the quorum of (\d+) for", "MarkedOdown", r"\+odown .*#quorum \d+/{}"),
+    (r"became the leader for (\w+)", "Elected", r"\+elected-leader master {} "),
+    (r"lost the election.*needed", "ElectionLost", r"-failover-abort-not-elected"),
+    (r"selected (\w+) to replace", "ReplicaSelected", r"\+selected-slave slave \[?{}\b"),
+    (r"aborted the failover", "FailoverAborted", r"-failover-abort"),
+    (r"confirmed the promotion of (\w+)", "ReplicaPromoted", r"\+promoted-slave slave \[?{}\b"),
+    (r"entered TILT", "TiltEntered", r"\+tilt"),
+    (r"left TILT", "TiltExited", r"-tilt"),
+    (r"suspected \w+ \(PFAIL\)", "MarkedPfail", ""),
+    (r"marked (\w+) as failed", "MarkedFail", r"Marking node {} "),
+    (r"won the election", "ElectionWon", r"Failover election won"),
+    (r"lost the election", "ElectionTimedOut", ""),
+    (r"became a (?:replica|primary)", "RoleChanged", ""),
+    (r"left \w+ for", "ReplicaMigrated", r"Migrating to orphaned"),
+    (r"gave up the manual failover", "ManualFailoverTimedOut", r"Manual failover timed out"),
+)
+# A sentence about a message, and what its bytes must contain
+_MESSAGES = (
+    (r"began a full sync of (\w+)", "+FULLRESYNC"),
+    (r"began a partial sync of (\w+)", "+CONTINUE"),
+    (r"sent (?:SLAVEOF|REPLICAOF) NO ONE to (\w+)", "NO\r\n$3\r\nONE"),
+    (r"replied to (\w+): ([A-Z]+)\b.*", "-{}"),
+)
+_REPETITION = re.compile(rf" \((?:(\d+) such events, )?the last at {TIME}\)$")
+
+
+def microseconds(text: str) -> int:
+    """Convert "1.500", "1.5 s" or "15 ms"."""
+    number, _, unit = text.partition(" ")
+    return round(float(number) * (1000 if unit == "ms" else 1_000_000))
+
+
+def is_rounded(text: str, time_us: int, slack_us: int = 0) -> bool:
+    """Return whether a printed time or duration is ``time_us``, to its last digit."""
+    number, _, unit = text.partition(" ")
+    digit_us = (1000 if unit == "ms" else 1_000_000) / 10 ** len(number.partition(".")[2])
+    return abs(microseconds(text) - time_us) <= digit_us / 2 + slack_us
+
+
+def times_of(evidence: Evidence, sentence: str, is_exact: bool = True) -> list[int]:
+    """Return the times at which what a sentence says has happened.
+
+    Unless ``is_exact``, its numbers may differ, as they do between similar events.
+    """
+    node, _, rest = sentence.partition(" ")
+    if node not in (*evidence.run.servers, *evidence.run.clients):
+        return [*_steps(evidence, sentence)]
+    for pattern, rule, log in _DECISIONS:
+        if node in evidence.run.servers and (found := re.match(pattern, rest)):
+            log = log.format(*found.groups())
+            return [*_decisions(evidence, node, rest if is_exact else "", rule, log)]
+    for pattern, content in _MESSAGES:
+        if (found := re.fullmatch(pattern, rest)) and found[1] in evidence.run.network.hosts:
+            wanted = content.format(*found.groups()[1:]).encode()
+            sent = (each for each in evidence.sent if each[1:3] == (node, found[1]))
+            return [time_us for time_us, _, _, data in sent if wanted in data]
+    return [each[0] for each in evidence.records if _says(evidence, each, node, rest, is_exact)]
+
+
+def _says(evidence: Evidence, record: Any, node: str, rest: str, is_exact: bool) -> bool:
+    """Return whether a record is the reply to a step, the grant of a lock, or an exit."""
+    _, kind, name, *fields = record
+    if name != node:
+        return False
+    if kind == "ask":
+        reply = re.sub(r":2?6379\b", "", evidence.named(fields[1]))
+        told, wanted = rest.rstrip(), f"replied to {fields[0]}: {reply}".rstrip()
+        return told == wanted or not is_exact or ("\n" in reply and wanted.startswith(told))
+    if kind == "lock" and (
+        until := re.fullmatch(rf"took the lock, and holds it until {TIME}", rest)
+    ):
+        return not is_exact or is_rounded(until[1], fields[0])
+    return kind == "down" and rest == f"went down ({fields[0]})"
+
+
+def _steps(evidence: Evidence, sentence: str) -> Iterator[int]:
+    """Yield the times of a step, of an operator's command, or of a failed check."""
+    for time_us, kind, *fields in evidence.records:
+        if kind == "fail":
+            if sentence == f"the check '{fields[0]}' failed: {fields[1].splitlines()[0]}":
+                yield time_us
+        elif kind == "fault":
+            command = re.match(r"operator to ([^:]+): (\w+)", sentence)
+            name, _, words = fields[0].partition(": ")
+            if (
+                command and name in re.findall(r"\w+", command[1]) and words.startswith(command[2])
+            ) or f", {fields[0]}, " in f", {sentence}, ":
+                yield time_us
+
+
+def _decisions(evidence: Evidence, node: str, rest: str, rule: str, log: str) -> Iterator[int]:
+    """Yield the times of a node's decisions that have the names, numbers and reason of a text."""
+    server = evidence.run.servers[node]
+    for time_us, decision in server.decisions:
+        if type(decision).__name__ != rule:
+            continue
+        lines = (evidence.named(text) for at_us, _, text in server.lines if at_us == time_us)
+        is_logged = not log or any(re.search(log, each) for each in lines)
+        if is_logged and _agrees(evidence, rest, evidence.named(repr(decision))):
+            yield time_us
+
+
+def _agrees(evidence: Evidence, sentence: str, fields: str) -> bool:
+    words = set(re.findall(r"\w+", re.sub(r"port=\d+|: \d+>", "", fields)))
+    lengths_us = [1000 * int(each) for each in re.findall(r"_ms=(-?\d+)", fields)]
+    for length in re.findall(DURATION + r"\b", sentence):
+        if not any(is_rounded(length, abs(each)) for each in lengths_us):
+            return False
+    sentence = re.sub(DURATION + r"\b", "", sentence)
+    if (epoch := re.search(r"epoch (\d+)", sentence)) and f"epoch={epoch[1]}," not in fields:
+        return False
+    reason = re.search(r": ([a-z ]+?)(?: \(|$)", sentence)
+    if reason and reason[1].upper().replace(" ", "_") not in words:
+        return False
+    named = re.findall(r"\w+", sentence)
+    return all(
+        each in words for each in named if each.isdigit() or each in evidence.run.network.hosts
+    )
+
+
+def check_event(evidence: Evidence, when: str, text: str) -> Iterator[str]:
+    """Yield what is false about a line of "What happened", which may sum up similar events."""
+    repetition = _REPETITION.search(text)
+    sentence, _, likewise = _REPETITION.sub("", text).partition("; likewise ")
+    others = [each.split()[0] for each in re.split(", | and ", likewise) if each]
+    if together := re.fullmatch(r"(.+) ((?:entered|left) TILT.*)", sentence):
+        first, *others = re.split(", | and ", together[1])
+        sentence = f"{first} {together[2]}"
+    times = times_of(evidence, sentence)
+    if not any(is_rounded(when, each) for each in times):
+        yield "it did not happen at that time"
+    first_us = microseconds(when) - 500
+    last_us = microseconds(repetition[2]) + 500 if repetition else first_us + 101_000
+    rest = sentence.partition(" ")[2]
+    similar = times_of(evidence, sentence, is_exact=False)
+    for other in others:
+        its = times_of(evidence, f"{other} {rest}", is_exact=False)
+        if not any(first_us <= each <= last_us for each in its):
+            yield f"{other} did not do likewise"
+        similar += its
+    if repetition and not any(is_rounded(repetition[2], each) for each in similar):
+        yield "the last such event was at another time"
+    if repetition and int(repetition[1] or 0) > sum(first_us <= t <= last_us for t in similar):
+        yield "there were fewer such events"

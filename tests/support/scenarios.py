@@ -1,0 +1,27 @@
+"""Scenarios for tests of the servers, which demand more of them than the lab does by default."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from pyredis.lab.scenario.model import NodeDirective, Scenario
+from pyredis.lab.scenario.parser import parse_scenario
+
+_LOAD = re.compile(r"(?m)^ *load [^#\n]*[^#\s]")
+
+
+def parse_demanding(text: str, source: str = "scenario") -> Scenario:
+    """Parse a scenario in which, unless it says otherwise, all extensions are on, and each client
+    starts at 1 s and also sends the usual mix of commands.
+    """
+    scenario = parse_scenario(_LOAD.sub(_with_defaults, text), source)
+    extensions = (NodeDirective(name, "ha-extensions all") for name in scenario.servers)
+    return replace(scenario, config=(*extensions, *scenario.config))
+
+
+def _with_defaults(load: re.Match[str]) -> str:
+    words = load[0].split()
+    start = [] if "from" in words else ["from 1s"]
+    has_work = {"mix", "cache", "lock", "register", "counter"}.intersection(words)
+    return " ".join([*words, *start, *([] if has_work else ["mix usual"])])
