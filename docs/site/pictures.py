@@ -11,6 +11,8 @@ from pathlib import Path
 
 from playwright.sync_api import sync_playwright
 
+from pyredis.lab.simulator import Runner
+from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.format import Story
 from pyredis.lab.story.recorder import record
 from pyredis.lab.web.page import render_page
@@ -33,10 +35,11 @@ def export(story: Story, moment: str, call: str) -> str:
 def main() -> None:
     """Write ``failover.svg`` and ``election.svg``."""
     story = record(read_scenario(str(DOCS / "failover.txt"))[1], seed=1).story
-    film = export(story, "t=3", "film(3e6, 10e6)")
+    film = export(story, "t=3", "film(3e6, 22e6)")
     (DOCS / "failover.svg").write_text(film, encoding="utf-8")
 
-    story = record(read_scenario("first-failover")[1], seed=1).story
+    _, story = recording = record(read_scenario("first-failover")[1], seed=1)
+    add_causes(recording, Runner())
     elected = next(each["id"] for each in story["events"] if each.get("rule") == "Elected")
     diagram = export(story, f"messages=1&event={elected}", "picture()")
     (DOCS / "election.svg").write_text(diagram, encoding="utf-8")

@@ -129,6 +129,7 @@ def test_a_decision_has_numbers_a_source_and_causes_back_to_the_fault() -> None:
     assert chain[0]["action"] == "kill a"
     steps = [each.get("rule") or each.get("name") for each in chain]
     assert {"MarkedSdown", "SENTINEL is-master-down-by-addr", "reply", "Elected"} <= set(steps)
+    assert steps.index("ReplicaSelected") < steps.index("SLAVEOF") < steps.index("ReplicaPromoted")
 
 
 def test_messages_are_decoded_timed_and_paired() -> None:

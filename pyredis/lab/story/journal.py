@@ -56,6 +56,7 @@ class Journal(EventLog):
         self.ids: dict[str, str] = {}
         self.inputs: dict[str, int] = {}  # by node: the message or command that it handles next
         self.contexts: dict[str, int | None] = {}  # by node: the cause of what it sends now
+        self.orders: dict[str, int] = {}  # by node: a major request since its last decision
         self._network = network
 
     def host(self, address: str, port: int = 0) -> str:

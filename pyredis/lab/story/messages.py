@@ -139,7 +139,10 @@ class MessageRecorder:
         for argv in stream.values.replies():
             if isinstance(argv, list) and argv:
                 content = self._request(argv, stream)
-                stream.unanswered.append((content.name, self._add(stream, content)))
+                event = self._add(stream, content)
+                stream.unanswered.append((content.name, event))
+                if content.is_major and event is not None:
+                    self._journal.orders[stream.sender] = event
 
     def _request(self, argv: list[Any], stream: _Stream) -> Content:
         name, to, journal = text(argv[0]).upper(), stream.receiver, self._journal

@@ -232,6 +232,8 @@ class _Recorder(StoryBuilder):
         journal.ids[self._narrator.node_id(parts)] = name
         journal.ids.pop("", None)
         triggers = [journal.inputs.pop(name)] if name in journal.inputs else []
+        if name in journal.orders:  # a later decision follows the command that the node has sent
+            self._causes.by_node[name].append(journal.events[journal.orders.pop(name)])
         for _, decision in node.decisions[self._decided[name] :]:
             triggers.insert(
                 0,
