@@ -27,6 +27,7 @@ import redis
 
 from pyredis import testing  # as under pytest, this alone precedes the patches
 from pyredis.base.starting import load
+from pyredis.testing.real import uses_gevent
 
 NAMES: Final = """
     builtins.open builtins.print builtins.__import__ importlib.import_module io.open
@@ -59,7 +60,7 @@ class _PlainConnection(redis.Connection):
     """A connection that works under a patch of ``socket``, so that the server has to accept it."""
 
     def _connect(self) -> Any:
-        sock = _socket.socket()
+        sock = sys.modules["gevent.socket"].socket() if uses_gevent() else _socket.socket()
         sock.connect(("127.0.0.1", self.port))
         return sock
 
@@ -113,8 +114,11 @@ def _fault(site: Site) -> object:
     if site.kind == "Redis":
         return [True]
     seen: list[bool] = []
-    with site.server.faults.before_next(lambda: seen.append(True), where=lambda call: call.keys):
-        site.client.get("key")
+    rival = site.connect()
+    rival.ping()
+    faults = site.server.faults
+    with faults.before_next(lambda: seen.append(rival.set("key", 1)), where=lambda call: call.keys):
+        site.connect().get("key")
     return seen
 
 

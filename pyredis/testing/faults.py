@@ -19,7 +19,7 @@ from pyredis.testing import current
 from pyredis.testing.clock import milliseconds
 from pyredis.testing.directives import as_text
 from pyredis.testing.errors import UNCHECKED, MissedFault, UsageError, check_faults, judge
-from pyredis.testing.real import Thread, get_ident
+from pyredis.testing.real import Thread, as_greenlet, get_ident, uses_gevent
 
 if TYPE_CHECKING:
     from pyredis.testing.history import Call
@@ -479,7 +479,7 @@ class Faults:
             aim["key"] = key.encode()
         if (where := aim.get("where")) is not None and not callable(where):
             raise UsageError(f"The option where must be a function, not {where!r}.")
-        if where is not None and not str(getattr(where, "__module__", "")).startswith("pyredis."):
+        if where is not None and not _is_own(where):
             aim["where"] = _limited(where)  # the search is spared the cost of a thread
         if (command := aim.get("command")) is not None:
             aim["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
@@ -519,4 +519,8 @@ def _checked_action(action: Callable[[], object]) -> Callable[[], object]:
         finally:
             current.actors.remove(get_ident())
 
-    return act
+    return as_greenlet(act) if uses_gevent() and not _is_own(action) else act
+
+
+def _is_own(function: object) -> bool:
+    return str(getattr(function, "__module__", "")).startswith("pyredis.")

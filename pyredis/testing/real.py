@@ -111,6 +111,34 @@ def _note_new_modules(known: set[str]) -> None:
 starting.guards.append(unpatched)
 
 
+def uses_gevent() -> bool:
+    """Return whether gevent has patched the standard library."""
+    return "socket" in getattr(sys.modules.get("gevent.monkey"), "saved", ())
+
+
+def as_greenlet(function: Callable[[], object]) -> Callable[[], None]:
+    """Return a function for any thread, which runs ``function`` as a greenlet of this one.
+
+    Under gevent, a socket works only in the thread that has created it.
+    """
+    gevent = sys.modules["gevent"]
+    loop = gevent.get_hub().loop
+
+    def call() -> None:
+        def start() -> None:
+            greenlets.append(gevent.spawn(function))
+            greenlets[0].rawlink(lambda _: running.release())
+
+        greenlets: list[Any] = []
+        (running := _THREAD["allocate_lock"]()).acquire()
+        loop.run_callback_threadsafe(start)
+        running.acquire()
+        if greenlets[0].exception is not None:
+            raise greenlets[0].exception
+
+    return call
+
+
 class Thread:
     """A thread of the operating system, which starts at once and does not keep Python alive."""
 

@@ -22,7 +22,7 @@ from pyredis.testing.directives import check_seed, config_text, settings_of
 from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.faults import Aim, CheckedFault, Fault, Faults, Kind
 from pyredis.testing.history import Call, Command
-from pyredis.testing.real import Thread
+from pyredis.testing.real import Thread, uses_gevent
 from pyredis.testing.session.wire import SECRET_BYTES, Wire, unpack
 
 _OF_THE_URL: Final = frozenset("requirepass tls host bind port unixsocket".split())
@@ -47,7 +47,7 @@ class SessionServer(Endpoint, Closing):
         self.is_in_test = False
         self._more_config = ""  # of the running test's markers
         # The real ``Popen`` is wanted, except under gevent, which leaves only its own in order.
-        with contextlib.nullcontext() if "gevent.monkey" in sys.modules else importing():
+        with contextlib.nullcontext() if uses_gevent() else importing():
             # In a session of its own, the child does not get the Ctrl-C that is meant for pytest.
             self._process = subprocess.Popen(
                 [sys.executable, "-c", _PROGRAM, *map(str, sys.path)],
