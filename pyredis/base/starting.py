@@ -14,15 +14,15 @@ guards: Final[list[Callable[[], AbstractContextManager[None]]]] = []
 
 
 @contextmanager
-def importing(freeze: bool = False) -> Iterator[None]:
+def importing(freeze: bool = False, is_guarded: bool = True) -> Iterator[None]:
     """Enter the ``guards`` and pause the garbage collector, in a ``with`` block that imports.
 
     Imports create many objects and hardly any garbage, so searching them again and again would be
     a tenth of their cost. ``freeze`` also exempts all objects from later collections, which is for
-    a program to decide, never for a library.
+    a program to decide, never for a library. Without ``is_guarded``, only the collector is paused.
     """
     with ExitStack() as stack:
-        for guard in guards:
+        for guard in guards if is_guarded else ():
             stack.enter_context(guard())
         if gc.isenabled():
             gc.disable()

@@ -27,10 +27,11 @@ import contextlib
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from fractions import Fraction
 from functools import cache
 from math import copysign, floor, frexp, inf, isfinite, ldexp, log2, log10, nextafter, ulp
 from typing import Final
+
+from pyredis.base.starting import load
 
 _INTEGER_MAX: Final = float(2**62)  # integers up to here are printed as such
 _PLACES_MAX: Final = 6  # up to this many decimal places, fixed notation is always used
@@ -119,7 +120,8 @@ def _grisu_power(exponent: int) -> tuple[int, int, int]:
     power = (int(-(exponent + 87) * log10(2)) + 4) // 8 * 8 - 4
     while (fraction_bits := -exponent - floor(power * log2(10)) - 1) > 60:
         power += 8
-    factor = Fraction(10) ** power * Fraction(2) ** (exponent + fraction_bits + 64)
+    fraction = load("fractions").Fraction  # rarely needed, and slow to import
+    factor = fraction(10) ** power * fraction(2) ** (exponent + fraction_bits + 64)
     return power, round(factor), fraction_bits
 
 

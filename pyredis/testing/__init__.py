@@ -22,7 +22,7 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pyredis.base.starting import load
+from pyredis.base.starting import importing, load
 from pyredis.testing import real as real  # it must see the standard library before any patch
 from pyredis.testing.errors import require
 
@@ -88,8 +88,9 @@ def __getattr__(name: str) -> Any:
     if name not in _MODULE_OF:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module = _MODULE_OF[name]
-    if module.endswith("_clients"):
-        # The library belongs to the program, so it must get gevent's functions, not the real ones.
-        require(f"{module.removeprefix('fakes.').removesuffix('_clients')}.asyncio", name)
-    value = globals()[name] = getattr(load(f"{__name__}.{module}"), name)
+    with importing(is_guarded=False):
+        if module.endswith("_clients"):
+            # The library is the program's, so it must get gevent's functions, not the real ones.
+            require(f"{module.removeprefix('fakes.').removesuffix('_clients')}.asyncio", name)
+        value = globals()[name] = getattr(load(f"{__name__}.{module}"), name)
     return value

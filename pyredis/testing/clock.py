@@ -140,7 +140,8 @@ class MovableClock:
 
     def note_activity(self) -> None:
         """Note how far the wall clock is ahead of the monotonic one, with a second to spare."""
-        self._lead_us = self.now_us() - self.monotonic_ns() // 1000 + 1_000_000
+        if not self.is_private:
+            self._lead_us = self.now_us() - self.monotonic_ns() // 1000 + 1_000_000
 
     def while_idle(self, function: Callable[[], object]) -> None:
         """Call ``function``, during which a patched clock has not leaped since the last activity.

@@ -102,7 +102,7 @@ class Listener:
 
     def reschedule(self) -> None:
         """Wake the thread if a timer is now due before the end of its sleep."""
-        for node in self.runtime.nodes:
+        for node in self.runtime.nodes if self._wakes_ms else ():
             if node.due_ms < self._wakes_ms and node.is_running:
                 self._wake()
 
@@ -116,6 +116,7 @@ class Listener:
         for _ in range(2):  # the input of a new connection shows only after it has been accepted
             if not self._stopped:
                 self._serve(self._selector.select(0))
+                self.runtime.poll()
 
     def close(self) -> None:
         """Close all sockets and join the thread. Call this without the runtime's lock."""
@@ -166,11 +167,11 @@ class Listener:
                 if events:
                     self._serve(events)
                     runtime.clock.note_activity()
-                else:
+                if not events or not (idle_s := runtime.idle_s()):
                     runtime.clock.while_idle(runtime.poll)
+                    idle_s = runtime.idle_s()
                 if self._stopped:
                     return  # closed during a slow script
-                idle_s = runtime.idle_s()
                 self._wakes_ms = runtime.clock.monotonic_ms() + round(idle_s * 1000)
             try:
                 events = self._selector.select(idle_s)
@@ -192,8 +193,7 @@ class Listener:
                         self._alarm.recv(4096)
             else:
                 key.data.on_ready(mask)
-        self.runtime.run()  # first, so that no reply waits for the check of the timers
-        self.runtime.poll()
+        self.runtime.run()
 
 
 class Port:

@@ -24,7 +24,7 @@ from typing import Any, Final
 from pyredis.base import starting
 
 _MODULES: Final[dict[str, ModuleType]] = {}  # of the standard library, or imported by a server
-_FUNCTIONS: Final[dict[ModuleType, dict[str, Any]]] = {}  # and classes, before any patch
+_NAMESPACES: Final[dict[ModuleType, dict[str, Any]]] = {}  # as they were before any patch
 _OF_THE_PLATFORM: Final = ("platform", "name", "version_info")  # constants that tests patch
 
 
@@ -32,8 +32,7 @@ def _note(name: str, module: ModuleType) -> None:
     _MODULES[name] = module
     if name.partition(".")[0] in sys.stdlib_module_names and isinstance(module, ModuleType):
         saved_by_gevent = getattr(sys.modules.get("gevent.monkey"), "saved", {}).get(name, {})
-        values = (vars(module) | saved_by_gevent).items()
-        _FUNCTIONS[module] = {x: y for x, y in values if callable(y) or x in _OF_THE_PLATFORM}
+        _NAMESPACES[module] = vars(module) | saved_by_gevent
 
 
 for _name in ("hashlib", "hmac", "json", "random", "selectors", "subprocess"):
@@ -42,7 +41,7 @@ for _name, _module in list(sys.modules.items()):
     if _name.partition(".")[0] in sys.stdlib_module_names or _name.startswith("pyredis"):
         _note(_name, _module)
 
-_THREAD: Final = _FUNCTIONS[_MODULES["_thread"]]
+_THREAD: Final = _NAMESPACES[_MODULES["_thread"]]
 get_ident: Final[Callable[[], int]] = _THREAD["get_ident"]
 _LOCK: Final = _THREAD["RLock"]()
 _unpatched_threads: Final[list[int]] = []  # at most one
@@ -55,8 +54,11 @@ class _UnpatchedModule(ModuleType):
         return ModuleType(*args)  # importlib creates its modules with ``type(sys)``
 
     def __getattribute__(self, name: str) -> Any:
-        if name in _FUNCTIONS[self] and get_ident() in _unpatched_threads:
-            return _FUNCTIONS[self][name]
+        real = _NAMESPACES[self]
+        # Other values, such as ``sys.stdout``, are meant to change.
+        is_constant = name in real and (callable(real[name]) or name in _OF_THE_PLATFORM)
+        if is_constant and get_ident() in _unpatched_threads:
+            return real[name]
         return super().__getattribute__(name)
 
 
@@ -70,13 +72,13 @@ def unpatched() -> Iterator[None]:
         if not _unpatched_threads:
             _unpatched_threads.append(get_ident())
             undo.callback(_unpatched_threads.clear)
-            for module, functions in _FUNCTIONS.items():
-                if type(module) is ModuleType and not functions.items() <= vars(module).items():
+            for module, namespace in _NAMESPACES.items():
+                if type(module) is ModuleType and vars(module) != namespace:
                     module.__class__ = _UnpatchedModule
                     undo.callback(setattr, module, "__class__", ModuleType)
             # These names are not looked up through their module, so they have to be replaced.
             for name in ("__import__", "open"):
-                if vars(builtins)[name] is not _FUNCTIONS[builtins][name]:
+                if vars(builtins)[name] is not _NAMESPACES[builtins][name]:
                     _replace(vars(builtins), name, _by_thread(name), undo)
             for name, module in _MODULES.items():
                 if sys.modules.setdefault(name, module) is not module:
@@ -86,7 +88,7 @@ def unpatched() -> Iterator[None]:
 
 
 def _by_thread(name: str) -> Callable[..., Any]:
-    real, patch = _FUNCTIONS[builtins][name], vars(builtins)[name]
+    real, patch = _NAMESPACES[builtins][name], vars(builtins)[name]
 
     def choose(*args: Any, **options: Any) -> Any:
         return (real if get_ident() in _unpatched_threads else patch)(*args, **options)

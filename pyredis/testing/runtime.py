@@ -160,7 +160,8 @@ class Runtime:
 
     def due_ms(self) -> int | None:
         """Return the monotonic time of the next timer or cron tick of any node, or None."""
-        return min((node.due_ms for node in self.nodes if node.is_running), default=None)
+        times_ms = [node.due_ms for node in self.nodes if node.is_running]
+        return min(times_ms) if times_ms else None
 
     def idle_s(self) -> float:
         """Return how long a waiting client may sleep before it must call ``poll``, in seconds."""

@@ -329,6 +329,11 @@ def test_an_operation_is_called_at_most_five_times(errors: int, calls: int) -> N
     assert operation.mock_calls == [mock.call(1, b=2)] * calls
 
 
+def test_an_operation_is_repeated_after_an_error_that_lists_connection_errors() -> None:
+    no_quorum = RuntimeError("lock", [redis.ConnectionError()])
+    assert retried(mock.Mock(side_effect=[no_quorum, "done"])) == "done"
+
+
 def test_an_operation_is_not_repeated_after_another_error() -> None:
     with pytest.raises(redis.ResponseError):
         retried(mock.Mock(side_effect=[redis.ResponseError, "done"]))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 import socket
 import subprocess
@@ -134,6 +135,18 @@ def test_the_functions_of_a_fault_run_in_the_test(server: SessionServer) -> None
         client.incr("n")
     with pytest.raises(redis.ConnectionError):
         server.client(retry=None).ping()
+
+
+def test_a_finalizer_never_runs_in_the_thread_that_the_server_waits_for(
+    server: SessionServer,
+) -> None:
+    def makes_no_collection(call: object) -> bool:
+        before = gc.get_stats()
+        kept = [[] for _ in range(10_000)]
+        return bool(kept) and gc.get_stats() == before
+
+    with server.faults.record(where=makes_no_collection, optional=False):
+        server.client().get("key")
 
 
 def test_faults_are_checked_as_on_any_server(server: SessionServer) -> None:

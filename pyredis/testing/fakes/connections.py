@@ -307,7 +307,7 @@ def _no_maintenance_notifications() -> Any:
 @functools.cache
 def _driver_info_factory(package: str) -> Callable[[], Any]:
     info_class = import_module(f"{package}.driver_info").DriverInfo
-    return functools.partial(info_class, lib_version=info_class().lib_version)
+    return functools.partial(info_class, lib_version=import_module(package).__version__)
 
 
 @functools.cache

@@ -75,11 +75,12 @@ def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) ->
     return cast(T, attempt(_REPETITIONS))
 
 
-def is_connection_error(error: BaseException | None) -> bool:
+def is_connection_error(error: object) -> bool:
     """Return whether an error reports a broken connection or a timeout, directly or in other words.
 
     An exception is such a translation if it was raised ``from`` a connection error, or if it is of
-    a program's own class and was raised while one was handled. A failed assertion never is.
+    a program's own class and was raised while one was handled or lists some, as after a failed
+    quorum. A failed assertion never is.
     """
     if not isinstance(error, Exception) or isinstance(error, AssertionError):
         return False
@@ -90,6 +91,11 @@ def is_connection_error(error: BaseException | None) -> bool:
         if is_of_a_client and kind.__name__ in ("ConnectionError", "TimeoutError"):
             return True
     if isinstance(error, ConnectionError):
+        return True
+    lists = [
+        each for each in (*error.args, *vars(error).values()) if isinstance(each, list | tuple)
+    ]
+    if any(x is not error and is_connection_error(x) for each in lists for x in each):
         return True
     is_translation = error.__suppress_context__ or type(error).__module__ != "builtins"
     return is_translation and is_connection_error(error.__cause__ or error.__context__)

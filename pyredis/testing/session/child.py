@@ -12,7 +12,7 @@ import marshal
 import os
 import socket
 import sys
-from typing import Any
+from typing import Any, Final
 
 from pyredis.node.node import DataNode
 from pyredis.node.reload import reload_snapshot
@@ -26,6 +26,8 @@ from pyredis.testing.real import Thread
 from pyredis.testing.runtime import await_actions
 from pyredis.testing.server import Server
 from pyredis.testing.session.wire import SECRET_BYTES, Wire, pack
+
+_WHERE_LIMIT_S: Final = 10
 
 
 class Child(Server):
@@ -113,6 +115,7 @@ class Child(Server):
     def add_fault(self, number: int, kind: str, effect: Any, aim: Aim) -> None:
         """Add a fault. Its ``where`` and its action run in the parent, through ``callbacks``."""
         if where := self.callbacks.pop((number, "where"), None):
+            where.sock.settimeout(_WHERE_LIMIT_S)  # all clients wait meanwhile
             aim["where"] = _Callback(where)
         if action := self.callbacks.pop((number, "action"), None):
             effect = _Callback(action)

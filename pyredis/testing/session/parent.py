@@ -8,7 +8,7 @@ import itertools
 import marshal
 import subprocess
 import sys
-from _socket import socket
+from _socket import MSG_PEEK, socket
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from os import getpid, urandom
@@ -23,6 +23,7 @@ from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.faults import Aim, CheckedFault, Fault, Faults, Kind
 from pyredis.testing.history import Call, Command
 from pyredis.testing.real import Thread, uses_gevent
+from pyredis.testing.runtime import Lock
 from pyredis.testing.session.wire import SECRET_BYTES, Wire, unpack
 
 _OF_THE_URL: Final = frozenset("requirepass tls host bind port unixsocket".split())
@@ -265,15 +266,19 @@ class _RemoteFault(CheckedFault):
     def offer(self, role: str, function: Callable[..., object]) -> None:
         """Let the child call a function of the test, in a thread that ends with the fault."""
         *_, wire = self._faults._server._request(None, "callback", self.number, role)
-        Thread(self._answer, wire, function)
+        Thread(self._answer, wire, function, role == "where")
 
-    def _answer(self, wire: Wire, function: Callable[..., object]) -> None:
+    def _answer(self, wire: Wire, function: Callable[..., object], blocks_server: bool) -> None:
+        # The server waits for a ``where``. A finalizer that sent a command from this thread would
+        # wait for the server, so the collector stands still whenever this thread is awake.
+        no_collection = Lock() if blocks_server else contextlib.nullcontext()
         with contextlib.suppress(OSError):
-            while True:
-                calls: list[Call] = list(map(unpack, wire.receive()))
-                result = False
-                try:
-                    result = bool(function(*calls))
-                except BaseException as error:  # pytest.fail raises no Exception
-                    self.fail(error)
-                wire.send(result)
+            while wire.sock.recv(1, MSG_PEEK):
+                with no_collection:
+                    calls: list[Call] = list(map(unpack, wire.receive()))
+                    result = False
+                    try:
+                        result = bool(function(*calls))
+                    except BaseException as error:  # pytest.fail raises no Exception
+                        self.fail(error)
+                    wire.send(result)
