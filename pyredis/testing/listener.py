@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from pyredis.testing.node import InProcessNode
     from pyredis.testing.runtime import Runtime
 
-_READ_BYTES: Final = 256 * 1024
+_READ_BYTES: Final = 64 * 1024  # for a larger buffer, malloc would map new memory at each read
 _BACKLOG: Final = 511
 _FILLERS: Final = 3  # more connections than any system queues for a backlog of 1
 _STANDBY_S: Final = 0.05
