@@ -56,7 +56,7 @@ def simulated(text: str, seed: int, extensions: str = "none") -> Run:
     unavailable = sum(
         sum(run.checkers.findings[name].unavailable.values())
         for name, client in run.clients.items()
-        if run.has_primary(client)
+        if run.checkers.has_primary(client)
     )
     return measured._replace(lost=measured.lost + unavailable)
 

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.raft.kind import RAFT
 from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.run.safeguards import without
 from pyredis.lab.run.simulation import Simulation
@@ -21,7 +22,7 @@ T = TypeVar("T")
 
 _BATCH: Final = 20
 KINDS: Final[dict[str, DeploymentKind]] = {
-    kind.name: kind for kind in (REPLICATION, SENTINELS, CLUSTERS)
+    kind.name: kind for kind in (REPLICATION, SENTINELS, CLUSTERS, RAFT)
 }
 """The kinds of deployment, by the value of ``Scenario.kind``."""
 

@@ -52,13 +52,24 @@ class StepDown(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class LeaderMissed(Decision):
+    """The election timer has run out on a follower that knew a leader."""
+
+    leader: str
+    silence_ms: int
+
+    def __str__(self) -> str:
+        return f"has not heard its leader {self.leader} for {self.silence_ms} ms"
+
+
+@dataclass(frozen=True, slots=True)
 class PreVoteStarted(Decision):
     """The election timer has run out, and the member asks whether it could win."""
 
     term: int  # that it would start
 
     def __str__(self) -> str:
-        return f"hears no leader, and asks whether it could win term {self.term}"
+        return f"asks whether it could win term {self.term}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +170,7 @@ class EntriesDiscarded(Decision):
     last_index: int
 
     def __str__(self) -> str:
-        return f"discards its entries {self.first_index} to {self.last_index}"
+        return f"discards its log from entry {self.first_index} on"
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,12 +192,16 @@ class TransferAbandoned(Decision):
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered(Decision):
-    """A member that has started without files may vote from now on."""
-
-    is_new_group: bool
+class GroupFounded(Decision):
+    """A member without files may vote, because no member has ever seen a term."""
 
     def __str__(self) -> str:
-        if self.is_new_group:
-            return "may vote: all members have answered, and the group is new"
+        return "may vote: all members have answered, and the group is new"
+
+
+@dataclass(frozen=True, slots=True)
+class Recovered(Decision):
+    """A member that has lost its files may vote again."""
+
+    def __str__(self) -> str:
         return "may vote again: its log has caught up with the leader's"

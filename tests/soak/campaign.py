@@ -32,6 +32,8 @@ from pyredis.tools.lab.files import (
 from tests.lab.campaigns import GENERATORS, run_campaign
 from tests.lab.campaigns.report import CampaignReport
 
+_CHOICES = {"sentinels": "Sentinel deployments", "cluster": "clusters", "raft": "Raft groups"}
+
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command, and return its exit status."""
@@ -43,7 +45,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     campaign.set_defaults(kind="replication")
     kinds = campaign.add_mutually_exclusive_group()
-    for name, what in (("sentinels", "Sentinel deployments"), ("cluster", "clusters")):
+    for name, what in _CHOICES.items():
         kinds.add_argument(
             f"--{name}", dest="kind", action="store_const", const=name, help=f"test {what}"
         )
@@ -102,7 +104,7 @@ def _campaign_without_each(options: argparse.Namespace) -> int:
         raise LabError("--without-each cannot be combined with --without or --show")
     protected, status = make_runner(options.kind, None), 0
     if not protected.kind.safeguards:
-        raise LabError("--without-each requires --sentinels or --cluster")
+        raise LabError("--without-each requires --sentinels, --cluster or --raft")
     rows: list[tuple[object, ...]] = []
     for each in protected.kind.safeguards:
         runner = protected._replace(disabled=(each.name,))

@@ -30,14 +30,14 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from pyredis.lab.checks.common import CommonCheckers
 from pyredis.lab.checks.fingerprint import fingerprint
-from pyredis.lab.checks.loss_checker import VIOLATION, Findings, LossChecker
+from pyredis.lab.checks.loss_checker import Findings, LossChecker
 from pyredis.lab.checks.losses import bitmap, ledgers, seconds
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.clients.client import ReplyPosition, SimClient, missing_writes, writer_of
-from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import SimDataNode
-from pyredis.lab.scenario.model import CHECKS
 from pyredis.lab.world.network import Endpoint
 from pyredis.lab.world.world import US_PER_S
 from pyredis.persistence.aof.manager import ON
@@ -50,33 +50,20 @@ if TYPE_CHECKING:
 EVERYSEC_US: Final = 2 * US_PER_S
 """Writes of this period may be lost with ``appendfsync everysec``: in a power cut, or, if the
 server delays writes to the file because a sync is slow, when the process ends."""
-_BAD_AOF: Final = "Bad file format reading the append only file"
-_BAD_AOF_HINT: Final = (
-    "; its AOF is damaged after a power cut, and with "
-    "'set aof-load-corrupt-tail-max-size 65536' it would drop a damaged end (lesson 4)"
-)
 _STREAM_ERROR: Final = "This replica is sending an error to its master"
 
 
-class Checkers:
-    """The checker of all invariants in one simulated run."""
+class Checkers(CommonCheckers):
+    """The checker of all invariants in one simulated run with asynchronous replication."""
 
     def __init__(self, failover_model: FailoverModel, report: Callable[[Violation], None]) -> None:
-        run = failover_model.run
-        nodes = run.nodes
+        super().__init__(failover_model.run, report)
         self.loss_checker = LossChecker(failover_model, partial(self.fail, "lost-write"))
-        self.findings: dict[str, Findings] = {}  # at the end, by client
-        self.checks_made = dict.fromkeys(CHECKS, 0)
-        self._now_us: Callable[[], int] = lambda: run.world.now_us
-        self._run = run
-        self._nodes = nodes
-        self._clients = run.clients
-        self._report = report
+        self._failover_model = failover_model
         self._digests: dict[tuple[str, int], tuple[str, str]] = {}
         self._last_digest: dict[str, tuple[str, int]] = {}
         self._streams: dict[str, tuple[int, bytearray]] = {}
         self._streamed: dict[str, tuple[str, int]] = {}
-        self._has_lost = False  # a violation of lost-write has been reported
         self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the last exit
         self._disks: dict[str, object] = {}  # the disk at the last exit
         self._failing: dict[str, bool] = {}  # AOF writes were failing at the last exit
@@ -85,20 +72,14 @@ class Checkers:
         self._on_disk: dict[str, bool] = {}  # the files matched the data at the last exit
         self._full_syncs: dict[str, int] = {}
         self._full_syncs_checked: dict[tuple[str, int, int], None] = {}  # node, boot, session
-        for node in nodes.values():
+        self.ever_on = self.loss_checker.copies.ever_on
+        for node in self._nodes.values():
             node.on_history = self.on_history
             node.on_end = self.on_end
             node.on_ready = self.on_ready
             node.on_copy = self.on_copy
             node.on_batch = self.loss_checker.copies.observe
-            node.on_request = self.loss_checker.copies.on_command
-            node.on_defect = self._on_defect
-            node.on_endless_script = lambda text: self.fail("script", text)
-
-    def fail(self, kind: str, text: str) -> None:
-        """Report a violation."""
-        self._has_lost |= kind == "lost-write"
-        self._report(Violation(kind, text, self._now_us()))
+            node.on_request = self.on_command
 
     # During the run
 
@@ -111,6 +92,10 @@ class Checkers:
             if step.words[3:4] == ("EVAL",) and step.words[4:] and step.time_us <= self._now_us()
         ):
             self.fail("defect", text)
+
+    def on_command(self, node: SimNode, argv: list[bytes]) -> None:
+        """Record an operator's command that a server is about to execute."""
+        self.loss_checker.copies.on_command(node, argv)
 
     def on_history(self, node: SimDataNode) -> None:
         """Check new full syncs. Called when a server grants one or changes replication ID."""
@@ -382,31 +367,30 @@ class Checkers:
             )
         known += data[common:]
 
+    def findings_of(self, client: SimClient) -> Findings:
+        """Return which of the client's acknowledged writes are now lost, unavailable or split."""
+        return self.loss_checker.findings(client)
+
+    def has_primary(self, client: SimClient) -> bool:
+        """Return whether a running primary is responsible for a client's writes."""
+        copies = self.loss_checker.copies.of.values()
+        primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
+        return any(self._failover_model.serves(node, client) for node in primaries)
+
+    def count_of(self, check: str) -> int:
+        """Return how often a check has had something to compare."""
+        self.checks_made["takeover"] = self.loss_checker.copies.takeovers
+        return super().count_of(check)
+
     # At the end
 
     def finish(self, complete: bool, exempt: Collection[str] = ()) -> None:
-        """Run the final checks. ``complete`` is False if a violation has stopped the run early.
-
-        Such a run may have faults that were still to be repaired, so servers and clients are not
-        checked. Neither are those in ``exempt``: the scenario has expectations about them.
-        """
+        """Run the final checks, as the base class describes."""
         self._last_digest.clear()  # a defect may have changed data without the offset
-        self.sample()
-        self.findings = {
-            name: self.loss_checker.findings(each) for name, each in self._clients.items()
-        }
-        self.checks_made["lost-write"] += sum(
-            len(each.acknowledged) for each in self._clients.values()
-        )
+        super().finish(complete, exempt)
         self.checks_made["takeover"] = self.loss_checker.copies.takeovers
-        for found in self.findings.values():
-            for lost in found.lost:
-                if lost.cause == VIOLATION and not self._has_lost:
-                    self.fail("lost-write", str(lost))
         if complete:
             self._check_reads()
-            self._check_servers(exempt)
-            self._check_clients(exempt)
 
     def _check_reads(self) -> None:
         """Check that GET returns the same record of a client's writes as the server's
@@ -420,27 +404,6 @@ class Checkers:
                 before, reply = bitmap(value), node.ask_now("GET", client.ledger)
                 if reply is None or (isinstance(reply, bytes) and reply != before):
                     self.fail("lost-write", f"{node.name} serves a stale ledger of {client.name}")
-
-    def _check_servers(self, exempt: Collection[str]) -> None:
-        """Check that no server has exited without a fault or command that caused it."""
-        self.checks_made["down"] += len(self._nodes)
-        for node in self._nodes.values():
-            if (
-                node.state is ProcessState.DOWN
-                and node.exited_unexpectedly
-                and node.name not in exempt
-            ):
-                text = f"{node.name} exited unexpectedly at {seconds(node.ended_us)}: {node.end}"
-                is_torn = node.lost_power and any(_BAD_AOF in line for _, _, line in node.lines)
-                self.fail("down", text + _BAD_AOF_HINT * is_torn)
-
-    def _check_clients(self, exempt: Collection[str]) -> None:
-        """Check that every client was served."""
-        for client in self._clients.values():
-            problem = client.problem()
-            self.checks_made["client"] += 1
-            if problem and client.name not in exempt:
-                self.fail("client", problem)
 
 
 def comparable(parts: Parts) -> bool:

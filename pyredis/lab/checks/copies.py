@@ -149,7 +149,7 @@ class DataCopy:
             found: Writes = {}
             for engine in load_files(self.node):
                 for client, ledger in ledgers(engine).items():
-                    found[client] = found.get(client, 0) | _as_set(ledger)
+                    found[client] = found.get(client, 0) | as_set(ledger)
             self._files = version, found
         return self._files[1]
 
@@ -378,7 +378,7 @@ class Copies:
         is_string = isinstance(value, (bytes, bytearray, int))
         raw = bitmap(value) if is_string else b""
         copy.values[client.ledger] = raw if isinstance(value, bytearray) else value
-        writes = _as_set(raw) & (1 << client.attempted) - 1
+        writes = as_set(raw) & (1 << client.attempted) - 1
         before, copy.held[client.name] = copy.held.get(client.name, 0), writes
         arrived_us = copy.arrived_us.setdefault(client.name, {})
         gained = writes & ~before
@@ -493,7 +493,8 @@ def _is_in_full_sync(copy: DataCopy, position: _Position) -> bool:
     )
 
 
-def _as_set(ledger: bytes) -> int:
+def as_set(ledger: bytes) -> int:
+    """Convert a client's bitmap to a set of writes."""
     return int.from_bytes(ledger.translate(_REVERSED_BITS), "little")
 
 

@@ -20,7 +20,7 @@ write it also requires two facts that a later failover would hide:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.causes import LossAnalysis
@@ -131,7 +131,7 @@ class LossChecker:
             return
         self._seen[key] = seen | missing
         verdicts = {n: self._verdict(copy.tenure, client, n) for n in numbers(missing)}
-        for lost in _grouped(client, verdicts):
+        for lost in grouped(client, verdicts):
             if lost.cause == VIOLATION:
                 self._fail(f"{client.name} would read an older ledger on {copy.node.name}: {lost}")
                 return
@@ -177,7 +177,7 @@ class LossChecker:
             if verdict is None and not keeping:
                 where = ", ".join(map(_describe, having))
                 unavailable[where] = unavailable.get(where, 0) + 1
-        return Findings(list(_grouped(client, verdicts)), unavailable, split)
+        return Findings(list(grouped(client, verdicts)), unavailable, split)
 
     def _classify(
         self, client: SimClient, number: int, lacking: list[DataCopy], is_kept: bool
@@ -198,7 +198,8 @@ class LossChecker:
         return found
 
 
-def _grouped(client: SimClient, verdicts: dict[int, Verdict | None]) -> Iterator[LostWrites]:
+def grouped(client: SimClient, verdicts: Mapping[int, Verdict | None]) -> Iterator[LostWrites]:
+    """Yield a client's lost writes, which are the keys of ``verdicts``, by their verdict."""
     groups: dict[Verdict, list[int]] = {}
     for number, verdict in verdicts.items():
         if verdict is not None:

@@ -42,6 +42,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Decision
     from pyredis.cluster.model.nodes import KnownNode
+    from pyredis.lab.checks.checkers import Checkers
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Step
 
@@ -333,7 +334,7 @@ class ClusterChecks:
     def _check_moved_keys(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the new primary would recreate a key that the old one had migrated away."""
         fault_free_us, cluster = self._faults.since_us(new, self._nodes.values()), new.cluster
-        copies = self._run.checkers.loss_checker.copies
+        copies = cast("Checkers", self._run.checkers).loss_checker.copies
         for client in self._run.clients.values():
             slot, trail = slot_of(client.ledger), copies.trails.get((client.name, 0), [])
             if self._faults.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.system import ChildEnd, ChildReport, Job, StreamJob
+from pyredis.server.inmemory.disk import PowerCut
 
 if TYPE_CHECKING:
     from random import Random
@@ -183,6 +184,9 @@ class SimChildren:
                 step()
         except OSError:
             succeeded = False
+        except PowerCut:
+            self._run(lambda: self._disk.act("write"))  # The server meets the dead disk, too.
+            return
         self._end = ChildEnd(0 if succeeded else 1)
         if pipe is not None:
             self._call_reader_soon()

@@ -37,6 +37,7 @@ from pyredis.server.inmemory.disk import PowerCut
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Decision
     from pyredis.lab.world.trace import Trace
+    from pyredis.server.inmemory.disk import SimDisk
 
 _SHORT_BLOCK_US: Final = US_PER_MS
 _SYNCING: Final = frozenset(("sync", "sync_directory"))
@@ -241,6 +242,11 @@ class SimNode:
         self.files = SimFiles()
         self.files.install(self.path, encode("\n".join(self._directives) + "\n"))
         self.files.on_action = self._on_disk_action
+
+    @property
+    def state_disk(self) -> SimDisk:
+        """The disk with the file in which the server keeps its votes."""
+        return self.files.disk
 
     def fill_disk(self, is_full: bool) -> None:
         """Make writes fail with ENOSPC or, if ``is_full`` is false, succeed again."""

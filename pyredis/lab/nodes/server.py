@@ -72,6 +72,12 @@ class SimDataNode(SimNode):
         """The server's components: replication, persistence, ACL and others."""
         return self.server.parts
 
+    @property
+    def position(self) -> tuple[str, int]:
+        """The name of the server's history of writes, and how far into that its data is."""
+        history = self.parts.replication.history
+        return history.replid, history.offset
+
     def count(self, what: str) -> int:
         """Return the "full-syncs" or "partial-syncs" that this node has served, across restarts."""
         full = what == "full-syncs"

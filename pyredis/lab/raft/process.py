@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
 from pyredis.raft.rules import Raft
 from pyredis.raft.server.node import RaftKind, RaftNode
 
 if TYPE_CHECKING:
+    from pyredis.lab.nodes.node import OnReply
+    from pyredis.protocol.client.replies import Reply
     from pyredis.raft.server.service import Service
+    from pyredis.server.inmemory.disk import SimDisk
 
 
 class SimRaftNode(SimDataNode):
@@ -17,6 +21,7 @@ class SimRaftNode(SimDataNode):
 
     rules: type[Raft] = Raft
     server: RaftProgram
+    is_inspected = False  # a condition of the scenario is being evaluated
 
     def make_server(self) -> RaftProgram:
         """Create the program for a new boot. Raises FatalConfigError or StartError."""
@@ -26,6 +31,29 @@ class SimRaftNode(SimDataNode):
     def service(self) -> Service:
         """The Raft component of the current process, or of the last one if the node is down."""
         return self.server.parts.service
+
+    @property
+    def state_disk(self) -> SimDisk:
+        """The disk with the log."""
+        return self.disk
+
+    @property
+    def position(self) -> tuple[str, int]:
+        """The ID of the group, and the last entry that the data includes."""
+        return self.service.group_id, self.service.dataset.applied_index
+
+    def ask_now(self, *args: str | bytes) -> Reply:
+        """Run a command for a condition. A leader replies at once, from the data that it has."""
+        self.is_inspected = True
+        try:
+            return super().ask_now(*args)
+        finally:
+            self.is_inspected = False
+
+    def time_out(self) -> None:
+        """Let the election timer run out now."""
+        if self.state is not ProcessState.DOWN:
+            self.later(setattr, self.service.raft, "election_deadline_ms", 0)
 
 
 class RaftProgram(DataProgram):
@@ -44,3 +72,9 @@ class RaftProgram(DataProgram):
         """Return the builder of a member."""
         node = self._sim_node
         return RaftKind(lambda host: node.network.find(host) is node.host, node.rules)
+
+    def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
+        """Run a local command, which bypasses the network; see ``SimNode.ask``."""
+        super().command(argv, on_reply, connection)
+        if self._sim_node.is_inspected:
+            self._local[connection].sees_data = False

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine.held_output import HeldOutput
 from pyredis.lab.run.safeguards import Safeguard
+from pyredis.protocol.client.replies import ReplyReader
 from pyredis.raft.actions import Refusal
 from pyredis.raft.extensions.pre_vote import PreVoting
 from pyredis.raft.extensions.quorum import Quorum
@@ -100,9 +101,10 @@ def _confirm_at_once(quorum: Quorum) -> int:
 
 def _refuse_held(output: HeldOutput) -> None:
     for batch in output._batches:
-        for session, _, _ in batch.outputs:
-            session.held_bytes = 0
-            if hasattr(session.wire, "send"):
+        for session, pieces, _ in batch.outputs:
+            session.held_bytes, reader = 0, ReplyReader()
+            reader.receive(b"".join(pieces))
+            for _ in reader.replies() if hasattr(session.wire, "send") else ():
                 session.wire.send(b"-READONLY This member is no longer the leader\r\n")
     output._batches.clear()
     output.size_bytes = 0

@@ -1,19 +1,20 @@
 """The interface between the lab and a protocol: what differs between kinds of deployment.
 
-``DeploymentKind`` itself describes plain replication. ``lab/sentinel/kind.py`` and
-``lab/cluster/kind.py`` derive from it, and ``lab/simulator.py`` lists them. A protocol gives:
+``DeploymentKind`` itself describes plain replication. The ``kind.py`` of each protocol derives
+from it, and ``lab/simulator.py`` lists them. A protocol gives:
 
     nodes and clients     ``make_node``, ``make_sentinel``, ``client``
-    checks                ``attach_checks``, and a ``failover_model`` for the check of lost writes
+    checks                ``attach_checks``, and a ``failover_model`` or ``make_checkers``
     safeguards            the rules that ``--without`` can disable
     cards and sentences   a ``narrator``
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, Protocol
 
+from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.failover_model import FailoverModel
 from pyredis.lab.checks.recovery import ReplicationChecks
 from pyredis.lab.clients.client import SimClient
@@ -22,6 +23,8 @@ from pyredis.lab.run.narrator import Narrator
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
+    from pyredis.lab.checks.common import CommonCheckers
+    from pyredis.lab.checks.outcome import Violation
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
@@ -67,6 +70,10 @@ class DeploymentKind:
         """Create a host that runs a Sentinel. Only scenarios with Sentinels call this."""
         raise NotImplementedError
 
+    def make_checkers(self, run: Simulation, report: Callable[[Violation], None]) -> CommonCheckers:
+        """Start checking the data servers of a run, whose clients and Sentinels follow."""
+        return Checkers(self.failover_model(run), report)
+
     def attach_checks(self, run: Simulation) -> Checks:
         """Start this kind's checks in a run. They report violations to ``run.checkers``."""
         return ReplicationChecks(run)
@@ -76,7 +83,7 @@ class DeploymentKind:
         return FailoverModel(run)
 
     def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
-        """Start an operator procedure such as ``reshard``. Only cluster scenarios have these."""
+        """Start an action that only this kind has, such as ``reshard``."""
         raise NotImplementedError
 
 

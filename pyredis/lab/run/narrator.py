@@ -1,6 +1,6 @@
 """What a protocol tells the story of a run: its sentences, its conditions and its nodes' cards.
 
-``Narrator`` itself describes plain replication. Sentinel and cluster each derive from it, in their
+``Narrator`` itself describes plain replication. Each protocol derives from it, in its
 ``narrator.py``. A narrator only reads, so it can also look at a node in a real process.
 """
 
@@ -99,12 +99,18 @@ class Narrator:
 
     sentences: ClassVar[Mapping[str, Sentence]] = {}
     """By the class name of each ``Decision`` that the protocol emits."""
+    reasons: ClassVar[Mapping[str, str]] = {}
+    """The ``{why}`` of a sentence, by the name of the decision's ``reason``."""
     requirements: tuple[Requirement, ...] = ()
     """The conditions of a failover, in the order in which the rules check them."""
     terms: ClassVar[Mapping[str, str]] = {}
     """Definitions of the protocol's words, which a page shows wherever such a word stands."""
     flags: tuple[str, str] = ("suspected", "failed")
     """The protocol's words for the keys ``suspects`` and ``failed`` of a state."""
+    has_streams = True
+    """Whether replicas follow the primary's stream. Otherwise ``state`` describes their logs."""
+    sample_us = 100 * US_PER_MS
+    """The least time between two samples of a node that makes no decision."""
 
     def node_id(self, node: Node) -> str:
         """Return the ID by which the protocol's messages name a node; "" if it has none."""

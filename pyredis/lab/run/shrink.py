@@ -182,7 +182,8 @@ class Shrinker:
         self._minimize(list(self.scenario.loads), keep)
 
     def _drop_nodes(self) -> None:
-        for name in reversed(self.scenario.servers):
+        # Fewer members would be another group, with another majority.
+        for name in () if self.scenario.is_raft else reversed(self.scenario.servers):
             if name in self.scenario.sentinels or len(self.scenario.nodes) > 1:
                 smaller = _without(self.scenario, name)
                 if smaller is not None:

@@ -23,7 +23,6 @@ from typing import Final, Protocol
 
 from pyredis.base.sizes import portable_sizes
 from pyredis.data.keyspace.digest import data_digest
-from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import SimClient
@@ -127,8 +126,7 @@ class Simulation:
             self.nodes[name].exit_max_us = _EXIT_MAX_US
         self.clients: dict[str, SimClient] = {}
         self.servers: dict[str, SimNode] = {**self.nodes}
-        self._failover_model = kind.failover_model(self)
-        self.checkers = Checkers(self._failover_model, self._report)
+        self.checkers = kind.make_checkers(self, self._report)
         for load in scenario.loads:
             make = kind.client if load.uses_discovery else SimClient
             self.clients[load.name] = make(
@@ -137,7 +135,7 @@ class Simulation:
         for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
             node = kind.make_sentinel(self, name, number, directives(scenario, name))
             node.on_defect = lambda text: self.checkers.fail("defect", text)
-            node.on_request = self.checkers.loss_checker.copies.on_command
+            node.on_request = self.checkers.on_command
             self.servers[name] = node
         self.operator = SimOperator(
             self.world, self.servers, self._on_operator_command, self.remark
@@ -292,12 +290,6 @@ class Simulation:
             "events": self.trace.count,
         }
 
-    def has_primary(self, client: SimClient) -> bool:
-        """Return whether a running primary is responsible for a client's writes."""
-        copies = self.checkers.loss_checker.copies.of.values()
-        primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
-        return any(self._failover_model.serves(node, client) for node in primaries)
-
     # Steps
 
     def _run_step(self, step: Step) -> None:
@@ -355,7 +347,7 @@ class Simulation:
             self.operator.perform((verb, *args), procedure)
         elif verb == "actor":
             pass  # the scenario itself plays an actor, and gives a paused one no command
-        elif verb in OPERATIONS:
+        elif verb in (*OPERATIONS, "time-out"):
             self._kind.operate(self, (verb, *args))
         else:
             self._apply_to_node(verb, self.servers[args[0]], args[1:])
@@ -383,7 +375,7 @@ class Simulation:
             node.record_fault()
             node.fill_disk(verb == "fill-disk")
         elif verb == "cut-write":
-            node.files.disk.cut_in = int(args[0]) - 1 if args[0] != "0" else None
+            node.state_disk.cut_in = int(args[0]) - 1 if args[0] != "0" else None
         elif verb == "new-address":
             node.record_fault()
             self.network.readdress(node.name)
@@ -460,7 +452,7 @@ class Simulation:
     def _address(self, word: str, by_address: bool) -> str:
         if word not in self.nodes:
             return word
-        if by_address and not self.scenario.sentinels:
+        if by_address and not (self.scenario.sentinels or self.scenario.is_raft):
             return self.ip_and_port(word)
         return f"{word} {PORT}"
 
@@ -554,9 +546,9 @@ class Simulation:
         each = self.nodes[node]
         if each.state is ProcessState.DOWN or each.parts.saver.loading is not None:
             return ""
-        ks, history = each.engine.ks, each.parts.replication.history
+        ks = each.engine.ks
         keys = sum(len(db.data) for db in ks.dbs)
-        version = (each.incarnation, ks.dirty, keys, history.replid, history.offset)
+        version = (each.incarnation, ks.dirty, keys, self.position(node))
         known = self._digests.get(node)
         if known is None or known[0] != version:
             known = self._digests[node] = version, data_digest(ks.dbs).hex()
@@ -565,20 +557,15 @@ class Simulation:
     def position(self, node: str) -> tuple[str, int] | None:
         """Return a node's replication ID and offset, or None if the node is down."""
         each = self.nodes[node]
-        if each.state is ProcessState.DOWN:
-            return None
-        history = each.parts.replication.history
-        return history.replid, history.offset
+        return None if each.state is ProcessState.DOWN else each.position
 
     def count(self, what: str, name: str = "") -> int | str:
         """Return a counter such as "lost-writes"; ``name`` restricts it to one client or one check.
 
         Counters of lost writes return an explanatory string if no write was acknowledged.
         """
-        if (what, name) == ("checks", "takeover"):
-            return self.checkers.loss_checker.copies.takeovers
         if what == "checks":
-            return self.checkers.checks_made[name]
+            return self.checkers.count_of(name)
         clients = [each for each in self.clients.values() if name in ("", each.name)]
         if (count := client_count(what, clients, self.world.now_us)) is not None:
             return count
@@ -586,7 +573,7 @@ class Simulation:
             return self.nodes_count(what)
         if not any(client.acknowledged for client in clients):
             return NOTHING_ACKED
-        findings = [self.checkers.loss_checker.findings(client) for client in clients]
+        findings = [self.checkers.findings_of(client) for client in clients]
         if what == "split-writes":
             return sum(found.split for found in findings)
         if what == "lost-confirmed":

@@ -27,7 +27,7 @@ ACTIONS: Final = (
     *("partition", "delay", "heal", "cut", "hold", "release", "switch"),
     *(*_ACTIONS_ON_HOST, "cut-write", "network"),
 )
-"""The first words of all actions but commands and those that only a cluster has."""
+"""The first words of all actions but commands and those that only one kind of group has."""
 
 
 def parse_actions(scope: Scope, words: Words) -> list[tuple[str, ...]]:
@@ -104,6 +104,8 @@ def _action(scope: Scope, verb: str, words: Words) -> tuple[str, ...]:
         return verb, name, str(int(ppm))
     if verb == "network":
         return ("network", *parse_network(scope, words))
+    if verb == "time-out" and scope.is_raft:
+        return verb, scope.node(words.next("a member"))
     if verb in OPERATIONS and scope.is_cluster:
         return _operation(scope, verb, words)
     scope.fail(f"an action (NODE: COMMAND, {', '.join(ACTIONS)})", verb)

@@ -19,6 +19,7 @@ from pyredis.lab.scenario.model import (
     GROUP_CHECKS,
     OPERATORS,
     ORDER,
+    RAFT_CHECKS,
     SENTINEL_EVENTS,
     TEXT,
 )
@@ -89,7 +90,7 @@ def _of(scope: Scope, counter: str, words: Words) -> tuple[str, ...]:
         words.require("of")
         name = words.next("the name of a check")
         known = CHECKS + (GROUP_CHECKS if scope.sentinels else ())
-        known += CLUSTER_CHECKS if scope.is_cluster else ()
+        known += CLUSTER_CHECKS if scope.is_cluster else RAFT_CHECKS if scope.is_raft else ()
         if name not in known:
             scope.fail("one of " + ", ".join(known), name)
     elif counter in (*CLIENT_COUNTERS, *DURATIONS) and words.accept("of"):

@@ -46,6 +46,9 @@ def directives(scenario: Scenario, name: str) -> list[str]:
     lines = [REDIS_RULES, *(resolve(each, scenario) for each in scenario.directives(name))]
     if scenario.is_cluster:
         return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, "cluster-enabled yes"]
+    if scenario.is_raft:
+        members = " ".join(f"{each}:{PORT}" for each in scenario.nodes)
+        return ["hz 1", 'save ""', *lines, *LAB_DIRECTIVES, f"raft-nodes {members}"]
     if name in scenario.sentinels:
         return [*SENTINEL_DEFAULTS, f"sentinel announce-ip {name}", *lines, *SENTINEL_DIRECTIVES]
     if scenario.sentinels:

@@ -64,6 +64,11 @@ CLUSTER_CHECKS: Final = (
     *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair"),
 )
 """The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
+RAFT_CHECKS: Final = (
+    *("election-safety", "leader-append-only", "log-matching", "leader-completeness"),
+    *("state-machine-safety", "needless-election", "lonely-leader", "unbounded-queue", "liveness"),
+)
+"""The additional checks of Raft groups: see ``pyredis/lab/raft/``."""
 SENTINEL_EVENTS: Final = """
     +sdown -sdown +odown -odown +new-epoch +try-failover +vote-for-leader +elected-leader
     +failover-state-select-slave +selected-slave +failover-state-send-slaveof-noone
@@ -154,10 +159,13 @@ class Scenario:
     is_cluster: bool = False  # the servers are nodes of a cluster
     shards: tuple[tuple[str, ...], ...] = ()  # the cluster's initial shards
     view: tuple[str, ...] = ()  # what its page draws; it has no effect on the run
+    is_raft: bool = False  # the servers are the members of a Raft group
 
     @property
     def kind(self) -> str:
-        """The kind of deployment: "replication", "sentinels" or "cluster"."""
+        """The kind of deployment: "replication", "sentinels", "cluster" or "raft"."""
+        if self.is_raft:
+            return "raft"
         if self.is_cluster:
             return "cluster"
         return "sentinels" if self.sentinels else "replication"

@@ -34,7 +34,7 @@ from pyredis.protocol.nodes import SLOTS
 
 _LAB_DIRECTIVES: Final = frozenset(
     "port bind dir unixsocket tls-port tls-replication tls-cluster cluster-enabled include "
-    "aclfile loadmodule logfile daemonize".split()
+    "raft-nodes aclfile loadmodule logfile daemonize".split()
 )
 """Directives that the lab sets itself, or does not simulate."""
 GROUP_OPTIONS: Final = {
@@ -55,10 +55,11 @@ CLUSTER_START_US: Final = 3 * US_PER_S
 _STEPS_MAX: Final = 100_000
 _SHARD_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 _SHARD_MAX: Final = 50
+_RAFT_SIZES: Final = (1, 3, 5, 7)
 _RATE_MAX: Final = 10_000
 _CONTROL: Final = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f]")
 VIEW_PARTS: Final = (
-    "streams backlog disk keys commands actors votes epochs timers priorities slots".split()
+    "streams logs backlog disk keys commands actors votes epochs timers priorities slots".split()
 )
 """What the stage of a page can show besides roles, links and faults."""
 
@@ -88,6 +89,7 @@ class _Parser(Scope):
             "title": self._title,
             "nodes": self._nodes,
             "cluster": self._cluster,
+            "raft": self._raft,
             "sentinels": self._sentinels,
             "monitor": self._monitor,
             "config": self._config,
@@ -124,6 +126,8 @@ class _Parser(Scope):
             self.fail("a 'nodes' statement")
         if self.is_cluster and self.sentinels:
             self.fail("a cluster or Sentinels, not both")
+        if self.is_raft and (self.is_cluster or self.sentinels):
+            self.fail("a Raft group alone, without a cluster or Sentinels")
         return Scenario(
             self.source,
             self.title or "",
@@ -139,6 +143,7 @@ class _Parser(Scope):
             self.is_cluster,
             tuple(self.shards),
             tuple(self.view),
+            self.is_raft,
         )
 
     def _last_us(self) -> int:
@@ -190,7 +195,21 @@ class _Parser(Scope):
                 self.fail("one of " + ", ".join(VIEW_PARTS), part)
             self.view.append(part)
 
+    def _raft(self, words: Words) -> None:
+        """Parse a ``raft`` statement: the number of members, or their names."""
+        if self.nodes:
+            self.fail("a Raft group alone, without other nodes")
+        names = [words.next("a number of members"), *words.rest()]
+        if len(names) == 1 and names[0].isdecimal():
+            names = [f"n{number + 1}" for number in range(self.count(names[0], max(_RAFT_SIZES)))]
+        if len(names) not in _RAFT_SIZES:
+            self.fail("1, 3, 5 or 7 members", str(len(names)))
+        self._nodes(Words(names, self.fail))
+        self.is_raft = True
+
     def _nodes(self, words: Words) -> None:
+        if self.is_raft:
+            self.fail("a Raft group alone, without other nodes")
         while words.left:
             self.nodes.append(self.new_name(words.next("a name")))
 
@@ -274,6 +293,11 @@ class _Parser(Scope):
                 values = Words(value, self.fail)
                 self.loads[at] = self._with_option(load, option, values)
                 values.end()
+        elif name == "election-timeout":
+            if not self.is_raft:
+                self.fail(f"a Raft group for '{name}'")
+            value = ["raft-election-timeout", self._option_value(name, words)]
+            self._config(Words(["*:", *value], self.fail))
         elif name == "node-timeout":
             if not self.is_cluster:
                 self.fail(f"a cluster for '{name}'")
@@ -485,6 +509,8 @@ class _Parser(Scope):
             self.fail("some of " + ", ".join(FAULT_KINDS))
         if len(nodes) < 2 and {"partition", "one-way"}.intersection(kinds):
             self.fail("at least two nodes for a partition")
+        if "promote" in kinds and self.is_raft:
+            self.fail("no 'promote' in a Raft group, which elects its leader")
         if "promote" in kinds and not set(nodes) <= set(self.nodes):
             self.fail("only data nodes after 'on', because of 'promote'")
         self.faults.append(RandomFaults(kinds, every_us, start_us, end_us, last_us, nodes))

@@ -26,7 +26,7 @@ def render(scenario: Scenario) -> str:
     first = {name for shard in scenario.shards for name in shard}
     others = [name for name in scenario.nodes if name not in first]
     if others:
-        lines.append("nodes " + " ".join(others))
+        lines.append(" ".join(("raft" if scenario.is_raft else "nodes", *others)))
     if scenario.sentinels:
         lines.append("sentinels " + " ".join(scenario.sentinels))
     lines += (f"config {each.node}: {each.text}" for each in scenario.config)

@@ -34,7 +34,7 @@ class Scope:
         self.line = 0  # counted from 1; 0 for an error about the whole file
         self.nodes: list[str] = []
         self.sentinels: list[str] = []
-        self.is_cluster = False
+        self.is_cluster = self.is_raft = False
         self.config: list[NodeDirective] = []
         self.loads: list[Load] = []
         self.colocated: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement

@@ -6,6 +6,7 @@ is the command that asks for this:
     replication   FAILOVER TO, to the primary; then REPLICAOF, to its other replicas
     Sentinel      SENTINEL FAILOVER ... COORDINATED, while the replica has the best priority
     cluster       CLUSTER FAILOVER, to the replica
+    Raft          FAILOVER TO, to the leader
 
 Scenarios and ``pyredis up`` run this same procedure.
 """
@@ -42,14 +43,15 @@ def switch(run: GroupQueries, kind: str, name: str, address: Callable[[str], str
         return
     # After a full sync the primary learns only a little later that the replica is online.
     yield from _wait(
-        lambda: _is_online(run, primary, name), f"{name} is not an online replica of a primary"
+        lambda: _listed_address(run, primary, name), f"{name} is not an online replica of a primary"
     )
     if kind == "sentinels":
         yield from _ask_sentinel(run, name)
         return
-    yield primary, f"FAILOVER TO {address(name)} TIMEOUT {_PAUSE_MAX_MS}"
+    target = _listed_address(run, primary, name) if kind == "raft" else address(name)
+    yield primary, f"FAILOVER TO {target} TIMEOUT {_PAUSE_MAX_MS}"
     yield from _wait_for_promotion(run, name)
-    for other in run.monitors():
+    for other in run.monitors() if kind == "replication" else ():
         if _followed(run, run.ask(other, ["ROLE"])) == primary:
             yield other, f"REPLICAOF {address(name)}"
 
@@ -106,12 +108,13 @@ def _primary_of(run: GroupQueries, kind: str, name: str) -> str:
     return name
 
 
-def _is_online(run: GroupQueries, primary: str, name: str) -> bool:
-    """Return whether a primary lists ``name`` as a replica that gets the stream of its writes."""
+def _listed_address(run: GroupQueries, primary: str, name: str) -> str:
+    """Return the ``host port`` under which a primary lists ``name`` as an online replica, or ""."""
     # ``node_at`` returns host and port for an address that no server has.
     role: Any = None if ":" in primary else run.ask(primary, ["ROLE"])
     replicas = role[2] if _is_primary(role) else ()
-    return any(run.node_at(text(host), text(port)) == name for host, port, _ in replicas)
+    addresses = ((text(host), text(port)) for host, port, _ in replicas)
+    return next((" ".join(each) for each in addresses if run.node_at(*each) == name), "")
 
 
 def _sentinels_with_replica(run: GroupQueries, name: str) -> Iterator[tuple[str, str]]:

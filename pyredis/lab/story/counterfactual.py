@@ -148,7 +148,7 @@ class _Trial(Simulation):
         span = range(loss["from"] - slack_us, loss["until"] + slack_us)
         count = sum(
             client.acknowledged[number].time_us in span
-            for lost in self.checkers.loss_checker.findings(client).lost
+            for lost in self.checkers.findings_of(client).lost
             for number in lost.numbers
         )
         return 2 * count >= loss["count"]

@@ -34,7 +34,8 @@ _VALUE_BYTES: Final = 12
 class DataSampler:
     """A reader of the servers' data. It has no side effects on them."""
 
-    def __init__(self) -> None:
+    def __init__(self, has_streams: bool) -> None:
+        self._has_streams = has_streams
         self._named: set[bytes] = set()
         self._moved: set[int] = set()  # the slots that have been migrating
         self._versions: dict[str, tuple[Any, ...]] = {}  # by node, at its last sample
@@ -51,25 +52,19 @@ class DataSampler:
                 continue  # its writes are neither there nor lost
             if isinstance(parts, ClusterNode):
                 self._moved.update(parts.service.cluster.migrating)
-            history, engine = parts.replication.history, parts.engine
-            disk = _disk(parts)
-            version = history.replid, history.offset, engine.ks.dirty, disk, len(self._moved)
+            streams = _streams(parts) if self._has_streams else {}
+            version = node.position, parts.engine.ks.dirty, streams, len(self._moved)
             if self._versions.get(node.name) != version:
                 self._versions[node.name] = version
-                yield node.name, self._sample(node) | disk
+                yield node.name, streams | self._sample(node)
 
     def _sample(self, host: SimDataNode) -> State:
         node = host.parts
-        backlog, db, keys = (
-            node.replication.primary.backlog,
-            node.engine.ks.dbs[0],
-            self._keys(node),
-        )
+        db, keys = node.engine.ks.dbs[0], self._keys(node)
         # The story's clock is not the server's.
         offset_us = host.world.now_us - host.clock.now_us()
         expiring = (key for key in keys if key in db.expires)
-        return stream_state(node) | {
-            "backlog": None if backlog is None else backlog.first,
+        return {
             "writes": {client: set_bits(bits) for client, bits in ledgers(node.engine).items()},
             "key_count": len(db.data),
             "keys": [[text(key), _short_value(key, db.data[key])] for key in keys],
@@ -92,9 +87,11 @@ def _short_value(key: bytes, value: object) -> str:
     return shown if len(shown) <= _VALUE_BYTES and shown.isprintable() else ""
 
 
-def _disk(node: DataNode) -> State:
-    config = node.engine.config
-    return {
+def _streams(node: DataNode) -> State:
+    """Return how much of its stream a server has in memory, in its backlog and on its disk."""
+    config, backlog = node.engine.config, node.replication.primary.backlog
+    return stream_state(node) | {
+        "backlog": None if backlog is None else backlog.first,
         "synced": node.aof.feed.synced_offset if config.appendonly else None,
         "snapshots": bool(config.save),
         "unsaved": None if config.appendonly else node.saver.changes,

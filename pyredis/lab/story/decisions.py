@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyredis.lab.run.narrator import Names, Narrator, Sentence
     from pyredis.lab.story.format import Source
 
-_PACKAGES: Final = ("sentinel", "cluster")  # those that have rules
+_PACKAGES: Final = ("sentinel", "cluster", "raft")  # those that have rules
 _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
     "ms": lambda time_ms: duration(time_ms * US_PER_MS),
     "list": listed,
@@ -83,9 +83,10 @@ class DecisionRecord(TypedDict):
 def to_record(decision: Decision, narrator: Narrator, names: Names) -> DecisionRecord:
     """Convert a decision to JSON values."""
     rule, numbers = type(decision).__name__, numbers_of(decision, names)
+    values = {"why": narrator.reasons.get(numbers.get("reason", "")), **numbers}
     return {
         "rule": rule,
-        "text": _TemplateFormatter().vformat(narrator.sentences[rule].template, (), numbers),
+        "text": _TemplateFormatter().vformat(narrator.sentences[rule].template, (), values),
         "numbers": numbers,
         "origin": decision.origin,
     }

@@ -157,7 +157,7 @@ class State(TypedDict, total=False):
     synced: int | None  # with an AOF: the offset up to which that is fsynced
     unsaved: int | None  # without one: the changes since the last snapshot
     snapshots: bool  # whether it has save points
-    # Sentinels and cluster nodes
+    # Sentinels, cluster nodes and members of a Raft group, whose epoch is their term
     epoch: int
     config_epoch: int
     vote: str | None
@@ -175,6 +175,12 @@ class State(TypedDict, total=False):
     migrating: list[list[Any]]  # slots that it is moving: first, last and the target
     importing: list[list[Any]]  # slots that it is receiving: first, last and the source
     primaries: list[str]  # the owners of slots, in its view
+    # Members of a Raft group
+    log: list[list[int]]  # runs of entries: their term, the first index and the last
+    snapshot: int  # the last entry that the snapshot has replaced
+    commit: int
+    matches: dict[str, int]  # of a leader: the last entry that each follower has acknowledged
+    held: int  # the clients whose replies wait
     # Clients
     server: str  # the server that acknowledged the last write
     # The network
@@ -277,7 +283,7 @@ class Story(TypedDict):
     title: str
     source: str
     seed: int
-    kind: str  # "replication", "sentinels" or "cluster"
+    kind: str  # "replication", "sentinels", "cluster" or "raft"
     scenario: str  # as text, with random faults expanded
     without: list[str]  # the disabled safeguards
     end: int

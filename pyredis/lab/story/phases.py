@@ -1,7 +1,7 @@
 """The outages of a story, each split by the decisions of the failovers that took place in it.
 
-    detect      until the first node suspects the client's primary (SDOWN, PFAIL)
-    agree       until enough nodes agree (ODOWN, FAIL)
+    detect      until the first node suspects the client's primary (SDOWN, PFAIL, a Raft timer)
+    agree       until enough nodes agree (ODOWN, FAIL, Raft's pre-votes)
     elect       until a node has won an election
     promote     until the leading Sentinel sees its replica as the primary
     reconnect   after a promotion, until the new primary serves the client
@@ -138,14 +138,17 @@ def _waits(story: Story, node: str, group: str, phase: Phase) -> list[Reason]:
 
 
 def _deciders(story: Story, primary: str, group: str, time_us: int) -> list[str]:
-    """Return the nodes that could replace a primary: its group's Sentinels, or its replicas."""
+    """Return the nodes that could replace a primary: its group's Sentinels, or its replicas.
+
+    A member of a Raft group forgets a silent leader, and may then replace any.
+    """
     views: dict[str, dict[str, Any]] = {}
     for change in (each for each in story["states"] if each["time"] <= time_us):
         views.setdefault(change["node"], {}).update(change["set"])
     return [
         name
         for name, view in views.items()
-        if group in view.get("groups", ()) or view.get("primary") == primary
+        if group in view.get("groups", ()) or view.get("primary") == primary or "log" in view
     ]
 
 

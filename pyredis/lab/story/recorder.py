@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.node.node import Node
 
-_SAMPLE_US: Final = 100 * US_PER_MS  # the interval at which an idle node's state is sampled
+_SAMPLE_US: Final = 100 * US_PER_MS  # the interval at which the nodes' data are sampled
 _PART_US: Final = 10_000 * US_PER_MS
 _SLICE_US: Final = 20 * US_PER_MS
 
@@ -148,7 +148,7 @@ class _Recorder(StoryBuilder):
         self._messages = MessageRecorder(self._journal, run.clients, self._narrator)
         self._operations: dict[tuple[str, ...], int] = {}  # event IDs of steps, by their words
         self._labelled: dict[tuple[str, str], int] = {}  # those of unanswered commands with labels
-        self._data = DataSampler()
+        self._data = DataSampler(self._narrator.has_streams)
         self._data.show_keys(each.user.key for each in run.clients.values() if each.user)
         self._next_data_us = 0  # when the data of all nodes are sampled next
         # By node
@@ -245,7 +245,7 @@ class _Recorder(StoryBuilder):
         self._decided[name] = len(node.decisions)
         journal.contexts[name] = triggers[0] if triggers else self._last_event(name)
         if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
-            self._next_sample_us[name] = journal.now_us + _SAMPLE_US
+            self._next_sample_us[name] = journal.now_us + self._narrator.sample_us
             state = self._node_state(node)
             state.pop("offset", None)  # the offsets of all nodes are sampled together
             changed = self._update_state(name, state)
@@ -286,8 +286,7 @@ class _Recorder(StoryBuilder):
             for client, found in run.checkers.findings.items()
             for where, count in found.unavailable.items()
         ]
-        reached = run.checkers.loss_checker.copies.ever_on
-        return finished_story(story, outcome, run.clients.values(), reached)
+        return finished_story(story, outcome, run.clients.values(), run.checkers.ever_on)
 
 
 def finished_story(

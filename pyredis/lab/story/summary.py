@@ -30,6 +30,7 @@ _RECENT: Final = 5  # major events that ``explain`` lists
 _KEY_EVENTS: Final = 6  # those that it lists with the causes of a decision
 _SIMULTANEOUS_US: Final = 100 * US_PER_MS  # events this close need no separate times
 _MINOR_SHARE: Final = 0.05  # a shorter phase of an outage gets no explanation in the summary
+_SUBJECTS: Final = "group member node_id primary_id leader index first_index".split()
 _SLOT: Final = re.compile(r"(?<=SLOT )\d+")
 _NUMBER: Final = re.compile(r"(?<!\w)\d[\d.]*( m?s\b)?")
 
@@ -99,7 +100,9 @@ def _group_key(event: Event, last_step: int) -> object:
         return _SLOT.sub("", event["command"].partition(" KEYS ")[0])
     numbers = event.get("numbers", {})
     if event["type"] == "decision":
-        subject = (numbers.get(key) for key in ("group", "member", "node_id", "primary_id"))
+        if "term" in numbers:
+            return event["rule"], str({**numbers, "term": 0}), last_step
+        subject = map(numbers.get, _SUBJECTS)
         step = None if event["rule"].startswith("Tilt") else last_step
         return event["rule"], *subject, numbers.get("replica"), step
     return _NUMBER.sub("", event["text"]), last_step
@@ -126,13 +129,13 @@ def _group_text(group: list[Event]) -> str:
 
 def _other_nodes(group: list[Event]) -> list[str]:
     """Return the nodes that did the same as the first one, with the epoch if it is another."""
-    epochs: dict[str, int | None] = {}
+    epochs: dict[str, str] = {}
     for event in group:
-        epochs.setdefault(event["node"], event.get("numbers", {}).get("epoch"))
+        numbers = event.get("numbers", {})
+        named = (f" in {key} {numbers[key]}" for key in ("epoch", "term") if key in numbers)
+        epochs.setdefault(event["node"], next(named, ""))
     first = epochs.pop(group[0]["node"])
-    return [
-        node if epoch == first else f"{node} in epoch {epoch}" for node, epoch in epochs.items()
-    ]
+    return [node if epoch == first else node + epoch for node, epoch in epochs.items()]
 
 
 def short_command(commands: Sequence[str]) -> str:
@@ -346,7 +349,14 @@ def _state_phrases(state: dict[str, Any]) -> Iterator[str]:
         yield state.get("status", "down")
         return
     role, primary = state.get("role"), state.get("primary") or "no server"
-    if role == "replica":
+    if "log" in state:
+        follower = f"follower of {primary}" if state["primary"] else "follower without a leader"
+        title = "leader" if role == "primary" else state["phase"] or follower
+        yield f"{title} in term {state['epoch']}"
+        last_index = state["log"][-1][2] if state["log"] else state["snapshot"]
+        yield f"last entry {last_index}, commit index {state['commit']}"
+        state = {"deadline": state["deadline"]}
+    elif role == "replica":
         yield f"replica of {primary}, link {'up' if state.get('link') else 'down'}"
     else:
         yield f"Sentinel, names {primary} as the primary" if role == "sentinel" else "primary"

@@ -20,6 +20,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 SIZES: Final = {
     "sentinels": {"replicas": (1, 2, 4), "sentinels": (1, 3, 5)},
     "cluster": {"shards": (3, 3, 6), "replicas": (0, 1, 2)},
+    "raft": {"tolerated failures": (1, 1, 3)},
     "replication": {"replicas": (0, 2, 4)},
 }
 """For each kind of group, the smallest, the default and the largest value of its sizes."""
@@ -30,8 +31,11 @@ _TAIL_US: Final = 3 * US_PER_S  # a run is extended if less than this follows a 
 
 def new_group(kind: str, sizes: dict[str, int]) -> str:
     """Return a scenario with a healthy group and no client. ``sizes`` has the keys of ``SIZES``."""
-    replicas = sizes["replicas"]
-    if kind == "cluster":
+    replicas = sizes.get("replicas", 0)
+    if kind == "raft":
+        members = 2 * sizes["tolerated failures"] + 1
+        lines = [f"title A Raft group of {members} members", f"raft {members}"]
+    elif kind == "cluster":
         lines = [
             f"title A cluster of {sizes['shards']} shards with {counted(replicas, 'replica')} each",
             f"cluster {sizes['shards']} x {replicas + 1}",
@@ -67,7 +71,8 @@ def add_client(text: str, time_us: int) -> str:
     lines = text.rstrip().split("\n")
     # It precedes the steps, because "partition n1" applies only to the hosts declared so far.
     at = min((step.line - 1 for step in scenario.steps), default=len(lines))
-    lines.insert(at, f"load {name} to {target} from {_time(time_us)}")
+    rate = " rate 2" if scenario.is_raft else ""  # The log has a cell for each write.
+    lines.insert(at, f"load {name} to {target}{rate} from {_time(time_us)}")
     return _with_tail("\n".join([*lines, ""]), time_us)
 
 

@@ -8,7 +8,7 @@ A member agrees only once it is in the term of the question. So if anybody has b
 term t, a majority has reached term t - 1. ``recovery.py`` relies on that.
 """
 
-from pyredis.raft.actions import PreVoteRefused, PreVoteStarted, Refusal
+from pyredis.raft.actions import LeaderMissed, PreVoteRefused, PreVoteStarted, Refusal
 from pyredis.raft.messages import PreVote, RequestVoteReply
 from pyredis.raft.rules import Raft, Role
 
@@ -29,6 +29,8 @@ class PreVoting:
     def on_election_timeout(self) -> None:
         """Ask all peers whether they would vote for this member in the next term."""
         raft = self._raft
+        if raft.leader_id is not None and self.leader_heard_ms is not None:
+            raft.actions.append(LeaderMissed(raft.leader_id, raft.now_ms - self.leader_heard_ms))
         raft.become_follower()
         raft.reset_election_timer()
         raft.actions.append(PreVoteStarted(raft.current_term + 1))

@@ -18,7 +18,7 @@ they have never seen a term, so its first election needs all of them.
 
 from enum import Enum, auto
 
-from pyredis.raft.actions import Recovered
+from pyredis.raft.actions import GroupFounded, Recovered
 from pyredis.raft.messages import Recover, RecoverReply
 from pyredis.raft.rules import Raft, Role
 
@@ -96,4 +96,4 @@ class Recovery:
     def _finish(self, is_new_group: bool) -> None:
         self.phase = Phase.RECOVERED
         self._raft.reset_election_timer()
-        self._raft.actions.append(Recovered(is_new_group))
+        self._raft.actions.append(GroupFounded() if is_new_group else Recovered())

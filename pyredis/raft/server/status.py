@@ -7,6 +7,7 @@ a replication offset, they get an index of the log.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.raft.extensions.recovery import Phase
@@ -133,37 +134,56 @@ def _instance(name: str, member: str, flags: str, details: dict[str, int]) -> di
 # RAFT WHY
 
 
+class Requirement(Enum):
+    """What a member needs in order to serve clients, in the order in which it gets these."""
+
+    DISK = auto()
+    FILES = auto()
+    TIMER = auto()
+    PRE_VOTES = auto()
+    VOTES = auto()
+    OPENING_ENTRY = auto()
+    NONE = auto()
+
+
 def why(service: Service, decisions: list[str]) -> dict[bytes, object]:
     """Return the reply to RAFT WHY: a text, or a list of texts, for each topic."""
     errors = [f"{link.peer}: {link.error}" for link in service.links.values() if link.error]
     return {
-        b"leader": leader_state(service).encode(),
+        b"leader": first_unmet(service)[1].encode(),
         b"peers": [error.encode("utf-8", "replace") for error in errors],
         b"last-decisions": [decision.encode() for decision in decisions],
     }
 
 
-def leader_state(service: Service) -> str:
-    """Say who leads, or else what this member is waiting for."""
-    raft, machine = service.raft, service.machine
-    size = len(raft.peers) + 1
-    if service.storage.error:
-        return f"this member takes no part, as it cannot write its log: {service.storage.error}"
-    if machine.recovery.phase is Phase.ASKING:
-        return f"this member has started without files, and cannot vote; {_recovery(service)}"
-    if raft.leader_id is not None:
-        text = f"{raft.leader_id} leads term {raft.current_term}"
-        if machine.recovery.phase is Phase.CATCHING_UP:
-            text += f"; this member may vote once it has entry {machine.recovery.goal[1]}"
-        return text
-    if machine.recovery.phase is Phase.CATCHING_UP:
-        return "none is known; this member cannot vote until a leader has restored its log"
+def first_unmet(service: Service) -> tuple[Requirement, str]:
+    """Return what this member lacks, and a text that says who leads or why nobody does."""
+    raft, machine, phase = service.raft, service.machine, service.machine.recovery.phase
+    leader = (
+        f"{raft.leader_id} leads term {raft.current_term}" if raft.leader_id else "none is known"
+    )
+    if error := service.storage.error:
+        return Requirement.DISK, f"this member takes no part, as it cannot write its log: {error}"
+    if phase is Phase.ASKING:
+        text = "this member has started without files, and cannot vote"
+        return Requirement.FILES, f"{text}; {_recovery(service)}"
+    if phase is Phase.CATCHING_UP:
+        goal = f"once a leader has restored its log up to entry {machine.recovery.goal[1]}"
+        return Requirement.FILES, f"{leader}; this member may vote {goal}"
+    if service.is_serving:
+        return Requirement.NONE, leader
+    if raft.role is Role.LEADER:
+        return Requirement.OPENING_ENTRY, f"{leader}, and serves once its first entry is applied"
     if raft.role is Role.CANDIDATE:
-        return f"none is known; this member is a candidate in term {raft.current_term}"
+        return (
+            Requirement.VOTES,
+            f"{leader}; this member is a candidate in term {raft.current_term}",
+        )
     if supporters := len(machine.pre_voting.supporters):
-        support = f"{supporters} of {size} members would vote for this one"
-        return f"none is known; {support}, and an election needs {raft.majority}"
-    return "none is known; this member waits for its election timer"
+        support = f"{supporters} of {len(raft.peers) + 1} members would vote for this one"
+        return Requirement.PRE_VOTES, f"{leader}; {support}, and an election needs {raft.majority}"
+    waiting = "" if raft.leader_id else "; this member waits for its election timer"
+    return Requirement.TIMER, leader + waiting
 
 
 def _recovery(service: Service) -> str:

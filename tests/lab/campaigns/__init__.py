@@ -11,12 +11,13 @@ from functools import partial
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.simulator import Runner, map_seeds
-from tests.lab.campaigns import cluster, replication, sentinel
+from tests.lab.campaigns import cluster, raft, replication, sentinel
 
 GENERATORS: dict[str, Callable[[int], Scenario]] = {
     "replication": replication.random_scenario,
     "sentinels": sentinel.random_scenario,
     "cluster": cluster.random_scenario,
+    "raft": raft.random_scenario,
 }
 """By the value of ``Scenario.kind``."""
 

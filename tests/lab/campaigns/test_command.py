@@ -44,4 +44,4 @@ def test_a_campaign_fails_if_a_check_hardly_applies(
 
 def test_plain_replication_has_no_safeguards_to_disable(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--without-each"]) == 2
-    assert "--without-each requires --sentinels or --cluster" in capsys.readouterr().err
+    assert "--without-each requires --sentinels, --cluster or --raft" in capsys.readouterr().err

@@ -29,12 +29,21 @@ _DECISIONS = (
     (r"became a (?:replica|primary)", "RoleChanged", ""),
     (r"left \w+ for", "ReplicaMigrated", r"Migrating to orphaned"),
     (r"gave up the manual failover", "ManualFailoverTimedOut", r"Manual failover timed out"),
+    (r"had not heard its leader (\w+)", "LeaderMissed", r"has not heard its leader {}:"),
+    (r"became a candidate in term (\d+)", "ElectionStarted", r"candidate in term {}$"),
+    (r"became the leader of term (\d+)", "Elected", r"leads term {},"),
+    (r"stopped leading term (\d+)", "SteppedDown", r"stops leading term {}:"),
+    (r"discarded its log from entry (\d+)", "EntriesDiscarded", r"from entry {} on"),
+    (r"installed a snapshot .* (\d+)", "SnapshotInstalled", r"entries up to {}$"),
+    (r"stayed the leader", "TransferAbandoned", r"stays the leader"),
+    (r"had caught up after", "Recovered", r"may vote again"),
 )
 # A sentence about a message, and what its bytes must contain
 _MESSAGES = (
     (r"began a full sync of (\w+)", "+FULLRESYNC"),
     (r"began a partial sync of (\w+)", "+CONTINUE"),
     (r"sent (?:SLAVEOF|REPLICAOF) NO ONE to (\w+)", "NO\r\n$3\r\nONE"),
+    (r"asked (\w+) to take over", "TimeoutNow"),
     (r"replied to (\w+): ([A-Z]+)\b.*", "-{}"),
 )
 _REPETITION = re.compile(rf" \((?:(\d+) such events, )?the last at {TIME}\)$")
@@ -63,7 +72,8 @@ def times_of(evidence: Evidence, sentence: str, is_exact: bool = True) -> list[i
         return [*_steps(evidence, sentence)]
     for pattern, rule, log in _DECISIONS:
         if node in evidence.run.servers and (found := re.match(pattern, rest)):
-            log = log.format(*found.groups())
+            has_term = "term" in pattern and not is_exact
+            log = log.format(*([r"\d+"] if has_term else found.groups()))
             return [*_decisions(evidence, node, rest if is_exact else "", rule, log)]
     for pattern, content in _MESSAGES:
         if (found := re.fullmatch(pattern, rest)) and found[1] in evidence.run.network.hosts:
@@ -123,10 +133,12 @@ def _agrees(evidence: Evidence, sentence: str, fields: str) -> bool:
         if not any(is_rounded(length, abs(each)) for each in lengths_us):
             return False
     sentence = re.sub(DURATION + r"\b", "", sentence)
+    if (term := re.search(r"term (\d+)", sentence)) and not re.search(rf"term={term[1]}\b", fields):
+        return False
     if (epoch := re.search(r"epoch (\d+)", sentence)) and f"epoch={epoch[1]}," not in fields:
         return False
     reason = re.search(r": ([a-z ]+?)(?: \(|$)", sentence)
-    if reason and reason[1].upper().replace(" ", "_") not in words:
+    if reason and reason[1].upper().replace(" ", "_") not in words and reason[1] not in fields:
         return False
     named = re.findall(r"\w+", sentence)
     return all(

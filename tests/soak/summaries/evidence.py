@@ -16,6 +16,7 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.world.trace import Record, Trace
 from pyredis.persistence.loading import LoadError
+from pyredis.raft.server import status as raft_status
 from pyredis.sentinel.server import explain as sentinel_explain
 
 
@@ -73,6 +74,8 @@ class Evidence:
             self.ids[machine.settings.my_id] = node.name
             for group in machine.groups.values():
                 codes.add(sentinel_explain.first_unmet(group, machine.tilt, now_ms)[0].name)
+        elif self.run.scenario.is_raft:
+            codes.add(raft_status.first_unmet(node.service)[0].name)
         elif self.run.scenario.is_cluster:
             cluster = node.parts.service.cluster
             self.ids[cluster.myself.id] = node.name
@@ -93,11 +96,20 @@ class Evidence:
     def memory(self, name: str, client: str) -> set[int]:
         """Return the writes of a client that a server has in memory at the end."""
         node = self.run.nodes[name]
-        return set() if node.state is ProcessState.DOWN else _bits(self._ledger(node, client))
+        if node.state is ProcessState.DOWN:
+            return set()
+        logged = set()
+        if self.run.scenario.is_raft:  # A member may have entries that it has not applied.
+            entries = node.service.raft.log.entries_from(1, 1 << 30)
+            write = re.compile(rb"ledger:%b\r\n\$\d+\r\n(\d+)" % client.encode())
+            logged = {int(each) for entry in entries for each in write.findall(entry.command)}
+        return _bits(self._ledger(node, client)) | logged
 
     def primaries(self) -> list[str]:
         """Return the primaries whose process exists at the end."""
         nodes = self.run.nodes.items()
+        if self.run.scenario.is_raft:
+            return [name for name, n in nodes if self.run.is_up(name) and n.service.is_serving]
         return [
             name for name, node in nodes if self.run.is_up(name) and node.engine.role == "master"
         ]

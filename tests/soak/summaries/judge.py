@@ -28,8 +28,8 @@ _SHORTEST_US = 200_000  # of an outage in a summary
 _SAMPLING_US = 110_000  # a story may notice a change of a reason this much later
 _WINDOW_US = 2_000_000  # around an outage, in which it must be gone without its cause
 _PHASE_ENDS = {
-    "detect": r"SDOWN|PFAIL",
-    "agree": r"ODOWN|\(FAIL",
+    "detect": r"SDOWN|PFAIL|had not heard its leader",
+    "agree": r"ODOWN|\(FAIL|became a candidate",
     "elect": r"became the leader|won the election",
     "promote": r"confirmed the promotion",
 }
@@ -52,9 +52,14 @@ _CODES = {
     "too old": "DATA_TOO_OLD",
     "better copy": "POSTPONED",
     "its turn": "DELAY",
+    "that would vote for it": "PRE_VOTES",
     "no majority": "NO_MAJORITY",
     "had no owner": "UNASSIGNED_SLOTS",
     "with slots was flagged": "FAILED_OWNER",
+    "could not write its log": "DISK",
+    "started without its files": "FILES",
+    "for its election timer": "TIMER",
+    "had not committed an entry": "OPENING_ENTRY",
     "refused clients": "REFUSES",
 }
 

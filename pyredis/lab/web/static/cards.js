@@ -6,7 +6,8 @@
 
 import { clock, count, counted, duration, namedSlots, shortId } from "./dom.js";
 import { HEADER, ROW, WIDE_CARD } from "./layout.js";
-import { appearance, lastAtMost } from "./run.js";
+import { termColor } from "./logs.js";
+import { appearance, lastAtMost, roleName } from "./run.js";
 
 const IDLE_US = 200_000; // after a client's last write
 const REDIRECT_US = 90_000; // how long a command and its redirection stay on the stage
@@ -284,6 +285,35 @@ function sentinelCard(run, name, state, time) {
   };
 }
 
+/** Return the card of a member of a Raft group. */
+function memberCard(run, name, state, time) {
+  const { role, primary, phase, epoch, vote, ballot, held } = state;
+  const isLeader = role === "primary";
+  const terms = isLeader ? run.rivals(name, time).map((each) => run.state(each, time).epoch) : [];
+  const kind = phase === "candidate" ? "vote" : "pre-vote";
+  const votes = ballot && `${counted(ballot.voters.length, kind)}, needs ${ballot.needed}`;
+  const isWrong = terms.includes(epoch);
+  const isReplaced = terms.some((term) => term > epoch);
+  return {
+    look: phase === "candidate" ? phase : role,
+    role: roleName(state),
+    target: primary,
+    broken: run.state(primary, time).status === "down",
+    isWrong,
+    tag: isWrong ? "two leaders!" : isReplaced ? "replaced, and unaware" : undefined,
+    keys: run.shows("keys") && (state.keys ?? []),
+    keyCount: (state.key_count ?? 0) - Object.keys(state.writes ?? {}).length,
+    lines: [
+      run.shows("epochs") && { text: `term ${epoch}`, look: `id ${termColor(epoch)}` },
+      run.shows("votes") &&
+        ballot && { text: votes, marks: { names: ballot.voters, needed: ballot.needed } },
+      held > 0 && { text: held > 1 ? `${held} replies held` : "1 reply held", timed: true },
+      !isLeader && !ballot && line(primary ? `follows ${primary}` : "knows no leader", !primary),
+      run.shows("votes") && vote && vote !== name && { text: `vote: ${vote}`, look: "quiet" },
+    ],
+  };
+}
+
 /** Return the card of a node as it really is. */
 export function actualCard(run, node, time) {
   const state = run.state(node.name, time);
@@ -294,7 +324,7 @@ export function actualCard(run, node, time) {
     const lines = [
       backlogLine(run, state, time),
       since && line(`since ${clock(since.from)}`),
-      state.role && line(`was ${state.role}`),
+      state.role && line(`was ${roleName(state)}`),
       node.type === "data" && run.shows("disk") && diskLine(state),
       idLine(run, node.name, state),
     ];
@@ -302,7 +332,8 @@ export function actualCard(run, node, time) {
   }
   // An introduction explains only the timer that leads to a suspicion.
   const shown = run.isPlain && state.suspects?.length ? { ...state, deadline: null } : state;
-  const card = (look === "sentinel" ? sentinelCard : dataCard)(run, node.name, shown, time);
+  const cardOf = look === "sentinel" ? sentinelCard : state.log ? memberCard : dataCard;
+  const card = cardOf(run, node.name, shown, time);
   const { since, at } = shown.deadline ?? {};
   const timer = run.shows("timers") &&
     time < at && { left: at - time, share: (at - time) / Math.max(1, at - since) };

@@ -34,8 +34,7 @@ function wrapped(columns, width) {
 }
 
 function bands(run, width) {
-  const extra = (group) =>
-    (run.streams.has(group[0]) ? STREAM : 0) + (run.shows("keys") ? CHIPS : 0);
+  const extra = (group) => (run.hasCells(group[0]) ? STREAM : 0) + (run.shows("keys") ? CHIPS : 0);
   const [clients, sentinels] = ["client", "sentinel"].map((type) => run.bySide(run.names(type)));
   const consoles = run.consoles();
   const above = [
@@ -57,7 +56,7 @@ function bands(run, width) {
     const below = sentinels.map((name) => column([name], 220, [3, 3]));
     return [...above, [column(servers, width - 84, [1, 2], data)], ...wrapped(below, width)];
   }
-  const hasStreams = run.groups.some((group) => run.streams.has(group[0]));
+  const hasStreams = run.groups.some((group) => run.hasCells(group[0]));
   const left = [...clients, ...consoles];
   const leftWidth = consoles.length ? clamp(width * 0.27, 170, 270) : clamp(width / 7, CLIENT, 150);
   const rightWidth = clamp(width * (hasStreams ? 0.23 : 0.33), 160, 290);

@@ -27,6 +27,12 @@ export function appearance(node, state) {
   return state.status === "up" && state.role ? state.role : "down";
 }
 
+/** Return a server's role in the words of its protocol. */
+export function roleName({ role, log, phase }) {
+  if (!log) return role;
+  return role === "primary" ? "leader" : phase || "follower";
+}
+
 /** Return an event's sentence, without the label that a step gives to its reply. */
 export const sentence = ({ action, text }) =>
   action ? text.replace(/^(\S+: .*) -> \S+$/, "$1") : text;
@@ -84,6 +90,7 @@ export class Run {
 
   /** Return the data nodes, grouped by the primary that they follow first. It leads its group. */
   #groups() {
+    if (this.story.kind === "raft") return [this.names("data")];
     const groups = new Map();
     const time = (this.firstStep?.time ?? this.story.end) - 1;
     const leader = (name, seen = []) => {
@@ -105,7 +112,7 @@ export class Run {
     const steps = this.story.events.filter((event) => event.type === "fault");
     return [
       this.names("data").length <= STREAMS_MAX && "streams",
-      ...["votes", "epochs", "timers", "slots"],
+      ...["logs", "votes", "epochs", "timers", "slots"],
       beginnings.size > 3 * this.nodes.size && "backlog", // it is full, and slides
       steps.some((step) => step.action.startsWith("power-off")) && "disk",
       states.some((state) => state.priority !== states.at(-1).priority && state.role) &&
@@ -119,11 +126,18 @@ export class Run {
   shows(part) {
     const isEmpty = {
       slots: this.story.kind !== "cluster",
+      streams: this.story.kind === "raft",
+      logs: this.story.kind !== "raft",
       keys: !this.hasKeys,
       commands: !this.commands.length,
     };
     const isWanted = this.showsAll || this.parts.includes(part);
     return isWanted && !isEmpty[part];
+  }
+
+  /** Return whether a server's card has a row of cells: its stream of writes, or its log. */
+  hasCells(name) {
+    return this.streams.has(name) || (this.shows("logs") && this.groups[0].includes(name));
   }
 
   /** Return the commands that steps have sent, each with its `event` and that of its `answer`. */
@@ -259,10 +273,11 @@ export class Run {
   /** Return the event at which the page opens: what went wrong, or else what changed. */
   highlight() {
     const { events } = this.story;
+    const first = this.story.kind === "raft" ? 1 : NaN; // That term's leader has replaced nobody.
     const promotions = this.names("data").flatMap((name) =>
       this.spans(name, (state) => state.role)
         .slice(1)
-        .filter((span) => span.value === "primary"),
+        .filter((span) => span.value === "primary" && this.state(name, span.from).epoch !== first),
     );
     const promoted = Math.min(...promotions.map((span) => span.from));
     const [worst] = this.story.losses.toSorted((a, b) => b.count - a.count);

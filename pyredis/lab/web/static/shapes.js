@@ -15,7 +15,7 @@ import {
 import { CHIPS, HEADER, ROW, STREAM, WIDE_CARD } from "./layout.js";
 
 export const TEXT = 14; // the size of the smallest text
-const PAD = 11;
+export const PAD = 11;
 const CELL = { pitch: 12, most: 22, height: 18 };
 
 // Each look has its own symbol, so that color is never the only signal.
@@ -23,6 +23,7 @@ export const SYMBOLS = {
   primary: "M0-7.5 2.2-2.6 7.5-2 3.5 1.5 4.7 6.8 0 4-4.7 6.8-3.5 1.5-7.5-2-2.2-2.6Z",
   replica: "M-6-3h9v9h-9ZM-3-6h9v9",
   sentinel: "M-8 0Q0-10 8 0Q0 10-8 0ZM-1.5 0a1.5 1.5 0 1 0 3 0a1.5 1.5 0 1 0-3 0",
+  candidate: "M-5 7V-6H6L3-2.5 6 1H-5",
   client: "M-6-4-2 0-6 4M1 4h5",
   down: "M-5-5 5 5M5-5-5 5",
   paused: "M-3-5v10M3-5v10",
@@ -299,15 +300,14 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   ];
 }
 
-/** Put labels below their spans of cells, in order of importance, as far as there is room. */
-function streamLabels(labels, width) {
-  const taken = [];
-  return labels.map(({ look, span: [from, to], texts, isLoose }) => {
+/** Put labels below their spans of cells, in order of importance, outside the spans `taken`. */
+export function streamLabels(labels, width, taken = []) {
+  return labels.map(({ look, span: [from, to], texts, isLoose, isFixed }) => {
     for (const content of texts) {
       const size = textWidth(content, TEXT, look === "quiet" ? 400 : 600);
       const middle = (from + to - size) / 2;
       const beside = taken.flatMap(([a, b]) => [a - size - 10, b + 10]);
-      const x = [isLoose ? from : middle, from, to - size, ...beside]
+      const x = (isFixed ? [middle] : [isLoose ? from : middle, from, to - size, ...beside])
         .map((each) => Math.max(0, Math.min(each, width - size)))
         .filter((each) => size <= width && each <= to && each + size >= from - 1)
         .find((each) => taken.every(([a, b]) => each >= b + 9 || each + size <= a - 9));

@@ -14,6 +14,7 @@ import {
   zoom,
 } from "./dom.js";
 import { Layout, SLOT_BAND } from "./layout.js";
+import { logShapes } from "./logs.js";
 import { CONSOLE } from "./run.js";
 import {
   arrow,
@@ -117,7 +118,8 @@ export class Stage {
       return svg("g.console", { class: card.look, transform }, cardShapes(label, card, box));
     }
     const onLost = () => fill(this.popover, twoHistories(run, name, time)).showPopover();
-    const hasStream = time !== false && run.streams.has(name);
+    const hasStream = time !== false && run.hasCells(name);
+    const cells = run.shows("logs") ? logShapes : streamShapes;
     const description = [`${name}: ${card.role}`, ...card.lines.map((line) => line.text), card.tag];
     const attributes = {
       class: [card.look, isSelected && "selected", card.isWrong && "rival"]
@@ -136,7 +138,7 @@ export class Stage {
       attributes,
       isActive &&
         svg("rect.halo", { x: -5, y: -5, width: width + 10, height: height + 10, rx: 15 }),
-      cardShapes(name, card, box, hasStream && streamShapes(run, name, time, width, onLost)),
+      cardShapes(name, card, box, hasStream && cells(run, name, time, width, onLost)),
     );
   }
 
@@ -359,6 +361,7 @@ function cutLink(look, points) {
 
 /** Name a message briefly. Sentinels use one command both to ask for an opinion and for a vote. */
 function messageLabel(run, { name, fields, reply_to: request }) {
+  if (fields.vote_granted !== undefined) return fields.vote_granted ? "yes" : "no";
   if (fields.candidate) return fields.candidate === "*" ? `${fields.primary} down?` : "vote for me";
   if (fields.vote) return fields.vote !== "*" ? `vote: ${fields.vote}` : fields.down ? "yes" : "no";
   return name === "reply" && request ? `reply to ${run.story.events[request].name}` : name;

@@ -1,7 +1,7 @@
 // The timeline: a lane for each node, below a ruler of the whole run.
 
 import { clamp, clock, duration, fill, fit, html, svg, textWidth, zoom } from "./dom.js";
-import { appearance, sentence } from "./run.js";
+import { appearance, roleName, sentence } from "./run.js";
 
 const TEXT = 13;
 const RIGHT = 16;
@@ -194,6 +194,17 @@ export class Timeline {
       const spans = run.spans(name, (state) => sentinelStatus(node, state));
       const look = (value) => SENTINEL_LOOKS[value] ?? value;
       bands = spans.map((span) => band(look(span.value), span, span.value));
+    } else if (run.story.kind === "raft") {
+      const looks = { leader: "primary", follower: "replica", recovering: "idle replica" };
+      const spans = run.spans(name, (state) =>
+        state.status === "up" && state.log
+          ? `${roleName(state)} in term ${state.epoch}`
+          : appearance(node, state),
+      );
+      bands = spans.map((span) => {
+        const [role] = span.value.split(" ");
+        return band(looks[role] ?? role, span, span.value, role);
+      });
     } else {
       const spans = run.spans(name, (state) => appearance(node, state));
       bands = spans.map((span) => band(span.value, span, span.value));

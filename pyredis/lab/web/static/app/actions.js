@@ -31,7 +31,10 @@ export function actionsOn(run, name, time) {
   const operator = state.status === "up" && [
     group && item("Fail over", `${name}: SENTINEL FAILOVER ${group}`),
     isReplica && item("Switch to it", `switch ${name}`),
-    kind !== "cluster" && isReplica && item("Promote", `${name}: REPLICAOF NO ONE`),
+    kind === "raft" && isReplica && item("Time out", `time-out ${name}`),
+    !["cluster", "raft"].includes(kind) &&
+      isReplica &&
+      item("Promote", `${name}: REPLICAOF NO ONE`),
     kind === "replication" &&
       type === "data" &&
       item("Follow…", `${name}: REPLICAOF …`, `Which node is to be the primary of ${name}?`),

@@ -6,6 +6,7 @@ import { commandLine, download, FILE_NAME, toLink } from "./link.js";
 const KINDS = {
   sentinels: ["Sentinel", "Sentinels watch a primary, and elect one of them to replace it."],
   cluster: ["Cluster", "Shards share the keys. The primaries vote for a replica to take over."],
+  raft: ["Raft", "The members elect a leader, which replies only when a majority has a write."],
   replication: ["Replication", "A primary and its replicas, without automatic failover."],
 };
 

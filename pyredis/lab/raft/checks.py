@@ -1,0 +1,204 @@
+"""The checks of a Raft group in a scenario, beside those of ``properties.py``.
+
+equal-data   Members that have applied the same committed entries have the same data.
+wait         WAIT never counts more followers than have the client's last write in their logs.
+lost-write   A leader has every acknowledged write. Only two things excuse a loss: an operator
+             has deleted the data, or has erased every disk that had the write.
+liveness     At the end there is a leader, if nothing has hindered a majority for some time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Final, cast
+
+from pyredis.lab.checks.common import CommonCheckers
+from pyredis.lab.checks.copies import as_set, numbers
+from pyredis.lab.checks.fingerprint import fingerprint
+from pyredis.lab.checks.loss_checker import VIOLATION, Findings, grouped
+from pyredis.lab.checks.losses import Cause, Verdict, ledgers
+from pyredis.lab.clients.client import ReplyPosition, SimClient
+from pyredis.lab.nodes.node import ProcessState, SimNode
+from pyredis.lab.raft.process import SimRaftNode
+from pyredis.lab.raft.properties import Properties
+from pyredis.lab.scenario.model import RAFT_CHECKS
+from pyredis.lab.world.network import SLOW_US
+from pyredis.lab.world.world import US_PER_MS
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.checked_run import CheckedRun
+    from pyredis.lab.checks.outcome import Violation
+    from pyredis.lab.world.network import Endpoint
+
+_SHARED_CHECKS: Final = ("equal-data", "wait", "lost-write", "down", "client")
+_CALM_TIMEOUTS: Final = 10  # Split votes and slow clocks can take several.
+_ERASED: Final = Verdict(Cause.NOT_PERSISTED, "every disk that had it was erased")
+
+
+class RaftCheckers(CommonCheckers):
+    """The observer of all members after each of their batches."""
+
+    def __init__(self, run: CheckedRun, report: Callable[[Violation], None]) -> None:
+        super().__init__(run, report)
+        self.members = cast("list[SimRaftNode]", list(run.nodes.values()))
+        self.checks_made = dict.fromkeys((*_SHARED_CHECKS, *RAFT_CHECKS), 0)
+        self._disks: dict[str, object] = {}  # by member: the one that its last process has used
+        self._command = ""  # of an operator, in the current batch
+        # By client and number
+        self._entries: dict[tuple[str, int], tuple[int, int]] = {}  # the index and the term
+        self._excuses: dict[tuple[str, int], Verdict] = {}
+        self._begin_group()
+        for node in self.members:
+            node.on_batch, node.on_request = self._observe, self.on_command
+
+    def _begin_group(self) -> None:
+        self._properties = Properties(self.members, self.fail)
+        self._digests: dict[int, tuple[str, str]] = {}  # by applied index, with a member
+        self._leader = 0, ""  # the term and the name of the latest one that has served clients
+        self._held: dict[str, int] = {}  # by client: the set of writes in that leader's data
+
+    def on_command(self, node: SimNode, argv: list[bytes]) -> None:
+        """Record an operator's command that a member is about to execute."""
+        self._command = f"{node.name} received {argv[0].decode('utf-8', 'replace').upper()}"
+
+    def _observe(self, node: SimRaftNode) -> None:
+        if self._disks and not any(self._has_files(each) for each in self.members):
+            self._excuses |= dict.fromkeys(self._entries, _ERASED)
+            self._begin_group()  # Nothing connects the members with their past.
+        self._disks[node.name] = node.disk
+        self._properties.observe(node)
+        for name in RAFT_CHECKS[:-1]:
+            self.checks_made[name] += 1
+        if node.service.is_serving and node.service.raft.current_term >= self._leader[0]:
+            self._observe_leader(node)
+        self._command = ""
+
+    def _observe_leader(self, node: SimRaftNode) -> None:
+        raft, before = node.service.raft, self._held
+        is_new = (raft.current_term, node.name) != self._leader
+        self._leader = raft.current_term, node.name
+        self._held = {name: as_set(ledger) for name, ledger in ledgers(node.engine).items()}
+        for name, client in self._clients.items():
+            held, earlier = self._held.get(name, 0), before.get(name, 0)
+            for number in numbers(held & ~earlier):
+                self._entries[name, number] = raft.log.last_index, raft.log.last_term
+            if self._command and not is_new:
+                for number in numbers(earlier & ~held):
+                    self._excuses[name, number] = Verdict(Cause.ORDERED, self._command)
+            if is_new:
+                for lost in self.findings_of(client).lost:
+                    if lost.cause == VIOLATION:
+                        self.fail("lost-write", str(lost))
+
+    def _has_files(self, node: SimRaftNode) -> bool:
+        return self._disks.get(node.name) is node.disk
+
+    def _holders(self, client: str, number: int) -> Iterator[str]:
+        """Yield the members that have the entry of a write in their logs or snapshots."""
+        index, term = self._entries.get((client, number), (0, 0))
+        for node in filter(self._has_files, self.members):
+            log = node.service.raft.log
+            if index < log.snapshot_index or log.term_at(index) == term:
+                yield node.name
+
+    def findings_of(self, client: SimClient) -> Findings:
+        """Return the client's acknowledged writes that are lost, or that no leader serves."""
+        name, (term, leader) = client.name, self._leader
+        lack = Verdict(None, f"{leader}, the leader of term {term}, lacks it")
+        missing = client.acknowledged_set & ~self._held.get(name, 0)
+        verdicts = {each: self._excuses.get((name, each), lack) for each in numbers(missing)}
+        unavailable: dict[str, int] = {}
+        for number in (
+            () if self.has_primary(client) else numbers(client.acknowledged_set & ~missing)
+        ):
+            if where := ", ".join(f"{each} (in its log)" for each in self._holders(name, number)):
+                unavailable[where] = unavailable.get(where, 0) + 1
+            else:
+                verdicts[number] = _ERASED
+        return Findings(list(grouped(client, verdicts)), unavailable, 0)
+
+    def has_primary(self, client: SimClient) -> bool:
+        """Return whether a running leader serves clients."""
+        return any(each.service.is_serving for each in _running(self.members))
+
+    def mark(self, endpoint: Endpoint) -> ReplyPosition:
+        """Return the term and the commit index of a member that is replying."""
+        node = endpoint.owner
+        assert isinstance(node, SimRaftNode)
+        raft = node.service.raft
+        return ReplyPosition(node.name, self._now_us(), str(raft.current_term), raft.commit_index)
+
+    def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
+        """Check a WAIT reply. A leader cannot know that a follower's disk has just been erased."""
+        self.checks_made["wait"] += count > 0
+        erased = sum(not self._has_files(each) for each in self.members)
+        holders = set(self._holders(client.name, number)) - {node}
+        if count > len(holders) + erased:
+            self.fail(
+                "wait", f"{node} counts {count} followers with write {number} of {client.name}"
+            )
+
+    def compare(self) -> int:
+        """Compare each member's data with any seen after the same entry. Return the key count."""
+        keys = 0
+        for node in _running(self.members):
+            service, dbs = node.service, node.engine.ks.dbs
+            index = service.dataset.applied_index
+            if index > service.raft.commit_index or node.engine.loading or service.storage.error:
+                continue
+            own = fingerprint(dbs)
+            first, name = self._digests.setdefault(index, (own, node.name))
+            self.checks_made["equal-data"] += name != node.name
+            if first != own:
+                self.fail("equal-data", f"{name} and {node.name} differ after entry {index}")
+            keys += sum(len(db.data) for db in dbs)
+        return keys
+
+    def sample(self) -> None:
+        """Do the same as ``compare``, which remembers all that it has seen."""
+        self.compare()
+
+
+class Liveness:
+    """Whether the group has recovered from its faults. It implements ``Checks``."""
+
+    def __init__(self, run: CheckedRun, checkers: RaftCheckers) -> None:
+        self._run = run
+        self._checkers = checkers
+
+    def unsettled(self) -> str:
+        """Describe what has not recovered yet; return "" if everything has."""
+        running = _running(self._checkers.members)
+        leaders = [each for each in running if each.service.is_serving]
+        if len(leaders) != 1:
+            return f"{len(leaders) or 'no'} members serve clients"
+        commit_index = leaders[0].service.raft.commit_index
+        behind = (each for each in running if each.service.dataset.applied_index < commit_index)
+        return next((f"{each.name} has not caught up" for each in behind), "")
+
+    def finish(self, complete: bool) -> None:
+        """Require a leader if a majority has been able to elect one."""
+        run, members = self._run, self._checkers.members
+        now_us, network = run.world.now_us, run.network
+        timeouts_us = [each.engine.config.raft_election_timeout * US_PER_MS for each in members]
+        step_us = max((each.time_us for each in run.scenario.steps), default=0)
+        is_calm = complete and now_us - step_us > _CALM_TIMEOUTS * max(timeouts_us)
+        is_fast = (
+            not network.settings.loss_ppm and network.settings.delay_max_us < min(timeouts_us) / 10
+        )
+        is_whole = not any(each.blocked or each.lag_us for each in network.routes.values())
+        able = [
+            each.service
+            for each in _running(members)
+            if each.service.storage.notes.is_recovered
+            and not (each.service.storage.error or each.sync_us > SLOW_US)
+            and not any(link.error.startswith("it replies") for link in each.service.links.values())
+        ]
+        if is_calm and is_fast and is_whole and 2 * len(able) > len(members):
+            self._checkers.checks_made["liveness"] += 1
+            if not any(each.service.machine.leading_term for each in _running(members)):
+                self._checkers.fail("liveness", "a majority is connected, but has no leader")
+
+
+def _running(members: list[SimRaftNode]) -> list[SimRaftNode]:
+    return [each for each in members if each.state is ProcessState.UP]

@@ -1,0 +1,228 @@
+"""What Raft tells the story of a run; ``lab/run/narrator.py`` defines the interface."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.lab.run.narrator import (
+    Answer,
+    Clock,
+    Content,
+    Names,
+    Narrator,
+    Requirement,
+    Sentence,
+    State,
+    answer_lines,
+    next_deadline,
+)
+from pyredis.raft import messages
+from pyredis.raft.actions import Refusal, StepDown
+from pyredis.raft.extensions.pre_vote import PreVoting
+from pyredis.raft.extensions.recovery import Phase, Recovery
+from pyredis.raft.machine import Machine
+from pyredis.raft.rules import Raft, Role
+from pyredis.raft.server import status
+from pyredis.raft.server.links import REQUEST_TYPES, message_of
+from pyredis.raft.server.node import RaftNode
+from pyredis.raft.server.service import Service
+
+if TYPE_CHECKING:
+    from pyredis.node.node import Node
+    from pyredis.protocol.client.replies import Reply
+    from pyredis.raft.log import Log
+
+_SENTENCES: Final = {
+    "LeaderMissed": Sentence(
+        "had not heard its leader {leader} for {silence_ms:ms}", True, "detect", about="leader"
+    ),
+    "PreVoteStarted": Sentence("asked whether it could win term {term}"),
+    "PreVoteRefused": Sentence("would not vote for {candidate}: {why}"),
+    "ElectionStarted": Sentence("became a candidate in term {term}", True, "agree"),
+    "VoteGranted": Sentence("voted for {candidate} in term {term}"),
+    "VoteRefused": Sentence("refused to vote for {candidate} in term {term}: {why}"),
+    "Elected": Sentence(
+        "became the leader of term {term}, with the votes of {voters:list}",
+        is_major=True,
+        ends="elect",
+        promotes="self",
+    ),
+    "LeaderAccepted": Sentence("began to follow {leader} in term {term}"),
+    "SteppedDown": Sentence("stopped leading term {term}: {why}", is_major=True),
+    "EntriesRefused": Sentence("refused the entries of {leader} from {first_index} on: {why}"),
+    "EntriesDiscarded": Sentence("discarded its log from entry {first_index} on", True),
+    "SnapshotInstalled": Sentence("installed a snapshot of the entries up to {index}", True),
+    "TransferAbandoned": Sentence("stayed the leader, as no follower had taken over", True),
+    "GroupFounded": Sentence("learned from all members that the group is new"),
+    "Recovered": Sentence("had caught up after the loss of its files, and could vote again", True),
+}
+
+_Code = status.Requirement
+_REQUIREMENTS: Final = (
+    Requirement(_Code.DISK, "it can write its log", "could not write its log", Service.flush),
+    Requirement(
+        _Code.FILES,
+        "it has its files, or has made up for their loss",
+        "could not vote, since it had started without its files",
+        Recovery.check_log,
+    ),
+    Requirement(
+        _Code.TIMER,
+        "its election timer has run out",
+        "waited for its election timer",
+        Machine.tick,
+        is_automatic=True,
+    ),
+    Requirement(
+        _Code.PRE_VOTES,
+        "a majority would vote for it",
+        "found no majority that would vote for it",
+        PreVoting.on_reply,
+        is_automatic=True,
+    ),
+    Requirement(
+        _Code.VOTES,
+        "it has the votes of a majority",
+        "was a candidate without enough votes",
+        Raft.count_vote,
+    ),
+    Requirement(
+        _Code.OPENING_ENTRY,
+        "it has committed an entry of its own term",
+        "led, but had not committed an entry of its own term",
+        Raft.advance_commit_index,
+    ),
+)
+
+_HELD: Final = "The leader has run the command, but the reply waits until a majority has answered."
+_TERMS: Final = {
+    "leader": "The one member that takes commands. It copies each write to the followers' logs.",
+    "follower": "A member that stores the leader's entries, and votes in elections.",
+    "candidate": "A member that has heard no leader for too long, and asks for votes.",
+    "term": "The number of an election, and of the time for which its winner leads. Each term has "
+    "at most one leader, and a higher term always wins.",
+    "vote": "Each member supports at most one candidate in a term, and remembers that on disk.",
+    "pre-vote": "Before it starts a term, a member asks whether a majority would vote for it.",
+    "log": "The numbered list of all writes. Each cell is an entry, colored by the term of the "
+    "leader that made it.",
+    "commit": "An entry is committed once a majority has stored it, and every later leader has it "
+    "too. A hollow cell is an entry that this member does not know to be committed.",
+    "reply held": _HELD,
+    "replies held": _HELD,
+    "discarded": "These entries were never committed, and a later leader has replaced them. No "
+    "client was told that they had succeeded.",
+    "snapshot": "A file with all data after one entry. It replaces the log up to that entry.",
+    "election timer": "Each message of the leader winds it up again, to a random length. If it "
+    "runs out, the member seeks to become the leader.",
+}
+
+
+class RaftNarrator(Narrator):
+    """The narrator of Raft groups."""
+
+    sentences = _SENTENCES
+    reasons = {each.name: each.value for each in (*Refusal, *StepDown)}  # noqa: RUF012
+    requirements = _REQUIREMENTS
+    terms = _TERMS
+    has_streams = False
+    sample_us = 0  # A log changes with each message.
+
+    def state(self, node: Node, clock: Clock, names: Names) -> State:
+        """Return a member's role, log, timer and votes."""
+        assert isinstance(node, RaftNode)
+        service = node.service
+        raft, machine = service.raft, service.machine
+        is_leader, may_vote = raft.role is Role.LEADER, machine.recovery.phase is Phase.RECOVERED
+        is_candidate = raft.role is Role.CANDIDATE
+        voters = raft.votes if is_candidate else machine.pre_voting.supporters
+        ballot = {
+            "epoch": raft.current_term + (not is_candidate),
+            "voters": sorted(map(names.named, voters)),
+            "needed": raft.majority,
+        }
+        end_ms = raft.election_deadline_ms
+        timer = end_ms, end_ms - 2 * raft.election_timeout_ms, "election timer"
+        return {
+            "role": "primary" if is_leader else "replica",
+            "primary": names.named(raft.leader_id) if raft.leader_id and not is_leader else None,
+            "link": raft.leader_id is not None,
+            "epoch": raft.current_term,
+            "vote": names.named(raft.voted_for) if raft.voted_for and may_vote else None,
+            "phase": "candidate" if is_candidate else "" if may_vote else "recovering",
+            "ballot": ballot if voters else None,
+            "deadline": next_deadline(clock, iter([timer] * (may_vote and not is_leader))),
+            "log": _runs(raft.log),
+            "snapshot": raft.log.snapshot_index,
+            "commit": raft.commit_index,
+            "matches": {
+                names.named(peer): at for peer, at in raft.match_index.items() if is_leader
+            },
+            "held": sum(each.held_bytes > 0 for each in node.engine.sessions.values()),
+        }
+
+    def answers(self, node: Node, clock: Clock, names: Names) -> Iterator[Answer]:
+        """Yield a member's reply to RAFT WHY."""
+        assert isinstance(node, RaftNode)
+        unmet, text = status.first_unmet(node.service)
+        answer = {b"failover": text, b"peers": status.why(node.service, [])[b"peers"]}
+        yield Answer(group="", lines=answer_lines(answer, names), unmet=unmet.name, manual=False)
+
+    def request(self, name: str, argv: list[Any], to: str, names: Names) -> Content | None:
+        """Describe one of Raft's requests."""
+        if name != "RAFT" or argv[1] != b"CALL":
+            return None
+        request = message_of(REQUEST_TYPES[argv[3]], argv[4:])
+        kind, fields = type(request).__name__, _fields(request, names)
+        match request:
+            case messages.AppendEntries(entries=()):
+                return Content("heartbeat")
+            case messages.AppendEntries(prev_log_index=before, entries=entries):
+                first, last = before + 1, before + len(entries)
+                what = f"entry {first}" if first == last else f"the entries {first} to {last}"
+                return Content(kind, f"sent {to} {what}", fields, kind)
+            case messages.RequestVote():
+                return Content(kind, f"asked {to} for its vote in term {request.term}", fields)
+            case messages.PreVote():
+                return Content(kind, f"asked {to} whether it would vote for it", fields)
+            case messages.InstallSnapshot():
+                return Content(kind, f"sent {to} a part of its snapshot", fields)
+            case messages.TimeoutNow():
+                return Content(kind, f"asked {to} to take over", fields, is_major=True)
+        return Content(kind, f"asked {to} for its term and the end of its log", fields, kind)
+
+    def reply(self, request: str, reply: Reply, to: str, names: Names) -> Content | None:
+        """Describe the reply to one of Raft's requests."""
+        kind = REQUEST_TYPES.get(request.replace("heartbeat", "AppendEntries").encode())
+        if kind is None:
+            return None
+        fields = _fields(message_of(messages.REPLY_TYPES[kind], reply), names)
+        verdict = fields.get("success", fields.get("vote_granted"))
+        if request == "heartbeat" and verdict:
+            return Content("reply")
+        answer = {True: ": yes", False: ": no", None: ""}[verdict]
+        return Content(
+            "reply", f"replied to {to} in term {fields['term']}{answer}", fields, request
+        )
+
+
+def _fields(message: Any, names: Names) -> dict[str, Any]:
+    """Return the fields of a message as JSON values. Of entries, only the terms are kept."""
+    fields = {
+        name: [entry.term for entry in value] if name == "entries" else value
+        for name, value in message._asdict().items()
+        if name != "data"
+    }
+    return {key: names.named(each) if type(each) is str else each for key, each in fields.items()}
+
+
+def _runs(log: Log) -> list[list[int]]:
+    """Return the term, the first and the last index of each run of entries with one term."""
+    runs, first = [], log.snapshot_index + 1
+    while first <= log.last_index:
+        term = log.term_at(first)
+        end = bisect_right(range(log.last_index + 1), term, first, key=log.term_at)
+        runs.append([term, first, end - 1])
+        first = end
+    return runs

@@ -1,0 +1,134 @@
+"""Raft groups in scenarios: the language, the checks, the safeguards and the story."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.raft.kind import RAFT
+from pyredis.lab.scenario.model import ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.render import render
+from pyredis.lab.simulator import Runner
+from pyredis.lab.story.recorder import record
+from pyredis.lab.story.summary import explain, states_at
+from pyredis.tools.lab import SHIPPED
+from tests.support.safeguards import assert_needed
+
+CHECKS = {
+    "one-vote": "election-safety",
+    "saved-vote": "election-safety",
+    "election-restriction": "leader-completeness",
+    "own-term": "leader-completeness",
+    "keep-matching": "state-machine-safety",
+    "commit-known": "state-machine-safety",
+    "current-reply": "election-safety",
+    "sync": "leader-completeness",
+    "checksum": "defect",
+    "full-disk": "leader-completeness",
+    "snapshot-order": "defect",
+    "committed-snapshot": "equal-data",
+    "opening-entry": "equal-data",
+    "held-output": "lost-write",
+    "read-index": "expectation",
+    "unknown-outcome": "expectation",
+    "rebuild": "equal-data",
+    "recovery": "leader-completeness",
+    "pre-vote": "needless-election",
+    "check-quorum": "lonely-leader",
+    "backpressure": "unbounded-queue",
+}
+ERASE_ALL = "at 2s kill {n1,n2,n3}; at 2s erase {n1,n2,n3}"
+WRITES = "raft 3; load w to primary rate 10 until 1.55s; "
+
+
+def run(lines: str, *without: str) -> Outcome:
+    return Runner(RAFT, without).run(parse_scenario(lines.replace("; ", "\n")), 1)
+
+
+@pytest.mark.parametrize("name", [each.name for each in RAFT.safeguards])
+def test_each_safeguard_has_a_scenario_that_needs_it(name: str) -> None:
+    assert_needed(RAFT, name, CHECKS[name])
+
+
+@pytest.mark.parametrize(
+    ("lines", "expected"),
+    [
+        ("raft 4", "1, 3, 5 or 7 members"),
+        ("raft a b", "1, 3, 5 or 7 members"),
+        ("raft 3; nodes a", "a Raft group alone"),
+        ("nodes a; raft 3", "a Raft group alone"),
+        ("raft 3; sentinels s1", "a Raft group alone"),
+        ("raft 3; config n1: raft-nodes n1:6379", "does not set itself"),
+        ("raft 3; faults random every 1s..2s until 5s: promote", "elects its leader"),
+        ("nodes a; set election-timeout 1s", "a Raft group for"),
+        ("nodes a; at 1s time-out a", "an action"),
+    ],
+)
+def test_errors_in_a_scenario(lines: str, expected: str) -> None:
+    with pytest.raises(ScenarioError, match=expected):
+        parse_scenario(lines.replace("; ", "\n"))
+
+
+def test_a_scenario_can_be_written_back() -> None:
+    scenario = parse_scenario("raft 5\nset election-timeout 300ms\nat 1s time-out n2")
+    assert render(parse_scenario(render(scenario))) == render(scenario)
+    assert parse_scenario(render(scenario)).kind == "raft"
+
+
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_the_first_member_leads_first(seed: int) -> None:
+    text = "raft 5\nnetwork delay 1ms..60ms\nexpect n1 INFO raft raft_role == leader\nend 1s"
+    assert Runner(RAFT).run(parse_scenario(text), seed).violations == []
+
+
+@pytest.mark.parametrize(
+    ("lines", "causes"),
+    [
+        ("at 2s switch n3; expect n3 INFO raft raft_role == leader; expect offsets n1 n2 n3", []),
+        ("at 2s kill primary; expect settled; expect unavailable-writes == 0", []),
+        ("at 2s kill {n1,n2}; expect unavailable-writes == 5", []),
+        ("at 2s n1: FLUSHALL", ["ordered"]),
+        (ERASE_ALL, ["not-persisted"]),
+        (f"{ERASE_ALL}; at 3s start {{n1,n2,n3}}", ["not-persisted"]),
+        ("at 0.5s kill n3; at 2s kill {n1,n2}; at 2s erase {n1,n2}", ["not-persisted"]),
+    ],
+)
+def test_only_an_operator_can_lose_writes(lines: str, causes: list[str]) -> None:
+    outcome = run(f"{WRITES}{lines}; end 6s")
+    assert outcome.violations == []
+    assert [each.cause for each in outcome.lost] == causes
+
+
+def test_a_group_without_a_leader_fails_only_if_it_could_have_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("pyredis.raft.rules.Raft.count_vote", lambda raft, voter: None)
+    lines = "raft 3; set election-timeout 100ms; at 0.5s kill n1; "
+    assert [each.kind for each in run(f"{lines}end 1.6s").violations] == ["liveness"]
+    assert run(f"{lines}end 1.4s").succeeded
+    assert run(f"{lines}at 0.5s kill n2; end 3s").succeeded
+
+
+def test_a_sentinel_group_fails_the_check_of_histories_that_raft_passes() -> None:
+    faults = (
+        "load w to n1 register write rate 5 until 5s; load r to primary of {n2,n3} register read; "
+        "at 2s partition {n1,w}; end 7s; "
+    )
+    group = (
+        "nodes n1 n2 n3; config {n2,n3}: replicaof {n1}; set repl-diskless-sync-delay 0; "
+        "sentinels s1 s2 s3; monitor mymaster n1 quorum 2 down-after 1s; "
+    )
+    assert run(f"raft 3; {faults}expect linearizable").violations == []
+    assert run(f"{group}{faults}expect not linearizable").violations == []
+
+
+def test_the_story_has_logs_held_replies_and_the_reason_for_no_leader() -> None:
+    scenario = parse_scenario((SHIPPED / "raft-failover.txt").read_text())
+    story = record(scenario, 1).story
+    cut_off = states_at(story, 2_600_000)["n1"]
+    assert (cut_off["held"], cut_off["log"]) == (1, [[1, 1, cut_off["commit"] + 1]])
+    assert "1 of 3 members would vote for this one" in "\n".join(explain(story, 5_400_000))
+    assert [each["name"] for each in story["outages"][0]["phases"]] == [
+        *("detect", "agree", "elect", "reconnect")
+    ]
