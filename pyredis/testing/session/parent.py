@@ -21,7 +21,7 @@ from pyredis.testing.connections import Closing, Endpoint
 from pyredis.testing.directives import check_seed, config_text, settings_of
 from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.faults import Aim, CheckedFault, Fault, Faults, Kind
-from pyredis.testing.history import Call, Command
+from pyredis.testing.history import Command
 from pyredis.testing.real import Thread, uses_gevent
 from pyredis.testing.runtime import Lock
 from pyredis.testing.session.wire import SECRET_BYTES, Wire, unpack
@@ -266,19 +266,25 @@ class _RemoteFault(CheckedFault):
     def offer(self, role: str, function: Callable[..., object]) -> None:
         """Let the child call a function of the test, in a thread that ends with the fault."""
         *_, wire = self._faults._server._request(None, "callback", self.number, role)
-        Thread(self._answer, wire, function, role == "where")
+        Thread(self._answer_all, wire, function, role == "where")
 
-    def _answer(self, wire: Wire, function: Callable[..., object], blocks_server: bool) -> None:
+    def _answer_all(self, wire: Wire, function: Callable[..., object], blocks_server: bool) -> None:
         # The server waits for a ``where``. A finalizer that sent a command from this thread would
-        # wait for the server, so the collector stands still whenever this thread is awake.
-        no_collection = Lock() if blocks_server else contextlib.nullcontext()
+        # wait for the server, so this thread creates objects only while the collector stands still.
+        # Even a ``with`` statement would create one too early.
         with contextlib.suppress(OSError):
             while wire.sock.recv(1, MSG_PEEK):
-                with no_collection:
-                    calls: list[Call] = list(map(unpack, wire.receive()))
-                    result = False
-                    try:
-                        result = bool(function(*calls))
-                    except BaseException as error:  # pytest.fail raises no Exception
-                        self.fail(error)
-                    wire.send(result)
+                if blocks_server:
+                    Lock.stop_collector()
+                try:
+                    wire.send(self._answer(function, wire.receive()))
+                finally:
+                    if blocks_server:
+                        Lock.allow_collector()
+
+    def _answer(self, function: Callable[..., object], calls: list[dict[str, Any]]) -> bool:
+        try:
+            return bool(function(*map(unpack, calls)))
+        except BaseException as error:  # pytest.fail raises no Exception
+            self.fail(error)
+            return False
