@@ -20,6 +20,7 @@ TRANSCRIPTS = {
     "tutorial-run.md": (),
     "tutorial-test.md": (),
     "tutorial-study.md": (),
+    "algorithms.md": (),
     "clients.md": (),
     "histories.md": (),
     "tools.md": (),

@@ -69,6 +69,7 @@ nav:
       - course.md
       - exercises.md
       - clients.md
+      - algorithms.md
       - lab.md
       - browser.md
       - histories.md

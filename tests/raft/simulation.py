@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import itertools
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
@@ -48,7 +49,8 @@ class Client:
         rng: Random,
     ) -> None:
         self._network, self._world, self._workload = network, network.world, workload
-        self._name, self._servers, self._rng = name, servers, rng
+        self._name, self._rng = name, rng
+        self._servers = itertools.cycle(rng.sample(servers, len(servers)))
         self.final_keys: list[str] | None = None  # once this is set, it only reads these
         self.patience_us = rng.choice([1, 1, 3, 20]) * TIMEOUT_US
         self._endpoint: Endpoint | None = None
@@ -57,7 +59,8 @@ class Client:
         self._connect()
 
     def _connect(self) -> None:
-        self._server = self._rng.choice(self._servers)
+        # In turn, as real clients do: random choices can miss the leader many times in a row.
+        self._server = next(self._servers)
         host = self._network.host(self._name)
         self._endpoint = self._network.connect(self, host, self._server, PORT)
         self._reader = ReplyReader()

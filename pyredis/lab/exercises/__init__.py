@@ -12,6 +12,8 @@
     batch.py          a folder of submissions, and the results as JSON and CSV
     gradescope.py     an autograder for Gradescope
     server.py         a real server with a student's functions
+    clients/          the exercises in which students write a client
+    algorithms/       those in which they write a failover monitor, or Raft
 
 docs/exercises.md is the guide for students, and docs/lecturers.md for lecturers.
 """

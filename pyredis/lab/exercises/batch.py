@@ -121,7 +121,7 @@ class FileGrader(NamedTuple):
         """Grade one submission. Raises ExerciseError."""
         if submission.problem:
             return Graded(rejected(self.exercise, submission.problem), [])
-        if self.exercise.kind == "client":
+        if self.exercise.kind in ("client", "monitor"):
             return self._grade_in_worker(submission, on_check)
         *_, graded = self._steps(submission, on_check)
         return graded

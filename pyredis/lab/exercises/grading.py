@@ -17,6 +17,7 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from typing import Any, Final
 
+from pyredis.lab.exercises.algorithms.exercise import mark_algorithm
 from pyredis.lab.exercises.clients.runs import mark_client
 from pyredis.lab.exercises.functions import mark_function
 from pyredis.lab.exercises.marks import Grade, Sheet, describe, failure_of, limited_trace
@@ -292,4 +293,6 @@ _MARKERS: Final[dict[str, Callable[[Any, str, Sheet], Iterator[None]]]] = {
     "configure": _mark_settings,
     "write": mark_function,
     "client": mark_client,
+    "monitor": mark_algorithm,
+    "raft": mark_algorithm,
 }

@@ -9,6 +9,8 @@ import tomllib
 from pathlib import Path
 from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
 
+from pyredis.lab.exercises.algorithms.monitor import OwnMonitor
+from pyredis.lab.exercises.algorithms.raft import OwnRaft
 from pyredis.lab.exercises.clients.exercise import Client
 from pyredis.lab.exercises.model import (
     Attack,
@@ -29,7 +31,7 @@ COURSE_VARIABLE: Final = "PYREDIS_COURSE"
 
 
 KINDS: Final[dict[str, type[Exercise]]] = {
-    each.kind: each for each in (Predict, Attack, Configure, Write, Client)
+    each.kind: each for each in (Predict, Attack, Configure, Write, Client, OwnMonitor, OwnRaft)
 }
 
 

@@ -132,35 +132,14 @@ class RaftNarrator(Narrator):
     def state(self, node: Node, clock: Clock, names: Names) -> State:
         """Return a member's role, log, timer and votes."""
         assert isinstance(node, RaftNode)
-        service = node.service
-        raft, machine = service.raft, service.machine
-        is_leader, may_vote = raft.role is Role.LEADER, machine.recovery.phase is Phase.RECOVERED
-        is_candidate = raft.role is Role.CANDIDATE
-        voters = raft.votes if is_candidate else machine.pre_voting.supporters
-        ballot = {
-            "epoch": raft.current_term + (not is_candidate),
-            "voters": sorted(map(names.named, voters)),
-            "needed": raft.majority,
-        }
-        end_ms = raft.election_deadline_ms
-        timer = end_ms, end_ms - 2 * raft.election_timeout_ms, "election timer"
-        return {
-            "role": "primary" if is_leader else "replica",
-            "primary": names.named(raft.leader_id) if raft.leader_id and not is_leader else None,
-            "link": raft.leader_id is not None,
-            "epoch": raft.current_term,
-            "vote": names.named(raft.voted_for) if raft.voted_for and may_vote else None,
-            "phase": "candidate" if is_candidate else "" if may_vote else "recovering",
-            "ballot": ballot if voters else None,
-            "deadline": next_deadline(clock, iter([timer] * (may_vote and not is_leader))),
-            "log": _runs(raft.log),
-            "snapshot": raft.log.snapshot_index,
-            "commit": raft.commit_index,
-            "matches": {
-                names.named(peer): at for peer, at in raft.match_index.items() if is_leader
-            },
-            "held": sum(each.held_bytes > 0 for each in node.engine.sessions.values()),
-        }
+        machine = node.service.machine
+        state = rules_state(machine.raft, clock, names)
+        state["held"] = sum(each.held_bytes > 0 for each in node.engine.sessions.values())
+        if supporters := machine.pre_voting.supporters:
+            state["ballot"] = _ballot(machine.raft, state["epoch"] + 1, supporters, names)
+        if machine.recovery.phase is not Phase.RECOVERED:
+            state |= {"phase": "recovering", "vote": None, "deadline": None}
+        return state
 
     def answers(self, node: Node, clock: Clock, names: Names) -> Iterator[Answer]:
         """Yield a member's reply to RAFT WHY."""
@@ -173,38 +152,72 @@ class RaftNarrator(Narrator):
         """Describe one of Raft's requests."""
         if name != "RAFT" or argv[1] != b"CALL":
             return None
-        request = message_of(REQUEST_TYPES[argv[3]], argv[4:])
-        kind, fields = type(request).__name__, _fields(request, names)
-        match request:
-            case messages.AppendEntries(entries=()):
-                return Content("heartbeat")
-            case messages.AppendEntries(prev_log_index=before, entries=entries):
-                first, last = before + 1, before + len(entries)
-                what = f"entry {first}" if first == last else f"the entries {first} to {last}"
-                return Content(kind, f"sent {to} {what}", fields, kind)
-            case messages.RequestVote():
-                return Content(kind, f"asked {to} for its vote in term {request.term}", fields)
-            case messages.PreVote():
-                return Content(kind, f"asked {to} whether it would vote for it", fields)
-            case messages.InstallSnapshot():
-                return Content(kind, f"sent {to} a part of its snapshot", fields)
-            case messages.TimeoutNow():
-                return Content(kind, f"asked {to} to take over", fields, is_major=True)
-        return Content(kind, f"asked {to} for its term and the end of its log", fields, kind)
+        return describe_request(message_of(REQUEST_TYPES[argv[3]], argv[4:]), to, names)
 
     def reply(self, request: str, reply: Reply, to: str, names: Names) -> Content | None:
         """Describe the reply to one of Raft's requests."""
         kind = REQUEST_TYPES.get(request.replace("heartbeat", "AppendEntries").encode())
         if kind is None:
             return None
-        fields = _fields(message_of(messages.REPLY_TYPES[kind], reply), names)
-        verdict = fields.get("success", fields.get("vote_granted"))
-        if request == "heartbeat" and verdict:
-            return Content("reply")
-        answer = {True: ": yes", False: ": no", None: ""}[verdict]
-        return Content(
-            "reply", f"replied to {to} in term {fields['term']}{answer}", fields, request
-        )
+        return describe_reply(request, message_of(messages.REPLY_TYPES[kind], reply), to, names)
+
+
+def rules_state(raft: Raft, clock: Clock, names: Names) -> State:
+    """Return the part of a member's card that the variables of Figure 2 determine."""
+    is_leader, is_candidate = raft.role is Role.LEADER, raft.role is Role.CANDIDATE
+    end_ms = raft.election_deadline_ms
+    timers = (
+        [] if is_leader else [(end_ms, end_ms - 2 * raft.election_timeout_ms, "election timer")]
+    )
+    return {
+        "role": "primary" if is_leader else "replica",
+        "primary": names.named(raft.leader_id) if raft.leader_id and not is_leader else None,
+        "link": raft.leader_id is not None,
+        "epoch": raft.current_term,
+        "vote": raft.voted_for and names.named(raft.voted_for),
+        "phase": "candidate" if is_candidate else "",
+        "ballot": _ballot(raft, raft.current_term, raft.votes, names) if is_candidate else None,
+        "deadline": next_deadline(clock, iter(timers)),
+        "log": _runs(raft.log),
+        "snapshot": raft.log.snapshot_index,
+        "commit": raft.commit_index,
+        "matches": {names.named(peer): at for peer, at in raft.match_index.items() if is_leader},
+    }
+
+
+def _ballot(raft: Raft, term: int, voters: set[str], names: Names) -> State:
+    return {"epoch": term, "voters": sorted(map(names.named, voters)), "needed": raft.majority}
+
+
+def describe_request(request: messages.Request, to: str, names: Names) -> Content:
+    """Describe a request. One without entries is a heartbeat."""
+    kind, fields = type(request).__name__, _fields(request, names)
+    match request:
+        case messages.AppendEntries(entries=()):
+            return Content("heartbeat")
+        case messages.AppendEntries(prev_log_index=before, entries=entries):
+            first, last = before + 1, before + len(entries)
+            what = f"entry {first}" if first == last else f"the entries {first} to {last}"
+            return Content(kind, f"sent {to} {what}", fields, kind)
+        case messages.RequestVote():
+            return Content(kind, f"asked {to} for its vote in term {request.term}", fields)
+        case messages.PreVote():
+            return Content(kind, f"asked {to} whether it would vote for it", fields)
+        case messages.InstallSnapshot():
+            return Content(kind, f"sent {to} a part of its snapshot", fields)
+        case messages.TimeoutNow():
+            return Content(kind, f"asked {to} to take over", fields, is_major=True)
+    return Content(kind, f"asked {to} for its term and the end of its log", fields, kind)
+
+
+def describe_reply(request: str, reply: messages.Reply, to: str, names: Names) -> Content:
+    """Describe the reply to a request with this name."""
+    fields = _fields(reply, names)
+    verdict = fields.get("success", fields.get("vote_granted"))
+    if request == "heartbeat" and verdict:
+        return Content("reply")
+    answer = {True: ": yes", False: ": no", None: ""}[verdict]
+    return Content("reply", f"replied to {to} in term {reply.term}{answer}", fields, request)
 
 
 def _fields(message: Any, names: Names) -> dict[str, Any]:

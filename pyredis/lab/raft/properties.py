@@ -1,6 +1,6 @@
 """The five properties of the Raft paper's Figure 3, and three about the extensions.
 
-``Properties.observe`` is called after each step of a member. It reads only the variables that
+``Figure3`` is called after each step of a member. It reads only the variables that
 Figure 2 names, and remembers what any member has ever held, led or committed. So it judges any
 implementation of the rules, and finds a violation at the step that causes it.
 """
@@ -27,18 +27,13 @@ class _Seen:
     def __init__(self, raft: Raft) -> None:
         self.raft = raft
         self.entries: dict[int, Entry] = {}
-        self.last_index = self.commit_index = self.term = self.leading_term = 0
-        self.heard_us = self.calm_since_us = 0  # it has heard a leader without a gap since then
-        self.heard_ms: int | None = None  # by its own clock, like the following
-        self.step_ms = self.majority_heard_ms = self.lonely_ms = 0  # of a leader
+        self.last_index = self.commit_index = self.leading_term = 0
 
 
-class Properties:
-    """The checker of one group. It reports each violation to ``violate``."""
+class Figure3:
+    """The checker of the five properties in one group."""
 
-    def __init__(self, nodes: Sequence[SimRaftNode], violate: Callable[[str, str], None]) -> None:
-        self._nodes = nodes
-        self._violate = violate
+    def __init__(self) -> None:
         self._seen: dict[str, _Seen] = {}
         self._leaders: dict[int, str] = {}  # by term
         # By index and term: the command, the term of the entry before it, and who had it first.
@@ -46,24 +41,12 @@ class Properties:
         self._committed: dict[int, tuple[Entry, str]] = {}  # by index, with who first knew
         self._last_committed: dict[int, int] = {}  # the index, by the term in which it happened
 
-    def observe(self, node: SimRaftNode) -> None:
-        """Check a member after a step."""
-        service = node.service
-        raft = service.raft
-        if service.storage.error:
-            return  # It is silent, and a crash may still take back its last step.
-        seen = self._seen.get(node.name)
+    def check(self, raft: Raft) -> Iterator[Violation]:
+        """Yield the violations of a member after a step. A restart gives it a new ``raft``."""
+        name, log, term = raft.me.partition(":")[0], raft.log, raft.current_term
+        seen = self._seen.get(name)
         if seen is None or seen.raft is not raft:
-            seen = self._seen[node.name] = _Seen(raft)
-            seen.term = raft.current_term
-        for check, text in (*self._figure_3(node.name, seen), *self._extensions(node, seen)):
-            self._violate(check, text)
-        seen.last_index, seen.commit_index = raft.log.last_index, raft.commit_index
-        seen.term = raft.current_term
-        seen.leading_term = raft.current_term if raft.role is Role.LEADER else 0
-
-    def _figure_3(self, name: str, seen: _Seen) -> Iterator[Violation]:
-        raft, log, term = seen.raft, seen.raft.log, seen.raft.current_term
+            seen = self._seen[name] = _Seen(raft)
         is_leader = raft.role is Role.LEADER
         if is_leader and (other := self._leaders.setdefault(term, name)) != name:
             yield "election-safety", f"{other} and {name} have both led term {term}"
@@ -107,13 +90,66 @@ class Properties:
                 lack = f"entry {index}, which was committed in term {commit_term}"
                 yield "leader-completeness", f"{name} leads term {term} without {lack}"
 
-    def _extensions(self, node: SimRaftNode, seen: _Seen) -> Iterator[Violation]:
+        seen.last_index, seen.commit_index = log.last_index, raft.commit_index
+        seen.leading_term = term if is_leader else 0
+
+
+def electable_without_commit(rafts: Sequence[Raft]) -> Iterator[Violation]:
+    """Yield a violation if a member could win an election although it lacks a committed entry.
+
+    That needs no further mistake to become one of Leader Completeness, only the right timeouts.
+    """
+    first = max(rafts, key=lambda each: each.commit_index)
+    index = min(first.commit_index, first.log.last_index)
+    ends = {each.me: (each.log.last_term, each.log.last_index) for each in rafts}
+    for raft in rafts:
+        voters = [name for name, end in ends.items() if end <= ends[raft.me]]
+        if raft.log.term_at(index) != first.log.term_at(index) and len(voters) >= raft.majority:
+            text = f"{first.me} has committed entry {index}, but {raft.me} lacks it"
+            yield "leader-completeness", f"{text}, and could get the votes of {', '.join(voters)}"
+
+
+class _Timing:
+    """What one process has heard, and when."""
+
+    def __init__(self, raft: Raft) -> None:
+        self.raft = raft
+        self.term, self.last_index = raft.current_term, 0  # after its previous step
+        self.heard_us = self.calm_since_us = 0  # it has heard a leader without a gap since then
+        self.heard_ms: int | None = None  # by its own clock, like the following
+        self.step_ms = self.majority_heard_ms = self.lonely_ms = 0  # of a leader
+
+
+class Properties:
+    """The checker of all eight in a simulated group. It reports each violation to ``violate``."""
+
+    def __init__(self, nodes: Sequence[SimRaftNode], violate: Callable[[str, str], None]) -> None:
+        self._nodes = nodes
+        self._violate = violate
+        self._figure_3 = Figure3()
+        self._seen: dict[str, _Timing] = {}
+
+    def observe(self, node: SimRaftNode) -> None:
+        """Check a member after a step."""
+        raft = node.service.raft
+        if node.service.storage.error:
+            return  # It is silent, and a crash may still take back its last step.
+        seen = self._seen.get(node.name)
+        if seen is None or seen.raft is not raft:
+            seen = self._seen[node.name] = _Timing(raft)
+        for check, text in (*self._figure_3.check(raft), *self._extensions(node, seen)):
+            self._violate(check, text)
+        seen.term, seen.last_index = raft.current_term, raft.log.last_index
+
+    def _extensions(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
         service, raft, now_us = node.service, seen.raft, node.world.now_us
         machine, timeout_ms = service.machine, raft.election_timeout_ms
         is_leader = raft.role is Role.LEADER
+        if raft.current_term != seen.term:
+            seen.calm_since_us = now_us
         if is_leader or machine.pre_voting.leader_heard_ms != seen.heard_ms:
             # The margin allows for a clock that runs fast.
-            if now_us - seen.heard_us > 500 * timeout_ms or raft.current_term != seen.term:
+            if now_us - seen.heard_us > 500 * timeout_ms:
                 seen.calm_since_us = now_us
             seen.heard_us, seen.heard_ms = now_us, machine.pre_voting.leader_heard_ms
         if raft.role is Role.CANDIDATE and raft.current_term > seen.term:

@@ -1,7 +1,7 @@
 """The interface between the lab and a protocol: what differs between kinds of deployment.
 
-``DeploymentKind`` itself describes plain replication. The ``kind.py`` of each protocol derives
-from it, and ``lab/simulator.py`` lists them. A protocol gives:
+``DeploymentKind`` itself describes plain replication. Each protocol derives from it, as in
+``lab/raft/kind.py``, and ``lab/simulator.py`` lists them. A protocol gives:
 
     nodes and clients     ``make_node``, ``make_sentinel``, ``client``
     checks                ``attach_checks``, and a ``failover_model`` or ``make_checkers``

@@ -106,7 +106,7 @@ class Simulation:
         self.replies: dict[str, Reply] = {}
         self.observer: RunObserver | None = None
         self._step_callbacks: list[Callable[[Step], None]] = []
-        self._kind = kind
+        self.kind = kind
         self._outcome = Outcome(seed, self.scenario)
         self.history = self._outcome.history
         if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
@@ -348,7 +348,7 @@ class Simulation:
         elif verb == "actor":
             pass  # the scenario itself plays an actor, and gives a paused one no command
         elif verb in (*OPERATIONS, "time-out"):
-            self._kind.operate(self, (verb, *args))
+            self.kind.operate(self, (verb, *args))
         else:
             self._apply_to_node(verb, self.servers[args[0]], args[1:])
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pyredis.base.interfaces.machine import Origin
-from pyredis.lab.run.narrator import Sentence
+from pyredis.lab.run.narrator import Narrator, Sentence
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.story.conditions import failover_conditions
 from pyredis.lab.story.decisions import DecisionRecord, roles_of, source_at, source_file
@@ -26,20 +27,22 @@ STATUS: Final = {
 }
 """For each change of a process: its status afterwards, and the verb that describes the change."""
 
+_PRINTS_SHOWN: Final = 200
 _DURATION: Final = re.compile(r"-?[\d.]+ m?s\b")
 
 
 class StoryBuilder:
     """The base class of recorders: it collects events and states, and links the events."""
 
-    def __init__(self, journal: EventLog, kind: str) -> None:
-        """``kind`` is as in ``format.Story``."""
-        self._kind, self._narrator = kind, KINDS[kind].narrator
+    def __init__(self, journal: EventLog, kind: str, narrator: Narrator | None = None) -> None:
+        """``kind`` is as in ``format.Story``. The default ``narrator`` is that of the kind."""
+        self._kind, self._narrator = kind, narrator or KINDS[kind].narrator
         self._journal = journal
         self._changes: list[StateChange] = []
         self._sources: dict[str, Source] = {}
         self._causes = CauseFinder(journal.events)
         self._suspicions: set[tuple[str, str]] = set()  # who suspects whom, since the last step
+        self._prints: deque[Event] = deque()
         # By node
         self._states: dict[str, dict[str, Any]] = {}
         self._answers: dict[str, dict[str, str]] = {}  # the essence of the last one, by group
@@ -48,6 +51,12 @@ class StoryBuilder:
         """Record that the check ``kind`` has failed."""
         text = f"the check '{kind}' failed: {reason.splitlines()[0]}"
         self._journal.add("violation", "", text, None, True, kind=kind)
+
+    def add_print(self, name: str, line: str) -> None:
+        """Record a line that a student's code has printed. Only the last ones are major events."""
+        self._prints.append(self._journal.add("print", name, f"{name} printed: {line}", None, True))
+        if len(self._prints) > _PRINTS_SHOWN:
+            self._prints.popleft()["major"] = False
 
     def _story(self) -> Story:
         """Return a story with what has been collected so far; its other keys are empty."""

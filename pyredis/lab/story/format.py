@@ -90,6 +90,7 @@ EVENT_KEYS: Final = {
     "message": ("to", "arrived", "name", "fields"),
     "why": ("group", "lines", "unmet", "manual"),
     "lock": ("until",),
+    "print": (),
     "process": ("status",),
     "violation": ("kind",),
 }
@@ -170,6 +171,7 @@ class State(TypedDict, total=False):
     refuses: str  # why it serves no clients, as a sentence without its subject; "" if it does
     # Sentinels
     groups: dict[str, str]  # each group's primary; the other keys describe the first group
+    notes: list[str]  # of a student's monitor, which stands in their place
     # Cluster nodes
     slots: list[list[int]]  # its own, as ranges
     migrating: list[list[Any]]  # slots that it is moving: first, last and the target

@@ -17,15 +17,13 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from pyredis.lab.checks.losses import ranges, seconds
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.clients.outages import longest_outage_us
 from pyredis.lab.history.picture import judge, picture
-from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.scenario.render import render, show_action
-from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.data import DataSampler, acknowledgements
@@ -39,6 +37,7 @@ from pyredis.lab.world.world import US_PER_MS
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.node import SimNode
+    from pyredis.lab.nodes.program import EngineProgram
     from pyredis.lab.run.narrator import State
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario, Step
@@ -144,7 +143,7 @@ class _Recorder(StoryBuilder):
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._journal: Journal = Journal(run.network)
-        super().__init__(self._journal, run.scenario.kind)
+        super().__init__(self._journal, run.scenario.kind, run.kind.narrator)
         self._messages = MessageRecorder(self._journal, run.clients, self._narrator)
         self._operations: dict[tuple[str, ...], int] = {}  # event IDs of steps, by their words
         self._labelled: dict[tuple[str, str], int] = {}  # those of unanswered commands with labels
@@ -219,6 +218,8 @@ class _Recorder(StoryBuilder):
                 self._update_state(name, self._node_state(self._run.nodes[name]))
             self._update_state(name, {"status": STATUS[kind][0]})
             journal.inputs.pop(name, None)
+        elif kind == "print":
+            self.add_print(record[2], record[3])
         elif kind == "fail":
             self.add_violation(record[2], record[3])
 
@@ -315,10 +316,7 @@ def finished_story(
 
 def parts_of(node: SimNode) -> Node:
     """Return the components of a server's running process, or of its last one."""
-    if isinstance(node, SimSentinelNode):
-        return node.current_program.parts
-    assert isinstance(node, SimDataNode)
-    return node.parts
+    return cast("EngineProgram", node.program).parts
 
 
 def _losses(outcome: Outcome, client: SimClient, ever_on: _Holders | None) -> Iterator[Loss]:

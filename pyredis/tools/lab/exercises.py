@@ -78,7 +78,7 @@ def add_commands(commands: Commands) -> None:
         action="store_true",
         help="for your own exercise: record the results of the file as the right ones",
     )
-    clients.add_options(grade.add_argument_group("a client, in runs of your choice without marks"))
+    clients.add_options(grade.add_argument_group("runs of your choice, without marks"))
 
 
 def _add_grading_options(parser: argparse.ArgumentParser) -> None:
@@ -253,12 +253,12 @@ def _grade_file(grader: FileGrader, path: Path, pages: Path) -> Grade:
     if grade["hint"]:
         print("\n" + _wrapped(f"Hint: {grade['hint']}"))
     if grade["last_calls"]:
-        echo("\nThe last calls before the failure:", *grade["last_calls"], sep="\n  ")
+        echo("\nJust before the failure:", *grade["last_calls"], sep="\n  ")
     if grade["stories"]:
         page = pages / f"{path.stem}.html"
         if _write_page(page, grade):
             print(f"\nOpen in a browser: {page.resolve().as_uri()}")
-    if grade["seed"] and grader.exercise.kind == "client":
+    if grade["seed"] and hasattr(grader.exercise, "level"):
         level = str(1 + [each["passed"] for each in grade["checks"]].index(False))
         seeds = f"{grade['seed']}..{grade['seed']}"
         again = [grader.exercise.name, str(path), "--level", level, "--seeds", seeds]

@@ -17,7 +17,7 @@ MISTAKES = [(name, mistake) for name, answers in ANSWERS.items() for mistake in 
 
 
 def test_the_catalog_is_complete() -> None:
-    exercises = [each for each in all_exercises() if each.kind != "client"]
+    exercises = [each for each in all_exercises() if not hasattr(each, "level")]
     assert {each.name for each in exercises} == set(ANSWERS)
     assert all(len(answers.mistakes) >= 3 for answers in ANSWERS.values())
     kinds = Counter(each.kind for each in exercises)

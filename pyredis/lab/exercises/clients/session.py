@@ -250,9 +250,9 @@ class _Client:
             case ("return", result):
                 self._return(call, result)
             case ("sleep", float(wait_s)):
-                self._after(_duration_us(wait_s), self._resume, call, "ok", None)
+                self._after(duration_us(wait_s), self._resume, call, "ok", None)
             case ("send", str(server), list(commands), float(timeout_s)) if commands:
-                self._send(call, _Exchange(server, commands), _duration_us(timeout_s))
+                self._send(call, _Exchange(server, commands), duration_us(timeout_s))
             case ("load", _) | ("store", _, _):
                 assert isinstance(request, tuple | list)
                 value = self._session.application.query(call, *request)
@@ -408,7 +408,9 @@ class _Client:
             self.call.servers.append(endpoint.peer.host.name)
             pairs = zip(exchange.commands, replies, strict=False)
             self.call.accepted += (each for each in pairs if not isinstance(each[1], Failure))
-            self._finish(exchange, "ok", _plain(replies), "; ".join(show(e, 40) for e in replies))
+            self._finish(
+                exchange, "ok", plain_reply(replies), "; ".join(show(e, 40) for e in replies)
+            )
 
     def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Report a lost connection: now, or when it is used next, as a socket does."""
@@ -422,7 +424,8 @@ class _Client:
         """Do nothing: the client does not track its send queue."""
 
 
-def _duration_us(duration_s: float) -> int:
+def duration_us(duration_s: float) -> int:
+    """Convert a wait that a student's code asks for. Raises ValueError, with a phrase."""
     if not math.isfinite(duration_s):
         raise ValueError(f"a time of {duration_s} seconds")
     return round(min(max(duration_s, 0.001), 3600) * US_PER_S)
@@ -441,10 +444,10 @@ def _checked_command(words: object) -> bytes:
     return encode_command(words)
 
 
-def _plain(reply: Reply) -> object:
+def plain_reply(reply: Reply) -> object:
     """Return a reply in built-in types. An error is a tuple with its text."""
     if isinstance(reply, list):
-        return [*map(_plain, reply)]
+        return [*map(plain_reply, reply)]
     if isinstance(reply, str):
         return (str(reply),) if isinstance(reply, Failure) else str(reply)
     return reply

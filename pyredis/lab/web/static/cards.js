@@ -261,6 +261,10 @@ function dataCard(run, name, state, time) {
 }
 
 function sentinelCard(run, name, state, time) {
+  if (state.notes) {
+    const lines = [`primary: ${state.primary ?? "none"}`, ...state.notes].map((text) => line(text));
+    return { look: "sentinel", role: "monitor", lines };
+  }
   const short = `primary: ${primariesOf(state).join(", ")}`;
   const hasEpoch = epochOf(run, state) && primariesOf(state).length === 1 && !run.isPlain;
   const belief = { text: hasEpoch ? `${short}, config epoch ${state.config_epoch}` : short, short };

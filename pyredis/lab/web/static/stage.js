@@ -361,6 +361,7 @@ function cutLink(look, points) {
 
 /** Name a message briefly. Sentinels use one command both to ask for an opinion and for a vote. */
 function messageLabel(run, { name, fields, reply_to: request }) {
+  if (fields.message) return fit(fields.message, 220, TEXT, 600);
   if (fields.vote_granted !== undefined) return fields.vote_granted ? "yes" : "no";
   if (fields.candidate) return fields.candidate === "*" ? `${fields.primary} down?` : "vote for me";
   if (fields.vote) return fields.vote !== "*" ? `vote: ${fields.vote}` : fields.down ? "yes" : "no";

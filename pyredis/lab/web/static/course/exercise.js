@@ -167,7 +167,7 @@ export class ExercisePage {
       warnings.map((text) => html("p.note", {}, text)),
       stories.length > 0 && html("p", {}, control(`${label} ↓`, show)),
       calls.length > 0 && [
-        html("p.note", {}, "The last calls before the failure:"),
+        html("p.note", {}, "Just before the failure:"),
         listing(calls),
       ],
     );

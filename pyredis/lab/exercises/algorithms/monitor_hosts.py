@@ -1,0 +1,227 @@
+"""A simulated process that runs a student's monitor, and carries out what it asks for.
+
+To clients and conditions it looks like a Sentinel: it answers the few SENTINEL commands that they
+use. Monitors talk to each other on the same port. Each request has a connection of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from pyredis.lab.exercises.clients.session import duration_us, plain_reply
+from pyredis.lab.exercises.submission import Module, SubmissionError
+from pyredis.lab.nodes.node import OnReply, SimNode
+from pyredis.lab.nodes.server import PORT
+from pyredis.lab.scenario.groups import SENTINEL_PORT
+from pyredis.lab.world.world import US_PER_S
+from pyredis.protocol.client.replies import Reply, ReplyReader, text
+from pyredis.protocol.resp import encode_command
+
+if TYPE_CHECKING:
+    from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.world.network import Endpoint
+
+_STEPS_MAX: Final = 20_000  # of one monitor in a run; a good one needs about 1,500
+_REQUEST_MAX_BYTES: Final = 10_000
+_COMMANDS: Final = "PING INFO ROLE REPLICAOF CONFIG CLIENT FAILOVER MULTI EXEC".split()
+
+
+class MonitorNode(SimNode):
+    """The host of a monitor. ``saved`` is its disk."""
+
+    def __init__(self, run: Simulation, name: str, number: int, module: Module) -> None:
+        super().__init__(run.world, run.network, run.trace, name, number, lambda: Monitor(self), ())
+        self.module, self.servers = module, run.scenario.nodes
+        self.peers = [each for each in run.scenario.sentinels if each != name]
+        self.saved: dict[str, object] = {}
+        self.promotions: list[tuple[int, str]] = []  # when it has asked to promote which server
+        self.steps = 0
+
+
+@dataclass(eq=False)
+class _Exchange:
+    """A task's request, until all its replies have arrived."""
+
+    task: int
+    data: bytes
+    count: int
+    deadline_us: int
+    is_message: bool
+    replies: list[Reply] = field(default_factory=list)
+
+
+class Monitor:
+    """One process. It implements ``SimProgram``."""
+
+    hz = 1
+
+    def __init__(self, node: MonitorNode) -> None:
+        self.parts = self  # for the recorder of stories
+        self.announced: str | None = None  # a server's name
+        self.shown: list[str] = []
+        self._node = node
+        self._origin_us = node.rng.randrange(1000 * US_PER_S)  # of its clock
+        self._task_count = 0
+        self._readers: dict[Endpoint, ReplyReader] = {}
+        self._exchanges: dict[Endpoint, _Exchange] = {}
+        self._askers: dict[int, Endpoint] = {}  # by the task that answers
+
+    def start(self) -> None:
+        """Listen, and call the student's function ``monitor``."""
+        self._node.listen(SENTINEL_PORT)
+        self._task_count = 1
+        if self._call("boot", self._node.peers):
+            self._resume(0, None)
+
+    def _idle(self, *arguments: object) -> None:
+        """Do nothing: a monitor has no periodic work and no buffers."""
+
+    begin_batch = end_batch = emit = cron = drained = reply_now = ended = _idle
+
+    # The student's code
+
+    def _call(self, function: str, *arguments: object) -> list[Any]:
+        """Return a list with the result of a function of ``lab``, which is empty if that fails."""
+        node = self._node
+        node.steps += 1
+        try:
+            if node.steps > _STEPS_MAX:
+                raise SubmissionError(f"it has made {_STEPS_MAX:,} requests, as if it never waited")
+            value, output = node.module.call(f"lab.{function}", arguments)
+        except SubmissionError as error:
+            node.on_defect(f"the code of {node.name} fails: {error}")
+            return []
+        for line in output.splitlines():
+            node.trace.add(node.world.now_us, "print", node.name, line)
+        return [value]
+
+    def _resume(self, task: int, result: object) -> None:
+        node = self._node
+        now_s = (self._origin_us + node.world.now_us) / US_PER_S
+        for report in self._call("step", now_s, task, result):
+            try:
+                request, count, announced, shown = report
+                self.announced = announced and node.servers[_addresses(node).index(announced)]
+                self.shown = [str(each)[:60] for each in shown[:4]]
+                self._carry_out(task, request)
+                for new in range(self._task_count, min(count, _STEPS_MAX)):
+                    self._after(0, self._resume, new, None)
+                self._task_count = max(self._task_count, count)
+            except (ValueError, TypeError) as error:
+                node.on_defect(f"the code of {node.name} has asked for {error}")
+
+    def _after(self, delay_us: int, call: Callable[..., None], *arguments: object) -> None:
+        """Make a call in this process later, or when it resumes. A crash cancels it."""
+        node, incarnation = self._node, self._node.incarnation
+
+        def run() -> None:
+            if node.is_same_process(incarnation):
+                node.later(call, *arguments)
+
+        node.world.after(delay_us, run)
+
+    def _carry_out(self, task: int, request: Any) -> None:
+        """Start on a request. Raises ValueError, with a phrase, if it is not allowed."""
+        node = self._node
+        match request:
+            case ("return", answer):
+                if (asker := self._askers.pop(task, None)) and asker.open:
+                    asker.send(encode_command([str(answer)[:_REQUEST_MAX_BYTES].encode()]))
+            case ("sleep", float(wait_s)):
+                self._after(duration_us(wait_s), self._resume, task, ("ok", None))
+            case ("load", str(key)):
+                self._after(0, self._resume, task, ("ok", node.saved.get(key)))
+            case ("store", str(key), value):
+                node.saved[key] = value
+                self._after(0, self._resume, task, ("ok", None))
+            case ("ask", str(peer), str(message), float(timeout_s)):
+                self._send(task, peer, SENTINEL_PORT, [[b"MESSAGE", message.encode()]], timeout_s)
+            case ("send", str(server), list(commands), float(timeout_s)):
+                if server not in _addresses(node):
+                    raise ValueError(f"the server {server[:40]!r}, which is not in lab.servers")
+                name = server.partition(":")[0]
+                for words in ([text(word).upper() for word in each] for each in commands):
+                    if words[:1] not in ([each] for each in _COMMANDS):
+                        raise ValueError(f"a command other than {', '.join(_COMMANDS)}")
+                    if words == ["REPLICAOF", "NO", "ONE"]:
+                        node.promotions.append((node.world.now_us, name))
+                self._send(task, name, PORT, commands, timeout_s)
+            case _:
+                raise ValueError("something that is not from the module lab, such as asyncio")
+
+    # Connections
+
+    def _send(self, task: int, host: str, port: int, commands: Any, timeout_s: float) -> None:
+        node, timeout_us = self._node, duration_us(timeout_s)
+        data = b"".join(map(encode_command, commands))
+        if len(data) > _REQUEST_MAX_BYTES:
+            raise ValueError(f"a request of more than {_REQUEST_MAX_BYTES:,} bytes")
+        endpoint = node.network.connect(node, node.host, host, port)
+        deadline_us = node.world.now_us + timeout_us
+        self._exchanges[endpoint] = _Exchange(task, data, len(commands), deadline_us, port != PORT)
+        self._readers[endpoint] = ReplyReader()
+        self._after(timeout_us, self._end, endpoint, "timeout", f"{host}: no reply in time")
+
+    def _end(self, endpoint: Endpoint, kind: str, value: object) -> None:
+        self._readers.pop(endpoint, None)
+        if exchange := self._exchanges.pop(endpoint, None):
+            # A reset drops what a partition holds back, so no command arrives after its timeout.
+            (endpoint.close if kind == "ok" else endpoint.reset)()
+            self._resume(exchange.task, (kind, value))
+
+    def opened(self, endpoint: Endpoint) -> None:
+        """Send a request, unless the process has been paused beyond its timeout."""
+        exchange = self._exchanges.get(endpoint)
+        if exchange and self._node.world.now_us < exchange.deadline_us:
+            endpoint.send(exchange.data)
+
+    def accepted(self, endpoint: Endpoint) -> None:
+        """Await the commands of a client or a peer."""
+        self._readers[endpoint] = ReplyReader()
+
+    def lost(self, endpoint: Endpoint, reason: str) -> None:
+        """Raise ConnectionError in the task that waits on a connection, if one does."""
+        self._end(endpoint, "lost", reason)
+
+    def received(self, endpoint: Endpoint, data: bytes) -> None:
+        """Handle replies, a peer's message, or a client's question."""
+        endpoint.acknowledge(len(data))
+        reader, exchange = self._readers.get(endpoint), self._exchanges.get(endpoint)
+        if reader is None:
+            return
+        reader.receive(data)
+        for value in reader.replies():
+            if exchange is not None:
+                exchange.replies.append(value)
+            elif value[0] != b"MESSAGE":
+                self.command(value, partial(_reply, endpoint), "")
+            elif numbers := self._call("receive", endpoint.peer.host.name, value[1].decode()):
+                self._askers[numbers[0]], self._task_count = endpoint, self._task_count + 1
+                self._resume(numbers[0], None)
+        if exchange is not None and len(replies := exchange.replies) >= exchange.count:
+            result = replies[0][0].decode() if exchange.is_message else plain_reply(replies)
+            self._end(endpoint, "ok", result)
+
+    def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
+        """Answer SENTINEL GET-MASTER-ADDR-BY-NAME, MASTER or REPLICAS."""
+        port, others = b"%d" % PORT, (n for n in self._node.servers if n != self.announced)
+        if self.announced is None:
+            on_reply(None)
+        elif argv[1] == b"MASTER":
+            on_reply([b"ip", self.announced.encode(), b"port", port])
+        elif argv[1] == b"REPLICAS":
+            on_reply([[b"ip", name.encode(), b"port", port] for name in others])
+        else:
+            on_reply([self.announced.encode(), port])
+
+
+def _reply(endpoint: Endpoint, words: Reply) -> None:
+    if endpoint.open:
+        endpoint.send(b"*-1\r\n" if words is None else encode_command(words))
+
+
+def _addresses(node: MonitorNode) -> list[str]:
+    return [f"{name}:{PORT}" for name in node.servers]
