@@ -18,6 +18,8 @@ _DECISIONS = (
     (r"became the leader for (\w+)", "Elected", r"\+elected-leader master {} "),
     (r"lost the election.*needed", "ElectionLost", r"-failover-abort-not-elected"),
     (r"selected (\w+) to replace", "ReplicaSelected", r"\+selected-slave slave \[?{}\b"),
+    # A superseded attempt has no line of its own, but the event that superseded it has one.
+    (r"aborted the failover.*superseded", "FailoverAborted", r"\+config-update|\+reset-master"),
     (r"aborted the failover", "FailoverAborted", r"-failover-abort"),
     (r"confirmed the promotion of (\w+)", "ReplicaPromoted", r"\+promoted-slave slave \[?{}\b"),
     (r"entered TILT", "TiltEntered", r"\+tilt"),
