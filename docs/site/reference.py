@@ -22,7 +22,13 @@ from pyredis.tools import cli
 from pyredis.tools.redis_cli.prompt import all_specs
 
 # The bases of these classes have the main methods.
-_INHERITING = ("caching.cache.Cache", "local.process.RealServer")
+_INHERITING = (
+    "caching.cache.Cache",
+    "local.process.RealServer",
+    "server.Server",
+    "sentinel.SentinelGroup",
+    "cluster.Cluster",
+)
 
 
 def _text(text):

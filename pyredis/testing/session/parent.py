@@ -266,21 +266,25 @@ class _RemoteFault(CheckedFault):
     def offer(self, role: str, function: Callable[..., object]) -> None:
         """Let the child call a function of the test, in a thread that ends with the fault."""
         *_, wire = self._faults._server._request(None, "callback", self.number, role)
+        if role == "where":
+            Lock.stop_collector()  # until the new thread waits for its first call
         Thread(self._answer_all, wire, function, role == "where")
 
     def _answer_all(self, wire: Wire, function: Callable[..., object], blocks_server: bool) -> None:
         # The server waits for a ``where``. A finalizer that sent a command from this thread would
-        # wait for the server, so this thread creates objects only while the collector stands still.
-        # Even a ``with`` statement would create one too early.
+        # wait for the server, so the collector may start only while this thread sleeps.
         with contextlib.suppress(OSError):
-            while wire.sock.recv(1, MSG_PEEK):
+            while True:
                 if blocks_server:
-                    Lock.stop_collector()
+                    Lock.allow_collector()
                 try:
-                    wire.send(self._answer(function, wire.receive()))
+                    wire.sock.recv(1, MSG_PEEK)
                 finally:
                     if blocks_server:
-                        Lock.allow_collector()
+                        Lock.stop_collector()
+                wire.send(self._answer(function, wire.receive()))
+        if blocks_server:
+            Lock.allow_collector()
 
     def _answer(self, function: Callable[..., object], calls: list[dict[str, Any]]) -> bool:
         try:
