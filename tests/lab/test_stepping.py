@@ -18,7 +18,7 @@ PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0
     [
         (f"{PAIR}load w to a", "partition a from b"),
         (f"{PAIR}sentinels s\nmonitor m a quorum 1 down-after 1s\nload w to m", "kill primary"),
-        ("cluster 3 x 2\nset node-timeout 1s\nload w to slot 0\nend 4s", "kill a1"),
+        ("cluster 3 x 2\nset node-timeout 1s\nload w to slot 0 from 2s\nend 4s", "kill a1"),
     ],
 )
 def test_an_applied_action_equals_a_line_of_the_scenario(text: str, action: str) -> None:

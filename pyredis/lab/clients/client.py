@@ -430,8 +430,8 @@ class SimClient:
         """Return the reason why the client was never served, or "" if it was."""
         if self._world.now_us <= self.load.start_us:
             return f"{self.name} did nothing: the run ended by its start time"
-        if not self.connected:
-            return f"{self.name} could never connect to {' or '.join(self.load.targets)}"
+        if not self.connected:  # although it may have reached a server that named the right one
+            return f"{self.name} could never connect to the server for its operations"
         errors = ", ".join(f"{kind} {count}" for kind, count in self.errors.items())
         suffix = f"; error replies: {errors}" if errors else ""
         if self.user is not None or self.cache is not None:
