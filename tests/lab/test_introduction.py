@@ -35,10 +35,10 @@ def at(words: str) -> dict[str, dict[str, Any]]:
 def test_each_sentence_is_true_at_its_moment() -> None:
     crash = at("n1 crashes")
     assert crash["n1"]["writes"] == crash["n2"]["writes"] == crash["n3"]["writes"] != {}
-    assert at("one second to answer")["s1"]["deadline"]["name"] == "down-after of n1"
+    assert at("one second in all")["s1"]["deadline"]["name"] == "down-after of n1"
     assert [at("Time is up")[each]["suspects"] for each in ("s1", "s2", "s3")] == [[], ["n1"], []]
     assert at("counts two")["s3"]["reports"] == {"about": "n1", "count": 2, "needed": 2}
-    assert at("starts an election")["s3"]["ballot"]["epoch"] == 1
+    assert at("becomes a candidate")["s3"]["ballot"]["epoch"] == 1
     assert [at("one vote")[each]["vote"] for each in ("s1", "s2", "s3")] == ["s3"] * 3
     assert at("has told")["n3"]["role"] == "primary"
     assert {at("announces")[each]["primary"] for each in ("s1", "s2", "s3")} == {"n3"}
@@ -69,6 +69,7 @@ def test_the_page_adds_one_idea_at_a_time(show: Open, size: tuple[int, int]) -> 
         # A text without a definition is a name, a time, or a node's own name for its vote.
         for text in page.locator(".stage text:not(.term)").all_text_contents():
             assert re.fullmatch(r"[nsw]\d|(since )?[\d.]+ m?s", text), text
+        assert not page.locator(".card.rival").count()
         box = page.locator("nav").bounding_box()
         assert box["y"] + box["height"] <= size[1]
         page.keyboard.press("ArrowRight")

@@ -21,7 +21,7 @@ _SCENES: Final[tuple[tuple[int | str, str, str], ...]] = (
     (
         2500,
         "streams",
-        "w1 sends ten writes a second, and n1 stores and acknowledges each: the blue cells.",
+        "w1 sends ten writes a second, and n1 stores each and acknowledges it with a reply.",
     ),
     (
         3200,
@@ -34,7 +34,7 @@ _SCENES: Final[tuple[tuple[int | str, str, str], ...]] = (
         "Three Sentinels hold no data; they only keep asking the servers if they are alive.",
     ),
     ("kill n1", "", "n1 crashes, after both replicas have received its last write."),
-    (5700, "timers", "w1 has to wait, and each Sentinel gives the silent n1 one second to answer."),
+    (5700, "timers", "w1 has to wait, and each Sentinel gives n1 one second in all; the rings run down."),
     (
         "marked n1 as down",
         "votes",
@@ -50,8 +50,8 @@ _SCENES: Final[tuple[tuple[int | str, str, str], ...]] = (
     (
         "started an election",
         "epochs",
-        "Only one Sentinel may replace n1, so s3 starts an election; elections are numbered, "
-        "and the number is called the epoch.",
+        "Only one Sentinel may choose the next primary, so s3 becomes a candidate in an election, "
+        "whose number is called the epoch.",
     ),
     (
         6150,
@@ -67,7 +67,8 @@ _SCENES: Final[tuple[tuple[int | str, str, str], ...]] = (
     (
         7400,
         "",
-        "s3 announces n3 with epoch 1, and the others accept that, since a higher epoch is newer.",
+        "s3 announces n3 as the choice of epoch 1, and the others accept that, since n1 dates "
+        "from the older epoch 0.",
     ),
     (
         9000,
@@ -90,7 +91,7 @@ _SCENES: Final[tuple[tuple[int | str, str, str], ...]] = (
     (
         27000,
         "",
-        "n1 has come back, and the Sentinels have made it a replica: the failover is complete.",
+        "n1 has come back, and the Sentinels have made it a replica. All this is called a failover.",
     ),
 )
 

@@ -271,14 +271,13 @@ function sentinelCard(run, name, state, time) {
   const doing = activity(run, name, state, time).filter(Boolean);
   const urgent = doing.filter((each) => each.alert || each.marks);
   const leads = ({ ballot, status }) => status === "up" && ballot?.voters.length >= ballot?.needed;
-  const isRival = (other) =>
-    other !== state && leads(other) && other.ballot.epoch === state.ballot.epoch;
+  const isRival = (other) => leads(other) && other.ballot.epoch === state.ballot.epoch;
   const isLeading = leads(state);
   // With several groups, two ballots may be about different ones.
   const isWrong =
     isLeading &&
     primariesOf(state).length === 1 &&
-    run.names("sentinel").some((each) => isRival(run.state(each, time)));
+    run.names("sentinel").some((each) => each !== name && isRival(run.state(each, time)));
   return {
     look: "sentinel",
     isWrong,
