@@ -106,7 +106,8 @@ NOT_IN_REDIS: Final = {
     """,
     "pyredis": """
         announced-version aof-position-enabled auto-failover-on-shutdown cluster-secret ha-data-wait
-        ha-extensions metrics-bind metrics-port raft-election-timeout raft-log-max-size raft-nodes
+        ha-extensions metrics-bind metrics-port raft-election-timeout raft-ignore-errors-at
+        raft-log-max-size raft-nodes
         rdb-version startup-guard
     """,
 }

@@ -466,7 +466,10 @@ class Scripting:
         self._loading = library
         self.kill_error = b""
         self._last_tick_ns = self.engine.clock_ns()
-        self.deadline_ns = self._last_tick_ns + _LOAD_LIMIT_NS
+        # A library from a file or from a primary has been accepted already, however slow we are.
+        client = self.engine.running
+        is_new = client is not None and not client.trusted
+        self.deadline_ns = self._last_tick_ns + _LOAD_LIMIT_NS if is_new else _NEVER
         try:
             failure = sandbox.load(chunk)
             failure = self.kill_error or failure

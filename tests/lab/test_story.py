@@ -282,9 +282,9 @@ def test_a_healthy_client_has_no_outage(options: str) -> None:
 @pytest.mark.slow
 def test_the_summary_gives_the_time_of_a_much_later_suspicion() -> None:
     (line,) = (
-        each for each in story_of(TILT)["summary"] if "u marked a" in each and "likewise" in each
+        each for each in story_of(TILT)["summary"] if "u marked a" in each and "similarly" in each
     )
-    assert re.search(r"likewise [st] and [st] \(the last at 3\d\.\d+ s\)$", line)
+    assert re.search(r"similarly [st] and [st] \(the last at 3\d\.\d+ s\)$", line)
 
 
 @pytest.mark.slow
@@ -293,8 +293,8 @@ def test_the_summary_does_not_show_two_leaders_in_one_epoch() -> None:
     story = record(parse_scenario(f"{text}at 3s kill b\nat 3s kill a\nend 9s"), 1).story
     first, *later = find(story, rule="Elected")
     other = next(each for each in later if each["node"] != first["node"])
-    (line,) = (each for each in story["summary"] if "likewise" in each and "the leader" in each)
-    assert f"likewise {other['node']} in epoch {other['numbers']['epoch']}" in line
+    (line,) = (each for each in story["summary"] if "similarly" in each and "the leader" in each)
+    assert f"similarly {other['node']} in epoch {other['numbers']['epoch']}" in line
 
 
 def test_the_summary_names_each_step_of_a_host() -> None:

@@ -50,12 +50,12 @@ def happened(*events: dict[str, Any]) -> list[str]:
         ([step(S, "kill a"), step(S, "kill b")], ["kill a", "kill b"]),
         (
             [step(S, "kill a", 7), step(2 * S, "kill b", 7)],
-            ["kill a, kill b (2 such events, the last at 2.000 s)"],
+            ["kill a, kill b (2 similar events, the last at 2.000 s)"],
         ),
-        ([decision(S, "s"), decision(1100 * MS - 1, "t")], ["s Elected; likewise t"]),
+        ([decision(S, "s"), decision(1100 * MS - 1, "t")], ["s Elected; similarly t"]),
         (
             [decision(S, "s", epoch=1), decision(1100 * MS, "t", epoch=2)],
-            ["s Elected; likewise t in epoch 2 (the last at 1.100 s)"],
+            ["s Elected; similarly t in epoch 2 (the last at 1.100 s)"],
         ),
         ([decision(S, "s", group="g"), decision(S, "t", group="h")], ["s Elected", "t Elected"]),
         (
@@ -64,7 +64,7 @@ def happened(*events: dict[str, Any]) -> list[str]:
         ),
         (
             [step(0, "heal", 1), decision(S, "s"), step(S, "heal", 1), decision(S, "t")],
-            ["0.000 s heal (2 such events, the last at 1.000 s)", "s Elected; likewise t"],
+            ["0.000 s heal (2 similar events, the last at 1.000 s)", "s Elected; similarly t"],
         ),
         (
             [
@@ -81,7 +81,7 @@ def happened(*events: dict[str, Any]) -> list[str]:
         ),
         (
             [other(S, "message", "waited 5 ms"), other(S, "message", "waited 1.5 s", "b")],
-            ["waited 5 ms; likewise b"],
+            ["waited 5 ms; similarly b"],
         ),
     ],
 )
@@ -116,8 +116,8 @@ def test_migrations_are_counted_in_keys() -> None:
 
 
 def test_a_run_without_outages_names_a_step_that_came_too_late() -> None:
-    assert lines(story(step(5 * S - 1, "heal")))[-2] == "Outage: none"
-    assert lines(story(step(5 * S, "heal")), 7 * MS)[-2] == (
+    assert lines(story(step(5 * S, "heal")))[-2] == "Outage: none"
+    assert lines(story(step(5 * S + 1, "heal")), 7 * MS)[-2] == (
         "Outage: none of 200 ms or more; the longest was 7 ms; "
         "the load ended at 5.000 s, before 'heal'"
     )

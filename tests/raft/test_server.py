@@ -210,8 +210,9 @@ def test_sentinel_commands_follow_the_leader(rig: Rig) -> None:
     subscriber("SUBSCRIBE +switch-master")
     assert client("SENTINEL GET-MASTER-ADDR-BY-NAME mymaster") == [old.name.encode(), b"6379"]
     assert client("SENTINEL GET-MASTER-ADDR-BY-NAME other") is None
-    assert (
-        len(client("SENTINEL REPLICAS mymaster")) == len(client("SENTINEL SENTINELS mymaster")) == 2
+    assert (client("SENTINEL REPLICAS mymaster"), len(client("SENTINEL SENTINELS mymaster"))) == (
+        [],
+        2,
     )
     old.kill()
     [message] = subscriber.send(wait_us=3 * TIMEOUT_US)
@@ -428,3 +429,128 @@ def test_an_entry_may_exceed_the_limits_for_clients() -> None:
     rig = Rig(3, "proto-max-bulk-len 1mb", "client-query-buffer-limit 1mb")
     script = "for i = 1, 3 do redis.call('SET', i, string.rep('x', 900000)) end"
     assert rig.connect().send(["EVAL", script, "0"], wait_us=TIMEOUT_US) == [None]
+
+
+# What must be the same on the next leader
+
+
+def hand_over(rig: Rig, to: SimRaftNode) -> Connection:
+    assert rig.connect()(f"FAILOVER TO {to.name} 6379") == "OK"
+    rig.run(TIMEOUT_US)
+    assert rig.leader is to
+    return rig.connect()
+
+
+def test_a_ttl_that_overflows_does_not_stop_the_followers(rig: Rig) -> None:
+    rig.connect()("SET a 1")
+    payload = rig.leader.ask_now("DUMP", "a")
+    assert rig.leader.ask_now("RESTORE", "b", str((1 << 63) - 1), payload) == "OK"
+    rig.run(TIMEOUT_US)
+    assert hand_over(rig, rig.followers[0])("EXISTS a b") == 1
+
+
+@pytest.mark.parametrize("skipped", [0, 2])
+def test_an_effect_that_fails_stops_a_member_unless_it_is_told_to_go_on(skipped: int) -> None:
+    rig = Rig(3, f"raft-ignore-errors-at {skipped}")
+    rig.leader.service.effects.take(0, encode_command([b"INCRBY", b"a", b"x"]))
+    rig.leader.later(lambda: None)
+    rig.run(TIMEOUT_US)
+    assert bool(rig.violations) != bool(skipped)
+    assert skipped or "raft-ignore-errors-at 2" in rig.violations.pop(0)
+
+
+def test_a_committed_library_has_no_limit_of_time(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    code = "#!lua name=a\nfor i = 1, 300000 do end redis.register_function('f', function() end)"
+    assert rig.leader.ask_now("FUNCTION", "LOAD", code) == b"a"
+    monkeypatch.setattr("pyredis.scripting.manager._LOAD_LIMIT_NS", -1)
+    rig.run(TIMEOUT_US)
+    assert hand_over(rig, rig.followers[0])("FCALL f 0") is None
+
+
+def test_the_output_of_a_running_script_waits_for_that_scripts_entry(rig: Rig) -> None:
+    subscriber, service = rig.connect(), rig.leader.service
+    subscriber("SUBSCRIBE news")
+
+    def within_a_script() -> None:
+        engine = rig.leader.engine
+        engine.ks.unit.commands.append((0, (b"PUBLISH", b"news", b"early")))
+        engine.pubsub.publish(b"news", b"early")
+        service.flush()
+        engine.ks.unit.commands.clear()
+
+    rig.leader.later(within_a_script)
+    assert subscriber.send() == []
+    rig.connect()("SET a 1")
+    assert subscriber.send() == [[b"message", b"news", b"early"]]
+
+
+def test_deliveries_and_consumers_survive_a_failover(rig: Rig) -> None:
+    client = rig.connect()
+    client.send("XADD s 1 a b", "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >")
+    client("XREADGROUP GROUP g c STREAMS s 0")
+    client("XAUTOCLAIM s g idle 999999 0")
+    client = hand_over(rig, rig.followers[0])
+    assert client("XPENDING s g - + 1")[0][3] == 2
+    assert len(client("XINFO CONSUMERS s g")) == 2
+
+
+def test_sort_does_not_depend_on_the_order_of_a_set(rig: Rig) -> None:
+    rig.connect().send("SADD s x 3 1 2", "SREM s x")
+    rig.run(TIMEOUT_US)
+    follower = rig.followers[0]
+    follower.ask_now("BGREWRITEAOF")
+    rig.run(3 * TIMEOUT_US)
+    follower.kill()
+    follower.boot()
+    rig.run(TIMEOUT_US)
+    _, stored = rig.connect().send("SORT s BY name_* ALPHA STORE all", "LRANGE all 0 -1")
+    assert hand_over(rig, follower)("LRANGE all 0 -1") == stored
+
+
+def test_a_scan_begins_anew_on_the_next_leader(rig: Rig) -> None:
+    client = rig.connect()
+    client.send(*(f"SET k{number} 1" for number in range(30)))
+    cursor, first = client("SCAN 0 COUNT 10")
+    assert not set(first) & set(client(f"SCAN {cursor.decode()} COUNT 10")[1])
+    client = hand_over(rig, rig.followers[0])
+    assert len(client(f"SCAN {cursor.decode()} COUNT 100")[1]) == 30
+
+
+def test_wait_keeps_its_timeout_across_a_snapshot(rig: Rig) -> None:
+    waiter, writer = rig.connect(), rig.connect()
+    waiter.send("WAIT 3 150")
+    for _ in range(9):
+        writer.send("SET a 1", "BGSAVE SCHEDULE")
+    assert waiter.send() == [2]
+
+
+def test_one_message_cannot_use_up_the_terms(rig: Rig) -> None:
+    victim, peer = rig.followers
+    members = " ".join(f"{name}:6379" for name in rig.names)
+    client, sender = rig.connect(victim), f"{peer.name}:6379"
+    client(f"RAFT HELLO {sender} {victim.name}:6379 16 {members}")
+    calls = (
+        ["RAFT", "CALL", "", "PreVote", str(term), sender, "0", "0"] for term in (2**63 - 1, 2**62)
+    )
+    assert "too few" in client.send(*calls)[0]
+    rig.run(6 * TIMEOUT_US)
+    assert rig.connect()("SET a 1") == "OK"
+
+
+def test_a_damaged_snapshot_is_not_installed(rig: Rig) -> None:
+    leader, follower = rig.leader, rig.followers[0]
+    rig.connect().send("SET a 1", "BGREWRITEAOF")
+    rig.run(3 * TIMEOUT_US)
+    name = f"raft/snapshot-{leader.service.raft.log.snapshot_index}.rdb"
+    damaged = leader.disk.open(name).read(1 << 20).replace(b"redis-ver", b"redis-vex")
+    leader.disk.create(name).write(damaged)
+    follower.kill()
+    follower.erase()
+    follower.boot()
+    rig.run(3 * TIMEOUT_US)
+    assert "damaged; BGREWRITEAOF" in rig.why(leader)
+    rig.connect().send("SET b 1", "BGREWRITEAOF")
+    rig.run(5 * TIMEOUT_US)
+    assert hand_over(rig, follower)("EXISTS a b") == 2

@@ -62,7 +62,7 @@ def work(storage: Storage, states: list[object]) -> None:
     storage.prepare()
     for term, kept in enumerate([0, 2, 1, 3, 3, 5], 1):
         if term == 4:
-            for offset, data in (0, b"first "), (6, b"second"):
+            for offset, data in (0, b"first "), (6, b"second" + bytes(8)):
                 storage.receive(InstallSnapshot(term, "b:1", 2, 3, offset, data, offset > 0))
             storage.adopt(2, 3)
         storage.log.delete_from(kept + 1)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyredis.commands.args import integer, syntax_error
+from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.keys import announce_arrival
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
@@ -129,6 +129,8 @@ def _restore(
         ctx.ks.free(old)
     if expiry_ms and not absolute:
         expiry_ms += ctx.now_ms
+        if expiry_ms > INT64_MAX:  # Redis' sum overflows, and so lies in the past.
+            expiry_ms -= 1 << 64
     if expiry_ms and expiry_ms <= ctx.now_ms and ctx.ks.may_expire and not ctx.ks.ignore_expiry:
         if old is not None:
             ctx.propagate(b"UNLINK" if ctx.config.lazyfree_lazy_server_del else b"DEL", key)

@@ -182,7 +182,10 @@ def _run(ctx: DataContext, key: bytes, options: Options) -> list[bytes | None]:
     if not options.sorts:
         elements = _unsorted(value, start, stop, options.desc)
     else:
-        elements = _sorted(ctx, _elements(value), options)[start:stop]
+        elements = _elements(value)
+        if kind is Set and ctx.ks.replays_exactly:
+            elements = sorted(elements)  # Ties keep this order, and a set's own is not replicated.
+        elements = _sorted(ctx, elements, options)[start:stop]
     if not options.gets:
         return list(elements)
     gets = [_pattern(ctx, get) for get in options.gets]

@@ -27,6 +27,7 @@ from pyredis.commands.data.stream_args import (
     interval_end,
     interval_start,
     propagate_claim,
+    propagate_consumer,
     propagate_group_position,
     touch_consumer,
 )
@@ -235,7 +236,9 @@ class _Claim:
         self.stream = stream
         self.group = group
         ctx.propagate_nothing()
-        self.consumer, _ = touch_consumer(ctx, key, group, by)
+        self.consumer, is_new = touch_consumer(ctx, key, group, by)
+        if is_new and ctx.ks.replays_exactly:  # It may claim nothing.
+            propagate_consumer(ctx, key, name, self.consumer)
         self.is_propagated = False
 
     def drop(self, entry_id: int, nack: Nack, written: bytes = b"") -> None:

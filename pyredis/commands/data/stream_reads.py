@@ -167,7 +167,7 @@ class _Reading:
     def _history(self, ctx: Context, consumer: Consumer) -> list[Reply]:
         """Return the consumer's pending entries after ``start``.
 
-        This updates their delivery time and count, but the update is not propagated.
+        This updates their delivery time and count, which Redis does not propagate.
         """
         entries: list[Reply] = []
         for entry_id, nack in consumer.pending.items(self.start + 1):
@@ -178,6 +178,8 @@ class _Reading:
                 nack.time_ms = ctx.now_ms
                 nack.delivered = saturating_increment(nack.delivered)
                 entries.append([format_id(entry_id), content])
+                if ctx.ks.replays_exactly:
+                    propagate_claim(ctx, self.key, self.request.group, self.group, entry_id, nack)
             if len(entries) == self.request.count:
                 break
         return entries

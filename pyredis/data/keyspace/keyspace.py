@@ -52,6 +52,7 @@ class Keyspace:
         "observed",
         "on_expiry",
         "ready",
+        "replays_exactly",
         "rng",
         "shows_expired",
         "tracked",
@@ -84,6 +85,9 @@ class Keyspace:
         # If this is a dict, it collects the keys of which a command has hidden something expired
         # without deleting it. A Raft leader deletes that, or a slower clock could bring it back.
         self.hidden: dict[tuple[Database, bytes], None] | None = None
+        # A member of a Raft group must reach the same data by the effects of a command, also where
+        # a replica of Redis may differ.
+        self.replays_exactly = False
         # Set only on a writable replica, and called for each TTL that one of its clients sets.
         self.on_expiry: Callable[[Database, bytes, int], None] | None = None
 

@@ -34,7 +34,11 @@ _SCENES: Final[tuple[tuple[int | str, str, str], ...]] = (
         "Three Sentinels hold no data; they only keep asking the servers if they are alive.",
     ),
     ("kill n1", "", "n1 crashes, after both replicas have received its last write."),
-    (5700, "timers", "w1 has to wait, and each Sentinel gives n1 one second in all; the rings run down."),
+    (
+        5700,
+        "timers",
+        "w1 has to wait, and each Sentinel gives n1 one second in all; the rings run down.",
+    ),
     (
         "marked n1 as down",
         "votes",
@@ -91,7 +95,7 @@ _SCENES: Final[tuple[tuple[int | str, str, str], ...]] = (
     (
         27000,
         "",
-        "n1 has come back, and the Sentinels have made it a replica. All this is called a failover.",
+        "n1 is back, and the Sentinels have made it a replica. All this is called a failover.",
     ),
 )
 

@@ -119,9 +119,9 @@ def _group_text(group: list[Event]) -> str:
     elif first["type"] == "decision" and first["rule"].startswith("Tilt"):
         text = listed(nodes) + text.removeprefix(first["node"])
     elif others := _other_nodes(group):
-        text += f"; likewise {listed(others)}"
+        text += f"; similarly {listed(others)}"
     if len(set(nodes)) < len(nodes):
-        text += f" ({len(group)} such events, the last at {seconds(last_us)})"
+        text += f" ({len(group)} similar events, the last at {seconds(last_us)})"
     elif last_us - first["time"] >= _SIMULTANEOUS_US:
         text += f" (the last at {seconds(last_us)})"
     return text
@@ -161,7 +161,7 @@ def _no_outage(story: Story, longest_us: int, load_end_us: int) -> str:
     if longest_us:
         line += f" of {duration(SHORTEST_US)} or more; the longest was {duration(longest_us)}"
     steps = (each for each in story["events"] if each["type"] == "fault")
-    if late := next((each for each in steps if each["time"] >= load_end_us), None):
+    if late := next((each for each in steps if each["time"] > load_end_us), None):
         line += f"; the load ended at {seconds(load_end_us)}, before '{late['action']}'"
     return line
 

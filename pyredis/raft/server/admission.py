@@ -63,7 +63,9 @@ class Admission:
             return None
         if not service.machine.leading_term:
             return self._on_follower(session, flags_of(engine, session, entry, argv))
-        if service.is_paused and not session.in_script:
+        # A blocked command that only reads would start anew after a pause, with its whole timeout.
+        is_waiting = session.blocked is not None and not (session.postponed or entry.write)
+        if service.is_paused and not (session.in_script or is_waiting):
             return POSTPONED
         session.sees_data = True
         return None

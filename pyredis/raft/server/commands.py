@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.commands.args import integer, integer_in, positive
+from pyredis.commands.data.scanning import parse_cursor
 from pyredis.commands.help import help_reply
 from pyredis.commands.server.replication import run_failover
 from pyredis.commands.server.wait import wait_deadline_ms
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 command = CommandGroup("server")
 
 _POLL_MS: Final = 50
+_POSITIONS: Final = 1 << 40  # With its mark, a cursor still fits into the numbers of JavaScript.
 _DEBUG_WRITES: Final = frozenset(b"LOADAOF POPULATE RELOAD REPLICATE".split())
 
 
@@ -126,9 +128,9 @@ def get_master_addr_by_name(ctx: RaftContext, name: bytes) -> Reply:
 @_declare("SENTINEL REPLICAS", 3, "master-name")
 @_declare("SENTINEL SLAVES", 3, "master-name")
 def replicas(ctx: RaftContext, name: bytes) -> Reply:
-    """Describes the followers."""
+    """Returns no replica, so that clients read from the leader. They would not send READONLY."""
     _check_name(name)
-    return status.as_replicas(ctx.node.service)
+    return []
 
 
 @_declare("SENTINEL SENTINELS", 3, "master-name")
@@ -152,6 +154,23 @@ def _debug(handler: Handler) -> Handler:
         return handler(ctx, name, *arguments)
 
     return debug
+
+
+def _scan(handler: Handler) -> Handler:
+    """Mark cursors with the member and the term. One from elsewhere begins the scan anew.
+
+    A cursor is a position in one member's memory. A scan may repeat elements, but must miss none.
+    """
+
+    def scan(ctx: RaftContext, *arguments: bytes) -> Any:
+        raft, at = ctx.node.service.raft, int(ctx.argv[0].upper() != b"SCAN")
+        mark = raft.current_term % 1024 * 8 + ctx.config.raft_nodes.index(raft.me)
+        its_mark, position = divmod(parse_cursor(arguments[at]), _POSITIONS)
+        cursor = b"%d" % (position if its_mark == mark else 0)
+        cursor, page = handler(ctx, *arguments[:at], cursor, *arguments[at + 1 :])
+        return [b"%d" % (int(cursor) and mark * _POSITIONS + int(cursor)), page]
+
+    return scan
 
 
 def _take_snapshot(ctx: RaftContext) -> Reply:
@@ -230,7 +249,8 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Build a member's command table, with its own statistics. Raises ValueError."""
     overrides = {name: _replace_with(handler) for name, handler in _REPLACED.items()}
     modules = *command_modules(), sys.modules[__name__]
-    table = Table.of(*modules, overrides=overrides | {"DEBUG": _debug})
+    overrides |= {"DEBUG": _debug} | dict.fromkeys(("SCAN", "HSCAN", "SSCAN", "ZSCAN"), _scan)
+    table = Table.of(*modules, overrides=overrides)
     for old, new in renamed:
         if old.upper() == "RAFT":
             raise ValueError("The members of a group need the command RAFT")

@@ -21,7 +21,7 @@ from pyredis.persistence.saver import RETRY_DELAY_MS
 from pyredis.persistence.store import StoreError, store
 from pyredis.protocol.resp import encode_command
 from pyredis.raft.server.storage import snapshot_name
-from pyredis.replication.incoming_stream import IncomingStream
+from pyredis.replication.incoming_stream import BrokenStreamError, IncomingStream
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import ChildEnd, Report
@@ -156,6 +156,9 @@ class Dataset:
             engine.pubsub = PubSub(engine.push)
         try:
             stream.apply(command)
+        except BrokenStreamError:
+            if engine.exit_status is None:  # Otherwise ``_stop`` has closed the stream's session.
+                self._stop(f"finds no commands in entry {self.applied_index}")
         finally:
             engine.pubsub = subscriptions
 
@@ -165,12 +168,16 @@ class Dataset:
 
     def _on_error(self, session: Session, command: str, reply: Error) -> None:
         error = reply.text.decode("utf-8", "backslashreplace")
-        self._stop(f"cannot apply '{command}' of entry {self.applied_index}: {error}")
+        index = self.applied_index
+        if index == self._engine.config.raft_ignore_errors_at:
+            self._engine.log("warning", f"Raft: skipped '{command}' of entry {index}: {error}")
+            return
+        way_out = f"If all members fail there, start them with raft-ignore-errors-at {index}"
+        self._stop(f"cannot apply '{command}' of entry {index}: {error}. {way_out}")
 
     def _stop(self, reason: str) -> None:
         """Exit, because this member cannot have the same data as the others."""
-        folder = self._storage.folder.folder
-        advice = f"Move {folder} away, and the member copies the data from the leader."
+        advice = "If the others are healthy, give it an empty dir, and it copies their data."
         self._engine.log("warning", f"Raft: this member stops, as it {reason}. {advice}")
         self._engine.end(1, send_replies=False)
 

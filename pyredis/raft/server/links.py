@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.base.interfaces import machine as net
-from pyredis.base.quorum import EPOCH_CEILING
 from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
 from pyredis.protocol.client.replies import Failure, ReplyReader
@@ -49,7 +48,7 @@ def words_of(message: Request | Reply) -> list[bytes]:
 
 def _number(words: Iterator[bytes]) -> int:
     number = int(next(words))
-    if not 0 <= number <= EPOCH_CEILING:
+    if not 0 <= number < 1 << 63:
         raise ValueError(f"{number} is out of range")
     return number
 

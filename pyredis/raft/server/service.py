@@ -19,6 +19,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces import machine as net
+from pyredis.base.quorum import epoch_limit
 from pyredis.engine.gates import GateOrder
 from pyredis.engine.held_output import HeldOutput
 from pyredis.engine.hooks import BeforeReplyOrder
@@ -74,11 +75,15 @@ class Service(StateMachineComponent):
         self._disk_retry_ms = 0
         self.handlers |= {actions.Send: self._send, actions.Save: storage.add}
         self.effects.attach(False)
+        engine.ks.replays_exactly = True
         engine.set_gate(GateOrder.REDIRECT, Admission(self), True)
 
     def start(self) -> None:
         """Begin to load the data and to talk to the peers."""
         self.is_started = True
+        if torn_bytes := self.storage.torn_bytes:
+            cause = "That is harmless after a crash or a power cut; otherwise the disk is damaged."
+            self.engine.log("warning", f"Raft: the log ends with {torn_bytes} bad bytes. {cause}")
         self.storage.prepare()
         self.dataset.rebuild()
         self.schedule()
@@ -91,6 +96,8 @@ class Service(StateMachineComponent):
         """Return the reply to a peer's request, which is sent after the sync. Raises Error."""
         if group_id and self.group_id and group_id != self.group_id:
             raise Error("ERR this member has the files of another group with the same addresses")
+        if getattr(request, "term", 0) > epoch_limit(self.raft.current_term):
+            raise Error("ERR that term would leave too few for later elections")
         if self.storage.error:
             raise Error(f"MISCONF this member cannot write its log: {self.storage.error}")
         try:
@@ -317,7 +324,9 @@ class Service(StateMachineComponent):
             self.output.hold(lambda: True)  # Only its order keeps such output from leaving.
             return
         round_ = self.machine.replicate(self.engine.monotonic_ms, command)
-        index = self.dataset.applied_index = raft.log.last_index
+        self.dataset.applied_index = raft.log.last_index
+        # A slow script is still running. Its messages so far belong to the entry that it will make.
+        index = raft.log.last_index + bool(self.engine.ks.unit.commands)
         self.output.hold(lambda: raft.commit_index >= index and quorum.confirmed_round >= round_)
         self.finish_step()
 

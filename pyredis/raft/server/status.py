@@ -108,16 +108,8 @@ def as_primary(service: Service) -> dict[bytes, bytes]:
     flags = "master" if raft.leader_id else "s_down,o_down,master,disconnected"
     peers = len(raft.peers)
     details = {"config-epoch": raft.current_term, "quorum": raft.majority}
-    details |= {"num-slaves": peers, "num-other-sentinels": peers}
+    details |= {"num-slaves": 0, "num-other-sentinels": peers}
     return _instance(GROUP_NAME, raft.leader_id or raft.me, flags, details)
-
-
-def as_replicas(service: Service) -> list[dict[bytes, bytes]]:
-    """Describe the other members as SENTINEL REPLICAS does. Only the leader knows who is down."""
-    raft, members = service.raft, service.engine.config.raft_nodes
-    up = followers(service) if service.machine.leading_term else members
-    others = [member for member in members if member != (raft.leader_id or raft.me)]
-    return [_instance(each, each, "slave" if each in up else "s_down,slave", {}) for each in others]
 
 
 def as_sentinels(service: Service) -> list[dict[bytes, bytes]]:

@@ -15,6 +15,7 @@ snapshot to the next, so a crash cannot leave a log and a snapshot that disagree
 from __future__ import annotations
 
 import contextlib
+import errno
 import re
 import zlib
 from collections.abc import Iterator
@@ -23,6 +24,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgpack
 
+from pyredis.data.codec.crc import crc64
 from pyredis.persistence.store import StoreError, store
 from pyredis.raft.actions import Save
 from pyredis.raft.log import Log
@@ -74,14 +76,17 @@ def _payload(data: bytes, offset: int) -> bytes | None:
 
 
 def read_records(data: bytes) -> Iterator[Any]:
-    """Yield the records of a log file, ignoring a torn last one. Raises FolderError."""
-    offset = 0
+    """Yield the records of a log file, then the size of a torn last one. Raises FolderError."""
+    offset = count = 0
     while (payload := _payload(data, offset)) is not None:
         yield msgpack.unpackb(payload, use_list=False)
         offset += _FRAME.size + len(payload)
+        count += 1
     later = (found.start() for found in re.compile(_MARK).finditer(data, offset + 1))
-    if offset == 0 or any(_payload(data, each) is not None for each in later):
+    # The header and the first record are written together, and replace the file in one step.
+    if count < 2 or any(_payload(data, each) is not None for each in later):
         raise FolderError(f"the log is damaged at byte {offset}")
+    yield len(data) - offset
 
 
 class Storage:
@@ -96,10 +101,12 @@ class Storage:
         self.log = Log()
         self.notes = Notes()
         self.error = ""  # why the last ``flush`` has failed; "" if it has succeeded
+        self.torn_bytes = 0  # at the end of the log that was read
         self._unsaved: list[Save] = []
         self._file: Output | None = None  # None if the whole log has to be written anew
         self._synced_bytes = 0
         self._incoming: tuple[int, int, Output] | None = None  # a term, an index and a file
+        self._crc = 0  # of that file so far
         if folder.exists(LOG):
             self._read()
         elif any(map(_SNAPSHOT.fullmatch, folder.names())):
@@ -107,8 +114,8 @@ class Storage:
 
     def _read(self) -> None:
         with contextlib.closing(self.folder.open(LOG)) as file:
-            records = read_records(b"".join(iter(lambda: file.read(1 << 24), b"")))
-        version, *header = next(records)
+            data = b"".join(iter(lambda: file.read(1 << 24), b""))
+        (version, *header), *records, self.torn_bytes = read_records(data)
         if version != _FORMAT:
             raise FolderError(f"the log has the unknown format {version}")
         me, members, snapshot_index, snapshot_term = header
@@ -207,13 +214,17 @@ class Storage:
         source = part.term, part.last_included_index
         if part.offset == 0:
             self._stop_receiving()
-            self._incoming = *source, self.folder.create(_INCOMING)
+            self._incoming, self._crc = (*source, self.folder.create(_INCOMING)), 0
         if self._incoming is None or self._incoming[:2] != source:
             return 0
         file = self._incoming[2]
         if part.offset != file.size:
             return file.size
+        self._crc = crc64(part.data, self._crc)
         try:
+            # A file that ends with its own checksum has the checksum 0. Eight zeros mean "none".
+            if part.done and self._crc and any(part.data[-8:]):
+                raise OSError(errno.EIO, "the leader's is damaged; BGREWRITEAOF replaces it")
             file.write(part.data)
             file.sync()  # A single sync at the end could take longer than an election timeout.
         except OSError:

@@ -48,7 +48,7 @@ _MESSAGES = (
     (r"asked (\w+) to take over", "TimeoutNow"),
     (r"replied to (\w+): ([A-Z]+)\b.*", "-{}"),
 )
-_REPETITION = re.compile(rf" \((?:(\d+) such events, )?the last at {TIME}\)$")
+_REPETITION = re.compile(rf" \((?:(\d+) similar events, )?the last at {TIME}\)$")
 
 
 def microseconds(text: str) -> int:
@@ -151,7 +151,7 @@ def _agrees(evidence: Evidence, sentence: str, fields: str) -> bool:
 def check_event(evidence: Evidence, when: str, text: str) -> Iterator[str]:
     """Yield what is false about a line of "What happened", which may sum up similar events."""
     repetition = _REPETITION.search(text)
-    sentence, _, likewise = _REPETITION.sub("", text).partition("; likewise ")
+    sentence, _, likewise = _REPETITION.sub("", text).partition("; similarly ")
     others = [each.split()[0] for each in re.split(", | and ", likewise) if each]
     if together := re.fullmatch(r"(.+) ((?:entered|left) TILT.*)", sentence):
         first, *others = re.split(", | and ", together[1])
@@ -171,4 +171,4 @@ def check_event(evidence: Evidence, when: str, text: str) -> Iterator[str]:
     if repetition and not any(is_rounded(repetition[2], each) for each in similar):
         yield "the last such event was at another time"
     if repetition and int(repetition[1] or 0) > sum(first_us <= t <= last_us for t in similar):
-        yield "there were fewer such events"
+        yield "there were fewer similar events"
