@@ -159,7 +159,9 @@ class FileGrader(NamedTuple):
         limits = Limits(_SERVERS_CPU_S, max(_SERVERS_MEMORY_MB, self.limits.memory_mb))
         for graded in limited_steps(work, limits):
             for check in graded.grade["checks"][len(checks) :]:
-                sheet.add(check["message"], check["hint"], check["calls"], check["note"])
+                sheet.add(
+                    check["message"], check["hint"], check["calls"], check["note"], check["seed"]
+                )
                 on_check(check)
         if graded.grade["message"]:
             return graded

@@ -113,9 +113,13 @@ class Sheet:
         """Load the student's code anew, for a ``with`` block. Raises SubmissionError."""
         return self._load(source, self.filename, library)
 
-    def add(self, problem: str = "", hint: str = "", calls: int = 0, note: str = "") -> None:
+    def add(
+        self, problem: str = "", hint: str = "", calls: int = 0, note: str = "", seed: int = 0
+    ) -> None:
         """Enter the result of the next planned check. It has passed if there is no ``problem``."""
-        self._on_check(self._enter(problem, hint, calls, note))
+        check = self._enter(problem, hint, calls, note)
+        check["seed"] = seed or check["seed"]  # A check with several runs names the failed one.
+        self._on_check(check)
 
     def conclude(self, message: str, hint: str = "") -> None:
         """Set the verdict's message and hint. The default is those of the first failed check."""

@@ -79,7 +79,7 @@ class Figure3:
                 self._last_committed[term] = index
             entry, first_name = self._committed[index]
             if entry != log[index]:
-                one, another = f"one of term {entry.term}", f"one of term {log[index].term}"
+                one, another = f"an entry of term {entry.term}", f"one of term {log[index].term}"
                 text = f"at index {index}, {first_name} has committed {one}, and {name} {another}"
                 yield "state-machine-safety", text
 
@@ -105,7 +105,9 @@ def electable_without_commit(rafts: Sequence[Raft]) -> Iterator[Violation]:
     for raft in rafts:
         voters = [name for name, end in ends.items() if end <= ends[raft.me]]
         if raft.log.term_at(index) != first.log.term_at(index) and len(voters) >= raft.majority:
-            text = f"{first.me} has committed entry {index}, but {raft.me} lacks it"
+            entry = f"entry {index} of term {first.log.term_at(index)}"
+            text = f"{first.me} has committed {entry} in term {first.current_term}"
+            text += f", but {raft.me} lacks it"
             yield "leader-completeness", f"{text}, and could get the votes of {', '.join(voters)}"
 
 

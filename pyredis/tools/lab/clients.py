@@ -79,7 +79,7 @@ def _run_algorithm(exercise: Algorithm, load: Load, options: argparse.Namespace)
                     break
             if has_failed:
                 break
-            print(f"ok      level {number}: {len(options.seeds)} runs", flush=True)
+            print(f"ok      level {number}: seeds {options.seeds[0]}..{seed}", flush=True)
         if has_failed or options.verbose or options.html:
             result, stories = exercise.explain(level, seed, modules)
             if options.verbose:
@@ -87,6 +87,8 @@ def _run_algorithm(exercise: Algorithm, load: Load, options: argparse.Namespace)
             if has_failed:
                 echo(f"FAILED  level {number}, seed {seed}: {result.problem}")
                 echo(*last_events(stories[0]), sep="\n")
+                if result.hint:
+                    echo(" ".join(("Hint:", *result.hint.split())))
             _write_page(options.html, stories)
     return int(has_failed)
 

@@ -81,9 +81,20 @@ class Algorithm(Exercise):
 
 
 def last_events(story: Story) -> list[str]:
-    """Return the last major events of a run as lines of text. What was printed is among them."""
-    events = [each for each in story["events"] if each["major"] and each["type"] != "violation"]
-    return [printable(f"{each['time'] / 1e6:7.3f} s  {each['text']}") for each in events[-20:]]
+    """Return the last major events of a run as lines of text. What was printed is among them.
+
+    A sentence that recurs between two faults is listed once, with its count.
+    """
+    lines: dict[tuple[int, str], list[int]] = {}  # the times, by the number of faults and the text
+    faults = 0
+    for each in story["events"]:
+        faults += each["type"] == "fault"
+        if each["major"] and each["type"] != "violation":
+            lines.setdefault((faults, each["text"]), []).append(each["time"])
+    return [
+        printable(f"{times[0] / 1e6:7.3f} s  {text}" + f" ({len(times)} times)" * (len(times) > 1))
+        for (_, text), times in [*lines.items()][-24:]
+    ]
 
 
 def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[None]:
@@ -97,7 +108,7 @@ def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[Non
                 results.append(result := exercise.run(level, seed, modules))
                 if result.problem:
                     failed.append((level, seed))
-                    sheet.add(result.problem, result.hint)
+                    sheet.add(result.problem, result.hint, seed=seed)
                     break
                 yield
             else:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 from pyredis.base.quorum import majority
 from pyredis.lab.exercises.algorithms.exercise import Algorithm, Level, Modules, Result
 from pyredis.lab.exercises.algorithms.monitor_hosts import Monitor, MonitorNode
-from pyredis.lab.exercises.marks import failure_of
 from pyredis.lab.exercises.model import checked_scenario, require
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.run.kinds import DeploymentKind
@@ -40,6 +39,8 @@ class _MonitorNarrator(Narrator):
         return super().state(node, clock, names)
 
     def request(self, name: str, argv: list[Any], to: str, names: Names) -> Content | None:
+        if name == "REPLICAOF":  # Either form can destroy data, so a report lists both.
+            return Content(name, f"sent {' '.join(map(text, argv))} to {to}", is_major=True)
         if name != "MESSAGE":
             return None
         message = text(argv[1])[:200]
@@ -176,10 +177,17 @@ class OwnMonitor(Algorithm):
 
 
 def _verdict(outcome: Outcome, text: str, level: Level) -> Result:
-    if outcome.violations and (first := outcome.violations[0]).kind == "defect":
-        return Result(f"At {first.time_us / US_PER_S:.3f} s, {first.text}.")
-    problem, hint = failure_of(outcome, text, level.hint)
-    return Result(problem and f"{parse_scenario(text).title}. {problem}", hint)
+    if not outcome.violations:
+        return Result()
+    first = outcome.violations[0]
+    when = f"At {first.time_us / US_PER_S:.3f} s"
+    if first.kind == "defect":
+        return Result(f"{when}, {first.text}.")
+    # The comment of an expectation has the task's words for it.
+    demand = text.split("\n")[first.line - 1].partition(" # ")[2]
+    found = first.text.partition(": ")[2].replace("'", "")
+    problem = f"{parse_scenario(text).title}. {when} this did not hold: {demand} ({found})."
+    return Result(problem, level.hint)
 
 
 def _figures(run: Simulation) -> tuple[float, float]:

@@ -52,6 +52,23 @@ def start(coroutine: Coroutine[Any, Any, Any]) -> None:
     _tasks.append(coroutine)
 
 
+async def gather(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
+    """Run coroutines side by side. Return the result of each, or the OSError that it raised."""
+    results: dict[int, Any] = {}
+
+    async def run(number: int, coroutine: Coroutine[Any, Any, Any]) -> None:
+        try:
+            results[number] = await coroutine
+        except OSError as error:
+            results[number] = error
+
+    for number, coroutine in enumerate(coroutines):
+        start(run(number, coroutine))
+    while len(results) < len(coroutines):
+        await _request("sleep", 0.02)
+    return [results[number] for number in range(len(results))]
+
+
 async def _answer(sender: str, message: str) -> str:
     return json.dumps(await _function("on_message")(sender, json.loads(message)))
 

@@ -9,6 +9,7 @@ In each of the last two, the majority must come to serve clients.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -42,6 +43,7 @@ _TICK_US: Final = _TIMEOUT_US // 10  # between two heartbeats
 _PATIENCE_S: Final = 12  # for an election with split votes, and for catching up
 _STEPS_MAX: Final = 40_000  # about ten times as many as a usual run has
 _OPEN_MAX: Final = 8  # uncommitted entries of a leader's term
+_LATE: Final = " (a copy of its message at "
 _METHODS: Final = {
     messages.AppendEntries: "on_append_entries",
     messages.RequestVote: "on_request_vote",
@@ -66,6 +68,8 @@ class _Member:
         self.is_up = False
         self.applied: list[bytes] = []  # the commands up to its commit index
         self.waiting: dict[bytes, Operation] = {}  # by command
+        self.matched: Counter[int] = Counter()  # by term: how far it has accepted the leader's log
+        self.past: list[tuple[Any, ...]] = []  # the arguments of ``_send``, for messages to it
 
 
 class RaftRun(StoryBuilder):
@@ -264,12 +268,17 @@ class RaftRun(StoryBuilder):
             self._tell(member, *before[:2], range(changed_index, before[3] + 1))
             if reply and isinstance(arguments[0], messages.RequestVote) and reply.vote_granted:
                 self._check_vote(member.raft, arguments[0])
+            if reply and isinstance(arguments[0], messages.AppendEntries) and reply.success:
+                index = arguments[0].prev_log_index + len(arguments[0].entries)
+                member.matched |= {arguments[0].term: index}
             self._check(member, *before[1:3], is_heard=bool(reply or requests))
             self._apply(member)
             for peer, request in requests:
                 content = describe_request(request, peer, _SAME_NAMES)
                 self._send(member.name, peer, content, self._on_request, member.name, request)
             self._world.at(raft.election_deadline_ms * US_PER_MS, self._on_deadline, member)
+            if "unreliable" in self._kinds and (raft.role, raft.current_term) != before[:2]:
+                self._repeat_old_messages(member)
             return reply
         return None
 
@@ -312,9 +321,12 @@ class RaftRun(StoryBuilder):
         if raft.role is Role.LEADER and len(raft.votes) < raft.majority:
             voters = f"only {' and '.join(sorted(raft.votes))} voted for it in that term"
             self._fail("election-safety", f"{name} leads term {raft.current_term}, but {voters}")
-        rafts = [each.raft for each in self._members.values()]
-        for problem in (*self._figure_3.check(raft), *electable_without_commit(rafts)):
+        for problem in self._figure_3.check(raft):
             self._fail(*problem)
+        if "unreliable" in self._kinds:
+            for problem in electable_without_commit([each.raft for each in self._members.values()]):
+                self._fail(*problem)
+            self._check_knowledge(member, commit)
         # A timer that is due stays so until its turn, which may come later in this millisecond.
         if raft.role is not Role.LEADER and raft.election_deadline_ms < self._now_ms:
             self._fail("timer", f"{name} is a {raft.role.value} whose timer is not running")
@@ -322,6 +334,25 @@ class RaftRun(StoryBuilder):
             for what, get in _PERSISTENT.items():
                 if get(raft) != get(disk):
                     self._fail("persistence", f"{name} sends a message, but has not saved {what}")
+
+    def _check_knowledge(self, member: _Member, commit: int) -> None:
+        """Check that a member relies on a match of two logs only if this term has shown it."""
+        raft, term = member.raft, member.raft.current_term
+
+        def is_guess(follower: _Member, index: int) -> bool:
+            return index > follower.matched[term] and follower.raft.log.term_at(index) != term
+
+        def reason(follower: _Member) -> str:
+            return f"has accepted entries only up to {follower.matched[term]} in term {term}"
+
+        if raft.role is Role.LEADER:
+            for peer, index in raft.match_index.items():
+                if is_guess(follower := self._members[peer], index):
+                    what = f"the match_index of {raft.me} for {peer} is {index}"
+                    self._fail("known match", f"{what}, but {peer} {reason(follower)}")
+        elif raft.commit_index > commit and is_guess(member, raft.commit_index):
+            what = f"{raft.me} commits entry {raft.commit_index}"
+            self._fail("known match", f"{what}, but {reason(member)}")
 
     def _expect_service(self, members: list[_Member]) -> None:
         """Run until these members have a leader, and all have applied a new command."""
@@ -335,13 +366,13 @@ class RaftRun(StoryBuilder):
                 self._time_out(hasty)
             world.run(world.now_us + US_PER_S // 10)
         names = ", ".join(each.name for each in members)
-        self._fail("progress", f"{names} have had no fault for {_PATIENCE_S} s, but {lack}")
+        self._fail("progress", f"{names} have been connected for {_PATIENCE_S} s, but {lack}")
 
     def _lack(self, members: list[_Member], start_us: int) -> str:
         """Return what keeps these members from serving clients, or ""."""
         leader = self._leader()
         if leader is None or leader not in members:
-            return "no leader"
+            return "have no leader"
         for each in members:
             if each.raft.leader_id != leader.name:
                 return f"the leader_id of {each.name} is not their leader {leader.name}"
@@ -426,6 +457,11 @@ class RaftRun(StoryBuilder):
         copies = rng.choice([0, 1, 1, 1, 2]) if self._unreliable else 1
         longest_us = _TIMEOUT_US if self._unreliable and rng.random() < 0.4 else 30_000
         copies *= (sender, to) not in self._blocked
+        if copies and content.description and _LATE not in content.description:
+            late = content._replace(
+                description=f"{content.description}{_LATE}{now_us / 1e6:.3f} s)"
+            )
+            self._members[to].past.append((sender, to, late, *call))
         delays_us = [rng.randrange(5000, longest_us) for _ in range(copies)]
         for delay_us in delays_us:
             self._world.after(delay_us, call[0], self._members[to], *call[1:])
@@ -441,6 +477,12 @@ class RaftRun(StoryBuilder):
                 series = self._heartbeats.setdefault((sender, to), empty)
                 series["sent"].append(now_us)
                 series["delay"].append(delay_us)
+
+    def _repeat_old_messages(self, member: _Member) -> None:
+        """Send a member copies of old messages, just when it has a new role or term."""
+        past = member.past[-40:] if self._faults_left else []
+        for arguments in self._rngs[member.name].sample(past, min(2, len(past))):
+            self._send(*arguments)
 
     def story(self, title: str) -> Story:
         """Return the story. It has none of the built-in rules, which are the solution."""

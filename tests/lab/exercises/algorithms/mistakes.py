@@ -153,6 +153,12 @@ RAFT = {
         "if request.term < self.current_term:\n            return self.refuse_entries",
         "if False:\n            return self.refuse_entries",
     ),
+    "a reply of an earlier term is believed": Mistake(
+        4, "not self.is_current(request.term, Role.LEADER)", "self.role is not Role.LEADER"
+    ),
+    "match_index survives from an earlier term": Mistake(
+        4, "dict.fromkeys(self.peers, 0)", "{p: self.match_index.get(p, 0) for p in self.peers}"
+    ),
     "a success advances from the present next_index": Mistake(
         4,
         "last_sent_index = request.prev_log_index +",
