@@ -1,8 +1,13 @@
 """The searches pass on the real code, and each finds what a missing safeguard allows."""
 
+from random import Random
+
 import pytest
 
 from pyredis.lab.raft.safeguards import SAFEGUARDS
+from pyredis.raft.extensions.quorum import Quorum
+from pyredis.raft.log import Log
+from pyredis.raft.rules import Raft
 from tests.raft import exhaustive
 from tests.raft.simulation import removing, simulate
 
@@ -20,7 +25,7 @@ IN_THE_RULES = {
 IN_THE_SERVER = {
     "sync": ("leader-completeness", 1),
     "checksum": ("defect", 2),
-    "full-disk": ("leader-completeness", 173),
+    "full-disk": ("leader-completeness", 145),
     "snapshot-order": ("defect", 43),
     "committed-snapshot": ("same-data", 4),
     "opening-entry": ("same-data", 2),
@@ -46,6 +51,16 @@ def test_random_faults(seed: int) -> None:
     result = simulate(seed)
     assert not result.problems, "\n".join([*result.problems, *result.story])
     assert result.acknowledged > 20
+
+
+def test_a_stall_is_not_excused_once_answers_have_followed_it() -> None:
+    raft = Raft("a", ["b", "c"], 100, Random(0), 1, None, Log())
+    quorum = Quorum(raft)
+    quorum.begin_term()
+    raft.now_ms = 5000
+    quorum.on_answer("b", 0)
+    quorum.excuse(4990)
+    assert quorum.deadline_ms == 5100
 
 
 @pytest.mark.slow

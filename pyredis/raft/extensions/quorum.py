@@ -57,7 +57,10 @@ class Quorum:
 
     def excuse(self, stall_ms: int) -> None:
         """Allow for a time in which the leader itself was stalled, and has asked nobody."""
-        self.deadline_ms += stall_ms
+        if self.deadline_ms != NEVER:
+            # Answers that have arrived since the stall have renewed the deadline already.
+            latest_ms = self._raft.now_ms + self._raft.election_timeout_ms
+            self.deadline_ms = min(self.deadline_ms + stall_ms, latest_ms)
 
     def on_deadline(self) -> None:
         """Step down, because the majority is silent."""
