@@ -11,7 +11,7 @@ From fakeredis, change only the import::
         server.faults.lose_next_reply()
         client.incr("visits")  # redis-py retries, so this counts twice
 
-``SentinelGroup`` and ``Cluster`` are groups of such servers, with failovers and partitions.
+``SentinelGroup``, ``RaftGroup`` and ``Cluster`` are groups of such servers, which can fail over.
 
 Importing this package is cheap: each name is imported when it is first used. The clients need
 redis-py 4.6 or later (``pip install redis``), or valkey-py.
@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from pyredis.testing.groups.cluster import Cluster as Cluster
     from pyredis.testing.groups.cluster import SlotMove as SlotMove
     from pyredis.testing.groups.group import GroupNode as GroupNode
+    from pyredis.testing.groups.raft import RaftGroup as RaftGroup
     from pyredis.testing.groups.sentinel import SentinelGroup as SentinelGroup
     from pyredis.testing.history import Call as Call
     from pyredis.testing.history import Command as Command
@@ -71,6 +72,7 @@ _NAMES_BY_MODULE = {
     "fakes.redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection "
     "FakeRedisConnection FakeAsyncConnection FakeAsyncRedisConnection",
     "clock": "Time",
+    "groups.raft": "RaftGroup",
     "groups.sentinel": "SentinelGroup",
     "search.marks": "no_faults retried",
     "server": "Server",

@@ -162,6 +162,8 @@ class InProcessNode:
                 kind.set_defaults(config)
             if config.cluster_enabled and type(kind) is DataKind:
                 raise UsageError("A single server cannot be cluster-enabled; use Cluster.")
+            if config.raft_nodes and type(kind) is DataKind:
+                raise UsageError("A single server cannot have raft-nodes; use RaftGroup.")
             self.parts = build_node(kind, config, ports)
             if isinstance(self.parts, DataNode):
                 # Even when empty, it must exceed the one byte of ``Faults.out_of_memory``.
@@ -372,7 +374,7 @@ class InProcessNode:
         session = channel.session
         if channel.proxy is not None and channel.proxy.is_held:
             channel.proxy.closes = True  # what it has sent is executed first
-        elif session is not None and session.queued:
+        elif session is not None and (session.queued or session.held_bytes):
             self.engine.close(session)  # it may have closed only its sending side
         else:
             self._drop(channel)
@@ -572,7 +574,7 @@ class InProcessNode:
                     engine.refill(session)
         if engine.to_close:
             for session in engine.take_closing():
-                if session is running:
+                if session is running or (session.held_bytes and session.closing != "now"):
                     engine.to_close.append(session)
                 elif (channel := session.wire) is not None:
                     self._end_session(channel)

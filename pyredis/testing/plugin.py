@@ -1,4 +1,4 @@
-"""The pytest plugin: fixtures with a fresh server, Sentinel group or cluster for each test.
+"""The pytest plugin: fixtures with a fresh server, group or cluster for each test.
 
 pytest loads this module in every environment in which pyredis is installed. It therefore imports
 nothing of the server or of redis-py until a fixture is used, and all its names start with
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     import redis
     import redis.asyncio
 
-    from pyredis.testing import Cluster, SentinelGroup, Server
+    from pyredis.testing import Cluster, RaftGroup, SentinelGroup, Server
     from pyredis.testing.session.parent import SessionServer
 
 T = TypeVar("T")
@@ -362,6 +362,12 @@ def pyredis_sentinel(request: pytest.FixtureRequest) -> Iterator[SentinelGroup]:
 
 
 @pytest.fixture
+def pyredis_raft(request: pytest.FixtureRequest) -> Iterator[RaftGroup]:
+    """A new ``pyredis.testing.RaftGroup``, configured by the ``pyredis`` marker."""
+    yield from _group(testing.RaftGroup, request)
+
+
+@pytest.fixture
 def pyredis_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     """A new ``pyredis.testing.Cluster``, configured by the ``pyredis`` marker."""
     yield from _group(testing.Cluster, request)
@@ -435,7 +441,11 @@ def _fixtures_that_take(option: str) -> tuple[str, ...]:
         return ("pyredis_client", "pyredis_async_client")
     if name in ("host", "seed", "unixsocket"):
         return ("pyredis_server",)
-    if name in ("replicas", "speed"):
+    if name == "speed":
+        return ("pyredis_sentinel", "pyredis_cluster", "pyredis_raft")
+    if name == "members":
+        return ("pyredis_raft",)
+    if name == "replicas":
         return ("pyredis_sentinel", "pyredis_cluster")
     if name == "shards":
         return ("pyredis_cluster",)

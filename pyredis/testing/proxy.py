@@ -136,6 +136,7 @@ class Proxy:
         if entry is None or not entry.arity_min <= len(argv) <= entry.arity_max:
             return None
         name = entry.spec.name
+        is_lookup = name.startswith("SENTINEL") and node.engine.mode != "sentinel"  # with Raft
         if name in ("EVALSHA", "EVALSHA_RO") and self._session.multi is None:
             assert isinstance(node.parts, DataNode)
             if not node.parts.scripting.scripts.get(argv[1].lower()):
@@ -147,7 +148,7 @@ class Proxy:
             keys=tuple(entry.keys(argv)),
             port=node.engine.config.port or node.engine.config.tls_port,
             queued=tuple(self._transaction) if name == "EXEC" else (),
-            is_setup=name in _SETUP or name.partition(" ")[0] in _SETUP,
+            is_setup=is_lookup or name in _SETUP or name.partition(" ")[0] in _SETUP,
         )
 
     def _serve_call(self, call: Call, data: bytes) -> Iterator[None]:

@@ -1,1 +1,1 @@
-"""Groups of in-process nodes: ``SentinelGroup`` and ``Cluster``, and the network between them."""
+"""Groups of in-process nodes (``SentinelGroup``, ``RaftGroup``, ``Cluster``), and their network."""

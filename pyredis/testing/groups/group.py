@@ -1,4 +1,4 @@
-"""What ``SentinelGroup`` and ``Cluster`` share: their nodes, their time and network faults."""
+"""What all kinds of groups share: their nodes, their time and network faults."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from pyredis.testing.server import ServerHandle, issue_certificate
 
 _MANAGED: Final = (
     "port tls-port bind replicaof slaveof cluster-enabled cluster-port cluster-config-file "
-    "unixsocket".split()
+    "raft-nodes unixsocket".split()
 )
 """The directives that make the nodes a group, which a test therefore cannot give."""
 
@@ -152,7 +152,7 @@ class GroupRuntime(Runtime):
 
 
 class GroupNode(ServerHandle):
-    """A node of a ``SentinelGroup`` or a ``Cluster``.
+    """A node of a ``SentinelGroup``, a ``RaftGroup`` or a ``Cluster``.
 
     It has what a ``Server`` has (``client``, ``url``, ``faults``, ``commands``, ``log``, ``kill``,
     ``restart``), and it can be paused and made to lag. Its ``client()`` talks to this node only,

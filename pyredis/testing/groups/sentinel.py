@@ -11,16 +11,15 @@ from pyredis.sentinel.configuration import DIRECTIVES
 from pyredis.sentinel.model.actions import Resolved
 from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.sentinel.server.service import SentinelNode
-from pyredis.testing.connections import close_with_loop
 from pyredis.testing.directives import as_text, directive_name, settings_of
-from pyredis.testing.errors import UsageError, require
-from pyredis.testing.groups.group import Group, GroupNode, check_count, check_directives, ports_from
+from pyredis.testing.errors import UsageError
+from pyredis.testing.groups.group import GroupNode, check_count, check_directives, ports_from
+from pyredis.testing.groups.named import NamedGroup
 from pyredis.testing.groups.network import FOREVER_MS, LOCAL_NAMES, Links
 from pyredis.testing.node import HOST
 
 if TYPE_CHECKING:
     import redis
-    import redis.asyncio
 
     from pyredis.engine.engine import Engine
     from pyredis.sentinel.model.group import Group as View
@@ -30,7 +29,7 @@ _SCRIPTS: Final = ("notification-script", "client-reconfig-script")
 _OF_ALL_NODES: Final = ("ha-extensions", "ha-data-wait")
 
 
-class SentinelGroup(Group):
+class SentinelGroup(NamedGroup):
     """A primary, its replicas and Sentinels in the process of the test, each on a real port.
 
     The group is ready when it has been created, and runs until ``close``. Use it in ``with`` or
@@ -132,11 +131,6 @@ class SentinelGroup(Group):
     # Nodes
 
     @property
-    def name(self) -> str:
-        """The name under which the Sentinels monitor the primary (redis-py's ``service_name``)."""
-        return self._name
-
-    @property
     def primary(self) -> GroupNode:
         """The primary that the Sentinels have chosen last. It may have been killed since."""
         with self._runtime.lock:
@@ -159,34 +153,7 @@ class SentinelGroup(Group):
         """The Sentinels."""
         return self._nodes[len(self._ports) :]
 
-    @property
-    def sentinel_addresses(self) -> list[tuple[str, int]]:
-        """The ``(host, port)`` of each Sentinel, to configure a program's own Sentinel client."""
-        self._runtime.check_open()
-        return [(node.host, node.port) for node in self.sentinels]
-
-    @property
-    def url(self) -> str:
-        """The URL of the current primary. To follow failovers, use ``sentinel_addresses``."""
-        return self.primary.url
-
     # Failovers
-
-    def failover(self) -> GroupNode:
-        """Kill the primary, and advance time until it has been replaced. Return the new primary.
-
-        This is ``primary.kill()`` and ``settle()``: about 31 simulated seconds by default.
-        """
-        with self._changing():
-            self.primary.kill()
-            self.settle()
-            return self.primary
-
-    async def async_failover(self) -> GroupNode:
-        """Like ``failover``, but the event loop runs meanwhile, as it does in production."""
-        self.primary.kill()
-        await self.async_settle()
-        return self.primary
 
     def switch_primary(self) -> GroupNode:
         """Make a replica the primary as for maintenance, without losing writes, and return it.
@@ -207,63 +174,15 @@ class SentinelGroup(Group):
 
     # Clients
 
-    def client(self, **options: Any) -> redis.Redis:
-        """Return a new client of the primary, which follows failovers: ``Sentinel.master_for``.
-
-        ``options`` are those of ``sentinel_client``.
-        """
-        sentinel: Any = self.sentinel_client(**options)
-        return self._remember(sentinel.master_for(self._name))
-
     def replica_client(self, **options: Any) -> redis.Redis:
         """Return a new client that reads from the replicas: ``Sentinel.slave_for``."""
         sentinel: Any = self.sentinel_client(**options)
         return self._remember(sentinel.slave_for(self._name))
 
-    def sentinel_client(self, **options: Any) -> redis.Sentinel:
-        """Return a new ``redis.Sentinel`` for this group, with its passwords and TLS settings.
-
-        ``options`` are those of that class: ``min_other_sentinels``, ``sentinel_kwargs``, and the
-        options of a connection to a data node. All defaults are redis-py's.
-
-        Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
-        """
-        client: redis.Sentinel = self._new_sentinel_client("redis", options)
-        self._clients.update(client.sentinels)
-        return client
-
-    def async_client(self, **options: Any) -> redis.asyncio.Redis:
-        """Return the ``redis.asyncio`` counterpart of ``client``.
-
-        Its sockets close at the end of ``async with``, or when their event loop ends.
-        """
-        client: redis.asyncio.Redis = self.async_sentinel_client(**options).master_for(self._name)
-        self._async_clients.append(close_with_loop(client))
-        return client
-
-    def async_sentinel_client(self, **options: Any) -> redis.asyncio.Sentinel:
-        """Return the ``redis.asyncio`` counterpart of ``sentinel_client``."""
-        client: redis.asyncio.Sentinel = self._new_sentinel_client("redis.asyncio", options)
-        self._async_clients.extend(map(close_with_loop, client.sentinels))
-        return client
-
-    def _remember(self, client: redis.Redis) -> redis.Redis:
-        self._clients.add(client)
-        return client
-
-    def _new_sentinel_client(self, package: str, options: dict[str, Any]) -> Any:
-        library = require(package, "A client")
-        pool = [library.ConnectionPool, *library.SSLConnection.__mro__[:-1]]
-        # Without ``sentinel_kwargs``, redis-py gives the options of sockets to Sentinels, too.
-        of_sockets = {name: value for name, value in options.items() if name.startswith("socket_")}
-        given = options.get("sentinel_kwargs")
-        options["sentinel_kwargs"] = self.sentinels[0]._client_options(
-            [library.Redis], of_sockets if given is None else given
-        )
-        options = self._nodes[0]._client_options([library.Sentinel, *pool], options)
-        return library.Sentinel(self.sentinel_addresses, **options)
-
     # The state of the group
+
+    def _guides(self) -> list[GroupNode]:
+        return self.sentinels
 
     def _view(self, sentinel: GroupNode) -> View:
         parts = sentinel._node.parts
