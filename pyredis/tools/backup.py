@@ -32,7 +32,7 @@ from pyredis.tools.files.rdb_view import read_keys
 from pyredis.tools.login import SERVER, add_sentinel_login, add_server, locate
 
 _DESCRIPTION: Final = """\
-Fetch a snapshot from each primary of a node, Sentinel group or cluster, and check it. FOLDER must
+Fetch a snapshot from each primary of a node, group or cluster, and check it. FOLDER must
 not exist yet, and appears only if the backup is complete.
 
   pyredis backup monday                   the group that "pyredis up" is running
@@ -75,18 +75,21 @@ def _sources(entry: Target, sentinel_password: str) -> list[Source]:
         return _monitored(first, entry)
     if info.get("cluster_enabled") == "1":
         return _shards(entry)
+    if info.get("raft_leader") == "":
+        raise ToolError(f"{entry.name} knows no leader of its Raft group; see pyredis why.")
     return [Source("dump", _primary_of(entry, info))]
 
 
 def _primary_of(node: Target, info: dict[str, str]) -> Target:
     """Return a node itself, or the primary at the head of its chain of replicas."""
     chain = [node]
-    history = info["master_replid"]
+    same = "raft_nodes" if "raft_nodes" in info else "master_replid"  # among the copies
+    history = info[same]
     while info["role"] != "master":
         primary = _at(node, info["master_host"], info["master_port"])
         info = _info(primary)
         # An address such as 127.0.0.1 may lead to another server from here than from the replica.
-        if info["master_replid"] != history or primary in chain:
+        if info.get(same) != history or primary in chain:
             raise ToolError(
                 f"{node.name} has no copy of the data at {primary.name}. Name a primary."
             )

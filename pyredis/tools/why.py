@@ -1,8 +1,8 @@
-"""``pyredis why``: asks the members of a running cluster or Sentinel group about failovers.
+"""``pyredis why``: asks the members of a running cluster or group about failovers.
 
 Each cluster node or Sentinel knows only its own reasons: a replica knows why it has not started an
-election, a voter why it has refused a vote. The tool therefore sends CLUSTER WHY or SENTINEL WHY to
-all of them at the same moment, and groups identical answers. It draws no conclusions of its own.
+election, a voter why it has refused a vote. The tool therefore sends CLUSTER WHY, SENTINEL WHY or
+RAFT WHY to all of them at the same moment, and groups identical answers. It draws no conclusions.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from typing import Any, Final, NamedTuple
 from pyredis.lab.display import echo
 from pyredis.local import GROUP_NAME
 from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
+from pyredis.raft.server.links import host_and_port
 from pyredis.real.hub import Directory
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError, reading_replies
@@ -32,10 +33,17 @@ _THREADS_MAX: Final = 256
 _DESCRIPTION: Final = """\
 Ask all nodes of a cluster, or all Sentinels of a group: what keeps a failover from starting or
 ending, which replica would take over, who has voted for whom, and how long the last failover took.
+The members of a Raft group say who leads, or why nobody does.
 
   pyredis why                    the group that "pyredis up" is running
-  pyredis why 10.0.0.5:6379      any node of a cluster, a Sentinel, or a server that one monitors
+  pyredis why 10.0.0.5:6379      any node of a cluster or group, or a Sentinel
 """
+_QUESTIONS: Final = {
+    "cluster": ("Cluster", ("CLUSTER", "WHY")),
+    "sentinel": (f"Group {GROUP_NAME}", ("SENTINEL", "WHY", GROUP_NAME)),
+    "raft": ("Raft group", ("RAFT", "WHY")),
+}
+"""For each kind of group: the title of the answers, and the command."""
 
 
 class Question(NamedTuple):
@@ -57,15 +65,14 @@ def question_for_group(group: control.Description) -> Question:
     )
     if group["kind"] == "node":
         raise ToolError("A standalone node has no failover; try: pyredis up sentinel")
-    is_cluster = group["kind"] == "cluster"
-    targets = [Target(*group["targets"][name]) for name, _, _, node_id in nodes if node_id]
-    title = "Cluster" if is_cluster else f"Group {GROUP_NAME}"
-    words = ("CLUSTER", "WHY") if is_cluster else ("SENTINEL", "WHY", GROUP_NAME)
-    return Question(title, words, targets, names, group["last_failover"])
+    # Beside Sentinels, which have IDs, the data servers take no decisions.
+    asked = [name for name, _, _, node_id in nodes if node_id] or list(group["targets"])
+    targets = [Target(*group["targets"][name]) for name in asked]
+    return Question(*_QUESTIONS[group["kind"]], targets, names, group["last_failover"])
 
 
 def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
-    """Yield one question for a node's cluster, or one for each group of a Sentinel.
+    """Yield one question for a node's cluster or Raft group, or one for each group of a Sentinel.
 
     For a standalone server, a Sentinel that monitors it is asked. Raises ClientError.
     """
@@ -85,7 +92,7 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
         if mode == "cluster":
             view = read_view(_text(client.call("CLUSTER", "NODES")))
             peers = {e.id: (e.host, e.port) for e in view.lines.values() if e.is_member}
-            yield question("Cluster", ("CLUSTER", "WHY"), peers | {view.myself.id: own})
+            yield question(*_QUESTIONS["cluster"], peers | {view.myself.id: own})
         elif mode == "sentinel":
             for group in client.call("SENTINEL", "MASTERS"):
                 name = _text(_fields(group)["name"])
@@ -93,6 +100,9 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
                 peers = {_text(e["name"]): (_text(e["ip"]), int(e["port"])) for e in others}
                 peers[_text(client.call("SENTINEL", "MYID"))] = own
                 yield question(f"Group {name}", ("SENTINEL", "WHY", name), peers)
+        elif members := client.info("raft").get("raft_nodes"):
+            peers = {each: host_and_port(each) for each in members.split()}
+            yield question(*_QUESTIONS["raft"], peers)
         elif (hello := _next_hello(first)) is not None:
             host, port, name = hello
             login = first._replace(user="", password=sentinel_password)
@@ -180,6 +190,6 @@ def main(arguments: list[str], program: str = "pyredis why") -> int:
     first, group = locate(options, options.server)
     found = [question_for_group(group)] if group else [*questions(first, options.sentinel_pass)]
     if not found:
-        raise ToolError(f"{first.name} is not in a cluster, nor in a group with Sentinels")
+        raise ToolError(f"{first.name} is not in a cluster, nor in a group with Sentinels or Raft")
     answered = [show(question) for question in found]
     return int(not all(answered))

@@ -17,6 +17,7 @@ from pyredis.config.config import decode, encode
 from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple, Wire
 from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
+from pyredis.raft.messages import TimeoutNow
 from pyredis.raft.server import status
 from pyredis.raft.server.admission import only_raft
 from pyredis.raft.server.links import REQUEST_TYPES, host_and_port, message_of, words_of
@@ -55,6 +56,18 @@ def help_(ctx: RaftContext) -> Reply:
 def why(ctx: RaftContext) -> Reply:
     """Says who leads, or why nobody does, and which peers this member cannot reach."""
     return status.why(ctx.node.service, list(ctx.node.last_decisions))
+
+
+@_declare("RAFT PING", 2)
+def ping(ctx: RaftContext) -> Reply:
+    """Makes a follower call its peers. RAFT WHY lists each of them until it has answered."""
+    service = ctx.node.service
+    if service.raft.leader_id not in service.links:
+        raise Error("ERR this member follows no leader, so it calls its peers anyway")
+    for link in service.links.values():
+        link.error = status.NO_REPLY_YET
+        link.send(TimeoutNow(0, service.raft.me))  # A request of a past term has no effect.
+    return OK
 
 
 @_declare("RAFT HELLO", -6, "sender receiver databases member [member ...]")

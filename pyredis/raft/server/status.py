@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pyredis.raft.server.service import Service
 
 GROUP_NAME: Final = "mymaster"
+NO_REPLY_YET: Final = "no reply to RAFT PING"
 
 Fields = Iterator[tuple[str, object]]
 

@@ -7,6 +7,7 @@ answer with what happens when the primary is killed.
     survey.py     the connections to the servers
     cluster.py    a kind of group: finds its members, and checks that it could elect a new primary
     sentinel.py   another kind, whose members ``sentinel_views.py`` finds
+    raft.py       a third kind
     copies.py     for every kind: checks that the other nodes could follow that primary
     pitfalls.py   warnings about single servers, for the pitfalls of the course
     command.py    the list of the kinds, the options and the report

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, Protocol
 from pyredis.lab.display import escaped
 from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import Arguments, ToolError, reading_replies
-from pyredis.tools.doctor import cluster, pitfalls, sentinel
+from pyredis.tools.doctor import cluster, pitfalls, raft, sentinel
 from pyredis.tools.doctor.facts import Finding, Level, Server
 from pyredis.tools.doctor.survey import Survey
 from pyredis.tools.login import add_sentinel_login, add_server, locate
@@ -29,12 +29,12 @@ class Kind(Protocol):
         """Find the other members through ``survey``, and yield the findings about the group."""
 
 
-KINDS: Final[tuple[Kind, ...]] = (cluster, sentinel)
+KINDS: Final[tuple[Kind, ...]] = (cluster, raft, sentinel)
 """The first that recognizes the named server examines it."""
 
 _DESCRIPTION: Final = """\
-Would this Sentinel group or cluster, of pyredis or Redis, survive the loss of a primary, and with
-its data? All nodes and Sentinels are found from the one that you name. Nothing is changed.
+Would this Sentinel group, cluster or Raft group survive the loss of a primary, and with its data?
+All nodes and Sentinels, of pyredis or Redis, are found from the one you name. Nothing is changed.
 
 The exit status is 0 for yes, also with warnings. It is 1 for no, or if something was not checked.
 """

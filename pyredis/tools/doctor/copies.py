@@ -124,15 +124,7 @@ def examine_successor(
             "Add a replica.",
             "split-brain",
         )
-    limit, own_limit = successor.number("maxmemory"), primary.number("maxmemory")
-    used = successor.number("used_memory") - successor.number("mem_not_counted_for_evict")
-    if used > limit > 0 and (limit < own_limit or not own_limit):
-        yield error(
-            f"{successor.name} holds more than its maxmemory, which a replica ignores.",
-            "As the new primary it evicts keys, or refuses writes.",
-            f"Give it the maxmemory of {primary.name}.",
-            "maxmemory",
-        )
+    yield from examine_memory(primary, successor)
     # Nodes with the same settings are tried together, since a refusal fills the ACL log.
     alike: dict[tuple[str, ...], list[Server]] = {}
     for node in (primary, *followers):
@@ -143,7 +135,7 @@ def examine_successor(
         subject = f"{names(nodes)} could not follow {successor.name}"
         try:
             why = _tls_mismatch(successor, tls == "yes", port)
-            why = why or _refusal(survey, successor, user, password)
+            why = why or refusal(survey, successor, user, password, _REPLICA_COMMANDS)
         except ClientError as failure:
             yield unchecked(f"Whether {names(nodes)} may replicate from {successor.name}", failure)
             continue
@@ -157,6 +149,19 @@ def examine_successor(
             )
 
 
+def examine_memory(primary: Server, successor: Server) -> Iterator[Finding]:
+    """Yield an error if the data of ``primary`` would not fit ``successor`` as a primary."""
+    limit, own_limit = successor.number("maxmemory"), primary.number("maxmemory")
+    used = successor.number("used_memory") - successor.number("mem_not_counted_for_evict")
+    if used > limit > 0 and (limit < own_limit or not own_limit):
+        yield error(
+            f"{successor.name} holds more than its maxmemory, which a replica ignores.",
+            "As the new primary it evicts keys, or refuses writes.",
+            f"Give it the maxmemory of {primary.name}.",
+            "maxmemory",
+        )
+
+
 def _tls_mismatch(primary: Server, uses_tls: bool, port: int) -> str:
     """Return why a replica with or without TLS could not connect to a primary, or ""."""
     right, wrong = ("tls-port", "port") if uses_tls else ("port", "tls-port")
@@ -165,9 +170,11 @@ def _tls_mismatch(primary: Server, uses_tls: bool, port: int) -> str:
     return ""
 
 
-def _refusal(survey: Survey, primary: Server, user: str, password: str) -> str:
-    """Return why a primary would refuse a replica with this login, or "". Raises ClientError."""
-    if reply := survey.login_error(primary, user, password):
+def refusal(
+    survey: Survey, server: Server, user: str, password: str, commands: Sequence[Sequence[str]]
+) -> str:
+    """Return why a server would refuse a peer's login or commands, or "". Raises ClientError."""
+    if reply := survey.login_error(server, user, password):
         return f"masterauth is {'refused' if password else 'not set'} ({reply.rstrip('.')})"
     # Without a password a replica sends no AUTH, whatever masteruser says.
-    return "; ".join(survey.denials(primary, user if password else "", _REPLICA_COMMANDS))
+    return "; ".join(survey.denials(server, user if password else "", commands))

@@ -30,6 +30,7 @@ def examine(nodes: list[Server], sentinels: list[Server]) -> Iterator[Finding]:
 
 def _persistence(nodes: list[Server]) -> Iterator[Finding]:
     volatile = [n for n in nodes if n.config.get("appendonly") == "no" and not n.config.get("save")]
+    volatile = [node for node in volatile if "raft_id" not in node.info]  # such a node has its log
     alone = [node for node in volatile if node.is_primary and not node.number("connected_slaves")]
     yield from for_all(
         # Replicas too, since a failover makes them primaries.

@@ -1,0 +1,150 @@
+"""The verdict on a Raft group, for the loss of its leader.
+
+No acknowledged write can be lost, so the question is whether the followers can elect one of their
+own, and whether that one can then lead all others. Followers exchange nothing while they have a
+leader, so a fault between two of them shows only in an election. RAFT PING tries those routes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from itertools import permutations
+from typing import Final
+
+from pyredis.base.quorum import majority
+from pyredis.local import WaitTimeoutError, wait_until
+from pyredis.protocol.client.blocking import ClientError
+from pyredis.protocol.client.replies import text
+from pyredis.raft.server.links import host_and_port
+from pyredis.raft.server.status import NO_REPLY_YET
+from pyredis.tools.doctor import copies
+from pyredis.tools.doctor.facts import Finding, Server, error, for_all, unchecked, warning
+from pyredis.tools.doctor.survey import TIMEOUT_S, Survey
+
+_PEER_COMMANDS: Final = (("RAFT", "HELLO", "a", "b", "16", "c"),)
+_CURE: Final = (
+    "Run all members, let each reach all others, and give them the same masteruser, masterauth, "
+    "users and tls-replication."
+)
+
+Failures = dict[tuple[Server, Server], str]
+"""Why one member gets no answer from another."""
+
+
+def recognizes(entry: Server) -> bool:
+    """Return whether a server is a member of a Raft group."""
+    return "raft_nodes" in entry.info
+
+
+def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
+    """Yield what would go wrong if the leader of a member's group failed."""
+    addresses = [host_and_port(each) for each in entry.info["raft_nodes"].split()]
+    found = survey.reach(addresses)
+    members = [each for each in found if each.info.get("raft_nodes") == entry.info["raft_nodes"]]
+    lines = [line for each in members for line in each.info.values() if ",state=online," in line]
+    online = {line[3:].partition(",")[0] for line in lines if line.startswith("id=")}
+    leaders = {each.info["raft_leader"] for each in members} - {""}
+    seen_up = [host_and_port(each) for each in online | leaders]
+    yield from survey.absentees(seen_up)
+    if any(survey.is_hidden(each, each in seen_up) for each in addresses):
+        return
+    leader = max(members, key=lambda each: (each.is_primary, each.number("raft_term")))
+    if not leader.is_primary:
+        cure = "Unless an election is under way, pyredis why gives the reason."
+        yield error("The group has no leader.", "It serves no client.", cure, "lost-majority")
+        return
+    followers = [each for each in members if each is not leader]
+    current = [each for each in followers if each.info["raft_id"] in online]
+    yield from for_all(
+        (each for each in found if each is not leader and each not in current),
+        warning(
+            f"The writes of {leader.name} do not reach {{}}.",
+            "Such a member cannot take over, and a majority has one member less to spare.",
+            "pyredis why shows the leader's last error for it.",
+        ),
+    )
+    needed = majority(len(addresses))
+    yield from copies.shared_voters(members, needed, "members")
+    try:
+        failures = _ping(survey, current, members)
+        winners = [each for each in current if _votes(each, followers, failures) >= needed]
+        yield from _election(leader, current, followers, failures, needed)
+        yield from _routes(survey, leader, current, failures, winners)
+        for each in winners:
+            yield from copies.examine_memory(leader, each)
+    except ClientError as failure:
+        yield unchecked("Whether the followers reach each other", failure)
+
+
+def _ping(survey: Survey, callers: list[Server], members: list[Server]) -> Failures:
+    """Let followers call all members, and return the calls that fail. Raises ClientError."""
+    by_id, failures = {each.info["raft_id"]: each for each in members}, Failures()
+
+    def have_ended() -> bool:
+        failures.clear()
+        for caller in callers:
+            reply = survey.clients[caller].call("RAFT", "WHY")
+            for line in reply[reply.index(b"peers") + 1]:
+                peer, _, why = text(line).partition(": ")
+                failures.update({(caller, by_id[peer]): why} if peer in by_id else {})
+        return NO_REPLY_YET not in failures.values()
+
+    for caller in callers:
+        survey.clients[caller].call("RAFT", "PING")
+    with contextlib.suppress(WaitTimeoutError):
+        wait_until(have_ended, TIMEOUT_S, "all calls have ended")
+    return failures
+
+
+def _votes(candidate: Server, voters: list[Server], failures: Failures) -> int:
+    """Return how many of these members a candidate can ask for their votes, itself included."""
+    is_allowed = candidate.info["raft_may_vote"] == "1"
+    return is_allowed * sum((candidate, voter) not in failures for voter in voters)
+
+
+def _election(
+    leader: Server, current: list[Server], followers: list[Server], failures: Failures, needed: int
+) -> Iterator[Finding]:
+    """Yield a finding if, for some order of the lengths of their logs, no follower can win."""
+    # A follower that cannot win may have the longest log. It then votes for nobody else either.
+    voters, candidates = list(followers), list(current)
+    while losers := [each for each in candidates if _votes(each, voters, failures) < needed]:
+        voters = [each for each in voters if each not in losers]
+        candidates = [each for each in candidates if each not in losers]
+    if not candidates:
+        reasons = (
+            f"{each.name} can get {votes} of the {needed} votes that it needs"
+            for each in current
+            if (votes := _votes(each, followers, failures)) < needed
+        )
+        yield error(
+            f"The loss of {leader.name} can leave the group without a leader: "
+            f"{'; '.join(reasons) or 'too few followers are in touch'}.",
+            "No write is lost, but the group is down until that member returns. A follower with "
+            "the last write votes for no other that lacks it.",
+            _CURE,
+            "lost-majority",
+        )
+
+
+def _routes(
+    survey: Survey, leader: Server, current: list[Server], failures: Failures, winners: list[Server]
+) -> Iterator[Finding]:
+    """Yield a finding for each member that a follower cannot call. Raises ClientError.
+
+    It is an error if the follower is one of the possible ``winners`` of an election.
+    """
+    for caller, peer in permutations([leader, *current], 2):
+        if caller is leader or not caller.config:  # the report says that its settings are unknown
+            continue
+        # An open connection stays logged in, but a member that restarts needs a new one.
+        login = caller.config["masteruser"], caller.config["masterauth"]
+        failure = failures.get((caller, peer), "")
+        if why := failure or copies.refusal(survey, peer, *login, _PEER_COMMANDS):
+            is_harmful = caller in winners and (failure or peer is leader)
+            yield (error if is_harmful else warning)(
+                f"{caller.name} cannot connect to {peer.name}: {why.rstrip('.')}.",
+                "It would get no vote from that member, and as the leader could send it no writes.",
+                _CURE,
+            )
