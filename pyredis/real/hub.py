@@ -23,6 +23,8 @@ from pyredis.real.routes import Routes
 
 HUB_VARIABLE: Final = "PYREDIS_HUB"
 """The environment variable that has the hub's port and token."""
+RULES_VARIABLE: Final = "PYREDIS_RULES"
+"""The one with the path of a file whose class ``Raft`` the probed members run; "" for none."""
 
 _REORDER_US: Final = 200_000  # how long a report waits for earlier ones from other processes
 _HELLO_BYTES: Final = 1024
@@ -80,6 +82,7 @@ class Hub:
         self._probes: dict[str, socket.socket] = {}
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.environment = {HUB_VARIABLE: f"{self._listener.getsockname()[1]} {self._token}"}
+        self.environment[RULES_VARIABLE] = ""  # A value of the user's shell must not count.
         threading.Thread(target=self._accept, daemon=True).start()
 
     @property

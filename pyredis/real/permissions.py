@@ -26,7 +26,8 @@ _DIRECTIVES: Final = """
     auto-aof-* rdb* key-load-delay loading-* stop-writes-on-bgsave-error shutdown-* maxmemory*
     lfu-* lazyfree-* active-expire-effort maxclients timeout tcp-keepalive client-* hz dynamic-hz
     databases hash-* list-* set-max-* zset-* stream-* slowlog-* latency-* busy-reply-threshold
-    loglevel notify-keyspace-events acl-pubsub-default protected-mode
+    loglevel notify-keyspace-events acl-pubsub-default protected-mode raft-election-timeout
+    raft-log-max-size
 """.split()
 """Patterns for the allowed directives. Those whose value is a port or free text are excluded."""
 _CREDENTIALS: Final = ("requirepass", "masterauth", "masteruser", "user")
@@ -43,7 +44,7 @@ _ADMINISTRATION: Final = """
     client|* cluster|* slowlog|* latency|* acl|setuser acl|deluser acl|log config|get
     config|set config|rewrite config|resetstat debug|sleep debug|reload debug|digest
     debug|set-active-expire debug|change-repl-id save bgsave bgrewriteaof lastsave shutdown info
-    role failover replicaof slaveof migrate keys sort sort_ro swapdb flushall flushdb
+    role failover replicaof slaveof migrate keys sort sort_ro swapdb flushall flushdb raft|why
 """.split()
 """Patterns for the allowed commands among those that Redis' ACL calls dangerous."""
 _ADDRESS_AT: Final = {

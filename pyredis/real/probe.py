@@ -12,10 +12,12 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import runpy
 import signal
 import socket
 import sys
 import time
+import traceback
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -25,10 +27,13 @@ from pyredis.cluster.server.process import ClusterServer
 from pyredis.config.config import Config
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.lab.cluster.narrator import ClusterNarrator
+from pyredis.lab.raft.narrator import RaftNarrator
 from pyredis.lab.run.narrator import Narrator
 from pyredis.lab.sentinel.narrator import SentinelNarrator
 from pyredis.lab.story.decisions import to_record
-from pyredis.real.hub import HUB_VARIABLE, Directory
+from pyredis.raft.rules import Raft, Role
+from pyredis.raft.server.process import RaftServer
+from pyredis.real.hub import HUB_VARIABLE, RULES_VARIABLE, Directory
 from pyredis.real.links import FaultyLinks
 from pyredis.real.routes import Routes
 from pyredis.sentinel.server.process import SentinelProcess
@@ -38,10 +43,13 @@ from pyredis.server.net.driver import Driver
 from pyredis.server.program import Program
 
 _SAMPLE_S: Final = 0.1
+_HELPERS: Final = "persist send reset_election_timer become_follower observe_term".split()
+"""The methods of Raft's rules that the server calls, besides those named ``on_...``."""
 _NARRATORS: Final = {
     DataServer: Narrator(),
     SentinelProcess: SentinelNarrator(),
     ClusterServer: ClusterNarrator(),
+    RaftServer: RaftNarrator(),
 }
 
 
@@ -160,6 +168,25 @@ class Probe(asyncio.Protocol):
         self._output.append(json.dumps([time_us, kind, data]).encode() + b"\n")
 
 
+def load_rules(path: str) -> type[Raft]:
+    """Run a file that replaces ``raft/rules.py``, and return its class. Raises ValueError."""
+    try:
+        found = runpy.run_path(path).get("Raft")
+    except (Exception, SystemExit) as error:
+        frames = traceback.extract_tb(error.__traceback__)
+        lines = [f", line {each.lineno}" for each in frames if each.filename == path]
+        raise ValueError(f"{path}{''.join(lines[-1:])}: {type(error).__name__}: {error}") from error
+    if not isinstance(found, type):
+        raise ValueError(f"{path} defines no class Raft")
+    called = [name for name in vars(Raft) if name.startswith("on_")] + _HELPERS
+    if missing := [name for name in called if not hasattr(found, name)]:
+        raise ValueError(f"{path}: the class Raft lacks {', '.join(missing)}")
+    # A copy of rules.py defines Role again, and the server would not recognize those members.
+    for method in vars(found).values():
+        getattr(method, "__globals__", {})["Role"] = Role
+    return found
+
+
 def main(name: str, *arguments: str) -> int:
     """Run the node ``name`` with the arguments of redis-server, and return its exit status."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server installs its own handler later
@@ -167,7 +194,8 @@ def main(name: str, *arguments: str) -> int:
     is_sentinel = "--sentinel" in arguments
 
     def choose(config: Config) -> type[Program]:
-        data = ClusterServer if config.cluster_enabled else DataServer
+        data = RaftServer if config.raft_nodes else DataServer
+        data = ClusterServer if config.cluster_enabled else data
         base: Any = SentinelProcess if is_sentinel else data
 
         class Observed(base):  # type: ignore[misc]
@@ -175,6 +203,8 @@ def main(name: str, *arguments: str) -> int:
                 super().prepare()
                 self.probe = Probe(self, name, _NARRATORS[base])
 
+        if path := os.environ.get(RULES_VARIABLE):
+            Observed.rules = load_rules(path)
         return Observed
 
     words = [each for each in arguments if each != "--sentinel"]

@@ -28,21 +28,24 @@ if TYPE_CHECKING:
     from pyredis.lab.clients.client import Load
     from pyredis.lab.run.narrator import Answer
     from pyredis.lab.story.decisions import DecisionRecord
-    from pyredis.lab.story.format import Event, Loss, Outage, Story
+    from pyredis.lab.story.format import Event, Loss, Outage, StateChange, Story
     from pyredis.real.hub import Report
 
 _ANSWERS: Final = {
     "VoteGranted": "ElectionStarted",
     "VoteRefused": "ElectionStarted",
     "VoteReceived": "VoteGranted",
+    "LeaderAccepted": "Elected",
     "FailReceived": "MarkedFail",
     "ClaimWon": "ElectionWon",
     "PrimarySwitched": "ReplicaPromoted",
 }
 """For a decision that reacts to a message: the sender's decision."""
-_SENDERS: Final = ("candidate", "candidate_id", "voter", "voter_id", "sender_id", "claimant_id")
+_SENDERS: Final = "candidate candidate_id voter voter_id sender_id claimant_id leader".split()
+_HEARD_AGAIN: Final = ("ClearedSdown", "PfailCleared", "FailCleared", "LeaderAccepted")
 _SERIES_US: Final = 1000 * US_PER_MS  # equal errors that are closer form one series
-_SAMPLES_MAX: Final = 3000  # state changes; beyond that, old samples of offsets are thinned out
+_SAMPLES_MAX: Final = 3000  # state changes; beyond that, old samples are thinned out
+_SAMPLED: Final = {"offset", "log", "commit", "matches", "held", "deadline"}  # they change often
 
 
 @dataclass
@@ -148,15 +151,17 @@ class LiveRecorder(StoryBuilder):
         return []
 
     def _thin_out(self) -> None:
-        """Drop every second sample of each node's offset from the older half of the states."""
-        half, is_dropped = len(self._changes) // 2, dict[str, bool]()
-        kept = []
+        """In the older half of the states, merge every second sample into its node's next one."""
+        half, kept = len(self._changes) // 2, []
+        samples: dict[str, StateChange] = {}  # by node: one that waits for the next change
         for change in self._changes[:half]:
-            name = change["node"]
-            is_dropped[name] = change["set"].keys() == {"offset"} and not is_dropped.get(name, True)
-            if not is_dropped[name]:
+            if earlier := samples.pop(change["node"], None):
+                kept.append(change | {"set": earlier["set"] | change["set"]})
+            elif change["set"].keys() <= _SAMPLED:
+                samples[change["node"]] = change
+            else:
                 kept.append(change)
-        self._changes[:half] = kept
+        self._changes[:half] = sorted([*kept, *samples.values()], key=lambda each: each["time"])
         self._samples_max = max(_SAMPLES_MAX, len(self._changes) + _SAMPLES_MAX // 10)
 
     # Clients
@@ -227,20 +232,27 @@ class LiveRecorder(StoryBuilder):
         def last(rules: str, events: list[Event]) -> Event | None:
             return next((each for each in events[::-1] if each.get("rule") in rules.split()), None)
 
-        if (end := last("ReplicaPromoted ElectionWon", self.events)) is None:
+        is_raft = self._kind == "raft"
+        promotions = "Elected" if is_raft else "ReplicaPromoted ElectionWon"
+        if (end := last(promotions, self.events)) is None:
             return []
         events = self.events[: end["id"] + 1]
         own = [each for each in events if each["node"] == end["node"]]
         start = last("ElectionStarted", own) or end
         new = end["numbers"].get("replica", end["node"])
-        old = start["numbers"].get("primary") or start["numbers"]["primary_id"]
+        old = start["numbers"].get("primary") or start["numbers"].get("primary_id")
+        if is_raft and (previous := last(promotions, events[:-1])):  # Its candidates name nobody.
+            old = previous["node"]
+        if old in (None, new):
+            return []
+        unit = "term" if is_raft else "epoch"
         start_us, since = start["time"], "its election began"
         for event in events[::-1]:
             rule, numbers = event.get("rule"), event.get("numbers", {})
-            subject = numbers.get("member") or numbers.get("node_id")
-            if rule in ("ClearedSdown", "PfailCleared", "FailCleared") and subject == old:
+            subject = numbers.get("member") or numbers.get("node_id") or numbers.get("leader")
+            if rule in _HEARD_AGAIN and subject == old:
                 break
-            if rule in ("MarkedSdown", "MarkedPfail") and subject == old:
+            if rule in ("MarkedSdown", "MarkedPfail", "LeaderMissed") and subject == old:
                 start_us = event["time"] - numbers["silence_ms"] * US_PER_MS
                 since = f"{old} stopped answering"
         recent = [each for each in events if each["time"] >= start_us]
@@ -255,7 +267,7 @@ class LiveRecorder(StoryBuilder):
             if each["from"] < end["time"] and each["until"] > start["time"]
         )
         return [
-            f"{new} replaced {old} in epoch {end['numbers']['epoch']}, "
+            f"{new} replaced {old} in {unit} {end['numbers'][unit]}, "
             f"{duration(end['time'] - start_us)} after {since} ({', '.join(phases)})",
             *waits,
         ]

@@ -29,7 +29,7 @@ from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.groups import resolve_target
+from pyredis.lab.scenario.groups import resolve_target, running_primary
 from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
 from pyredis.lab.scenario.render import render, show_action, show_expectation
 from pyredis.lab.scenario.shards import disagreement
@@ -54,6 +54,7 @@ _UNSUPPORTED: Final = {
     "drift": "all processes have the same clock",
     "slow-disk": "the disk cannot be slowed down",
     "cut-write": "the disk cannot lose power",
+    "time-out": "the timers of a process cannot be set",
     "new-address": "a process keeps the address that it listens on",
     **dict.fromkeys(
         ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
@@ -132,6 +133,8 @@ class RealRun(Servers):
         """Prepare a run; ``run`` must follow. Raises SimulationOnlyError or OSError."""
         scenario = draw_faults(scenario, seed)
         check_possible(scenario)
+        if scenario.is_raft and setup.programs:
+            raise SimulationOnlyError("no other program can be a member of a Raft group")
         super().__init__(scenario, seed, setup.keep, self._note)
         self.world = RealWorld(self.loop, seed)
         self.clients: list[SimClient] = []
@@ -202,6 +205,16 @@ class RealRun(Servers):
         elif self.scenario.sentinels and stage == 1:
             # A Sentinel looks for new replicas only every ten seconds.
             self._await(self._unconnected, _HANDSHAKE_S)
+        elif self.scenario.is_raft and not self._absent:
+            self._let_lead(self.scenario.nodes[0])
+
+    def _let_lead(self, name: str) -> None:
+        """Wait for a Raft group's first leader, and have it hand over to ``name``, if need be."""
+        if self._await(lambda: "" if running_primary(self, ()) else "no leader", START_S):
+            raise StartError("the group has elected no leader")
+        if running_primary(self, ()) != name:
+            self._operator.apply("switch", name)
+            self._await(lambda: "busy" if self._operator.procedures else "", START_S)
 
     def _unconnected(self) -> str:
         """Return "" once the primaries list all replicas, whose syncs may be yet to come."""

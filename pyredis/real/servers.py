@@ -79,6 +79,10 @@ class Servers(Group):
         if self.scenario.is_cluster:
             lines = [*CLUSTER_DEFAULTS, f"cluster-announce-ip {host.address}", *lines]
             lines.append("cluster-enabled yes")
+        if self.scenario.is_raft:
+            members = (self.ip_and_port(each).replace(" ", ":") for each in self.scenario.nodes)
+            lines = ['save ""', *lines, f"replica-announce-ip {host.address}"]
+            lines.append(f"raft-nodes {' '.join(members)}")
         return [
             "protected-mode no",  # for Redis 7.0 only 127.0.0.1 is local
             *lines,
@@ -174,7 +178,7 @@ class Servers(Group):
         if not fields:
             return None
         offset = fields.get("slave_repl_offset", fields["master_repl_offset"])
-        return fields["master_replid"], int(offset)
+        return fields.get("master_replid", ""), int(offset)  # a Raft group has no such ID
 
     def log(self, node: str) -> list[str]:
         """Return a node's log lines, with addresses rewritten to the simulator's."""

@@ -255,6 +255,15 @@ def test_long_story_keeps_all_roles_but_not_all_offsets() -> None:
     assert states[-1]["set"] == {"offset": 9999}
 
 
+def test_long_story_merges_the_samples_of_a_raft_log() -> None:
+    reports = Reports()
+    for step in range(10_000):
+        reports.add(step, "state", "a", commit=step, log=[[1, 1, min(step, 78)]])
+    changes = [each["set"] for each in reports.recorder.story()["states"]]
+    assert len(changes) < 3500
+    assert [each["log"] for each in changes if "log" in each][-1] == [[1, 1, 78]]
+
+
 @pytest.mark.slow
 @pytest.mark.skipif(not IS_LINUX, reason="real processes need Linux")
 def test_run_on_real_processes_has_a_story(tmp_path: Path) -> None:

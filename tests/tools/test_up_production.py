@@ -65,7 +65,7 @@ def proxy(group: Up, login: Target) -> list[Target]:
 
 
 def check_common(group: Up, node_project: Path, capsys: Capture) -> None:
-    """Check what holds for both kinds of groups."""
+    """Check what holds for all kinds of groups."""
     assert pasted(group, "from redis.")["r"].set("a", "1")  # type: ignore[attr-defined]
     (code,) = re.findall(r"(?s)const Redis .*?\n\n", group.text)
     code += 'r.incr("a").then(console.log).finally(() => r.disconnect())'
@@ -89,7 +89,8 @@ def check_that_no_user_lacked_a_right(capsys: Capture, *names: str) -> None:
         refused = re.findall(
             r"object\n(.*)\nusername\n(.*)", run(capsys, "cli", name, "ACL", "LOG")
         )
-        assert set(refused) <= {("flushall", "app"), ("sentinel|reset", "app")}  # the tests' own
+        tried = ("flushall", "sentinel|reset", "raft|ping")  # by the tests
+        assert set(refused) <= {(command, "app") for command in tried}
 
 
 @pytest.mark.needs("prometheus", "haproxy", "node", "npm")
@@ -153,6 +154,23 @@ def test_cluster(start: Start, node_project: Path, capsys: Capture) -> None:
     run(capsys, "up", "kill", "node-1")
     group.wait_for("RedisFailover fires: pyredis has a new primary.")
     check_that_no_user_lacked_a_right(capsys, "node-2", "node-3", "node-4")
+
+
+@pytest.mark.needs("prometheus", "haproxy", "node", "npm")
+def test_raft_group(start: Start, node_project: Path, capsys: Capture) -> None:
+    group = start("raft", "--production")
+    check_common(group, node_project, capsys)
+    assert "dump.rdb: 1 keys" in run(capsys, "backup", str(group.folder / "backup"))
+    writes, _ = proxy(group, application(capsys))
+    assert "NOPERM" in reply(writes, "RAFT", "PING")
+    assert "RedisFailover" not in group.text
+    old = run(capsys, "up", "kill", "primary").split()[0]
+    until(lambda: reply(writes, "SET", "a", "3") == "OK", LIMIT_S)
+    group.wait_for("RedisFailover fires: pyredis has a new primary.")
+    run(capsys, "up", "start")
+    run(capsys, "up", "switch", old)
+    assert run(capsys, "cli", old, "GET", "a") == "3\n"
+    check_that_no_user_lacked_a_right(capsys, "node-1", "node-2", "node-3")
 
 
 @pytest.mark.slow

@@ -97,7 +97,7 @@ def test_writer_asks_one_sentinel_after_another(rig: Rig) -> None:
     asked = f"connect 20002 timeout=1.0, {ask}, close 20002"
     assert rig.write(writer, 5) == [
         refused,
-        f"{asked}, sentinel-2 names no server of this group",
+        f"{asked}, sentinel-2 knows no primary",
         refused,
         f"{asked}, connect 2 timeout=1.0, STRLEN k, close 2, node-2: READONLY",
         refused,

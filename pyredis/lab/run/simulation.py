@@ -458,7 +458,8 @@ class Simulation:
 
     def ip_and_port(self, name: str) -> str:
         """Return a data node's ``IP port``, for use as two arguments of a command."""
-        return f"{self.network.host(name).address} {PORT}"
+        is_known_by_name = self.scenario.is_raft  # as its raft-nodes have it
+        return f"{name if is_known_by_name else self.network.host(name).address} {PORT}"
 
     def resolve(self, text: str) -> str:
         """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""

@@ -48,8 +48,7 @@ def switch(run: GroupQueries, kind: str, name: str, address: Callable[[str], str
     if kind == "sentinels":
         yield from _ask_sentinel(run, name)
         return
-    target = _listed_address(run, primary, name) if kind == "raft" else address(name)
-    yield primary, f"FAILOVER TO {target} TIMEOUT {_PAUSE_MAX_MS}"
+    yield primary, f"FAILOVER TO {address(name)} TIMEOUT {_PAUSE_MAX_MS}"
     yield from _wait_for_promotion(run, name)
     for other in run.monitors() if kind == "replication" else ():
         if _followed(run, run.ask(other, ["ROLE"])) == primary:

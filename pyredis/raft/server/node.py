@@ -92,6 +92,7 @@ class RaftNode(DataNode):
         self.handover = Handover(service)
         self.last_decisions: deque[str] = deque(maxlen=_DECISIONS_KEPT)
         self._announced: str | None = None  # the last leader that subscribers were told of
+        self.last_failover_ms = 0  # the wall time at which it last saw another member take over
         self.link_users.append(service)
         self.saver.is_ahead = lambda: service.is_ahead
         # A follower must apply committed entries even if it cannot write the RDB file.
@@ -124,6 +125,7 @@ class RaftNode(DataNode):
             addresses = *host_and_port(self._announced or leader), *host_and_port(leader)
             message = " ".join([status.GROUP_NAME, *map(str, addresses)])
             self.engine.pubsub.publish(b"+switch-master", message.encode())
+            self.last_failover_ms = self.engine.ks.now_ms if self._announced else 0
             self._announced = leader
 
     def delays_shutdown(self) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.system import files
+from pyredis.raft.rules import Raft
 from pyredis.raft.server import status
 from pyredis.raft.server.node import RaftKind, RaftNode
 from pyredis.server.data_node import DataServer
@@ -48,6 +49,7 @@ class RaftServer(DataServer):
     """The server process of a member."""
 
     kind = RaftKind
+    rules: type[Raft] = Raft
 
     node: RaftNode
     _lock: files.FileLock
@@ -59,7 +61,7 @@ class RaftServer(DataServer):
 
     def make_kind(self) -> RaftKind:
         """Return the builder of a member."""
-        return RaftKind(lambda host: listens_on(self.config, host))
+        return RaftKind(lambda host: listens_on(self.config, host), self.rules)
 
     def _open(self) -> bool:
         """Open the ports, and lock the folder. Log and return False on failure."""
@@ -98,6 +100,9 @@ class RaftServer(DataServer):
         yield Sample(
             "pyredis_raft_has_leader", "1 if a leader is known.", int(bool(raft.leader_id))
         )
+        if time_ms := self.node.last_failover_ms:
+            text = "When this member last saw a new leader."
+            yield Sample("pyredis_last_failover_timestamp_seconds", text, time_ms / 1000)
         for peer in raft.peers if service.machine.leading_term else ():
             text, labels = "The last entry that a follower has stored.", {"follower": peer}
             yield Sample("pyredis_raft_match_index", text, raft.match_index[peer], labels)

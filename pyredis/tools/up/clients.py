@@ -20,7 +20,7 @@ def variables(layout: Layout) -> list[str]:
     login = layout.application_login
     values = {
         "REDIS_NODES": ",".join(node.endpoint for node in layout.servers),
-        "REDIS_SENTINELS": ",".join(node.endpoint for node in layout.sentinels),
+        "REDIS_SENTINELS": ",".join(node.endpoint for node in layout.guides),
         "REDIS_USER": login.user,
         "REDIS_PASSWORD": login.password,
         "REDIS_CA": login.ca_file,
@@ -34,6 +34,7 @@ def _python(layout: Layout, primary: Node) -> Iterator[str]:
     yield {
         "node": "import redis",
         "sentinel": "from redis.sentinel import Sentinel",
+        "raft": "from redis.sentinel import Sentinel",
         "cluster": "from redis.cluster import RedisCluster",
     }[layout.kind]
     if login.tls:
@@ -42,11 +43,11 @@ def _python(layout: Layout, primary: Node) -> Iterator[str]:
         yield f"    ssl=True, ssl_ca_certs={ca_file})"
     elif login.password:
         yield f"login = dict(password={login.password!r})"
-    if not layout.sentinels:
+    if not layout.guides:
         name = "RedisCluster" if layout.kind == "cluster" else "redis.Redis"
         yield f'r = {name}("{primary.host}", {primary.port}, {options})'
         return
-    hosts = ", ".join(f'("{node.host}", {node.port})' for node in layout.sentinels)
+    hosts = ", ".join(f'("{node.host}", {node.port})' for node in layout.guides)
     yield f"hosts = [{hosts}]"
     if login.password:
         yield "sentinel = Sentinel(hosts, sentinel_kwargs=login)"
@@ -70,7 +71,7 @@ def _javascript(layout: Layout, primary: Node) -> Iterator[str]:
         options = f",{gap}{{ redisOptions: {{{options[1:]} }} }}" if options else ""
         yield f"const r = new Redis.Cluster([{{ {place} }}]{options})"
     else:
-        yield from _sentinel_list(layout.sentinels)
+        yield from _sentinel_list(layout.guides)
         if login.tls:
             options = (
                 f",\n {options[1:]},\n  sentinelUsername: username, sentinelPassword: password,"

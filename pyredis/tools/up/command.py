@@ -32,6 +32,7 @@ HELP: Final = """\
   pyredis up                     a standalone node
   pyredis up sentinel            a primary, two replicas, and three Sentinels
   pyredis up cluster             a cluster of three primaries, each with a replica
+  pyredis up raft                a Raft group of three, which loses no write
 
 With --production, a group has TLS, users, metrics, Prometheus and HAProxy.
 Any directive of redis.conf applies to all data servers: --maxmemory 10mb.
@@ -170,7 +171,7 @@ def _stop(home: Path) -> None:
 
 def _start(program: str, kind: str, words: Sequence[str]) -> None:
     description, options = parse(program, kind, words, "" if kind else HELP)
-    layout = description.layout()
+    layout = description.layout()._replace(rules=options.rules or "")
     if options.production:
         production.check_libraries()
     if busy := address_in_use(layout):

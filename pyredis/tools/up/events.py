@@ -42,6 +42,7 @@ _DECISIONS: Final = {
 }
 """For each decision of a cluster node: the field with its subject if that is another node, and its
 text."""
+_RAFT_STEPS: Final = ("PreVoteStarted", "PreVoteRefused", "EntriesRefused")
 
 
 class Event(NamedTuple):
@@ -85,6 +86,24 @@ def of_decision(at_s: float, decision: story.Event) -> Event | None:
     key, template = _DECISIONS[rule]
     text = template.format(**numbers, why=str(numbers.get("reason")).lower().replace("_", " "))
     return Event(at_s, numbers[key], text, (node,)) if key else Event(at_s, node, text)
+
+
+def of_raft(at_s: float, decision: story.Event) -> Event | None:
+    """Convert a Raft member's decision to an event; return None for an intermediate step."""
+    if decision["type"] != "decision" or decision["rule"] in _RAFT_STEPS:
+        return None
+    return Event(at_s, decision["node"], decision["text"].removeprefix(f"{decision['node']} "))
+
+
+def of_member(at_s: float, name: str, state: Mapping[str, Any]) -> Event:
+    """Return the event for a Raft member's new role or term, given the keys of a story's state."""
+    if state["role"] == "primary":
+        role = "leads"
+    elif state["phase"] == "candidate":
+        role = "is a candidate in"
+    else:
+        role = f"follows {state['primary'] or 'nobody'} in"
+    return Event(at_s, name, f"{role} term {state['epoch']}")
 
 
 def of_role(at_s: float, name: str, state: Mapping[str, Any]) -> Event:

@@ -5,10 +5,12 @@ The main thread owns the group. The threads of requests only read its state and 
 
 from __future__ import annotations
 
-import math
+import contextlib
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
+from math import inf
 from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
@@ -16,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.lab.wording import counted, duration
 from pyredis.local import Node, State
 from pyredis.real.group import Group, exit_reason
-from pyredis.real.hub import Report
+from pyredis.real.hub import RULES_VARIABLE, Report
 from pyredis.real.recorder import LiveRecorder
 from pyredis.real.routes import Routes
 from pyredis.tools.up import events
@@ -33,10 +35,13 @@ LOG_LINES: Final = 8
 CLOCK_STEP_S: Final = 0.5
 POLL_S: Final = 0.1
 MERGE_S: Final = 0.3
+_RULES_READY_S: Final = 5.0
 _KEPT_READY_S: Final = 20.0
 _LINKS_S: Final = 3.0  # several polls; a link that is still down by then is shown as it is
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
-_SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels", "cluster": "cluster"}
+_DEFECT: Final = re.compile(r"BUG REPORT: .*? failed.*?: (.*)")
+_SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels"}  # where the names differ
+_EVENT_OF_DECISION: Final = {"cluster": events.of_decision, "raft": events.of_raft}
 
 
 class WatchedGroup(Group):
@@ -44,7 +49,8 @@ class WatchedGroup(Group):
 
     def __init__(self, layout: Layout, home: Path, keep: Path | None) -> None:
         """Create an empty group, as ``Group`` does; ``prepare`` must follow. Raises OSError."""
-        super().__init__(_SCENARIO_KINDS[layout.kind], layout.clients, home, keep)
+        super().__init__(_SCENARIO_KINDS.get(layout.kind, layout.kind), layout.clients, home, keep)
+        self.hub.environment[RULES_VARIABLE] = layout.rules
         self.layout = layout
         self.on_poll: Callable[[], None] = lambda: None  # called a few times a second
         self._poll_s = 0.0  # when the next poll is due
@@ -53,13 +59,15 @@ class WatchedGroup(Group):
         self.alerts: tuple[str, ...] = ()  # those that Prometheus reports as firing
         self._ready_us: int | None = None
         # A kept cluster may have been left incomplete, and must run so that it can be repaired.
-        self._ready_limit_s = _KEPT_READY_S if keep else math.inf
+        # So must a group whose own rules elect no leader.
+        self._ready_limit_s = _RULES_READY_S if layout.rules else _KEPT_READY_S if keep else inf
         self._origin_s = 0.0  # the wall clock at time 0 of the story
         self._last_step: Event | None = None
         self._watch = Watch(layout, self._on_message)
         self._known: dict[str, ServerStatus] = {}  # by name: the last poll result
         self._servers = {node.name for node in layout.servers}
         self._reported: dict[str, dict[str, Any]] = {}  # by name: a server's reported state
+        self._log_sizes = {node.name: 0 for node in layout.nodes}  # in bytes, as far as read
         self._load: dict[str, ClientStatus] = {}
         self._events: SimpleQueue[Event] = SimpleQueue()
         self._new: list[Event] = []
@@ -100,6 +108,8 @@ class WatchedGroup(Group):
             self._compare_clients()
         for report in reports:
             self._compare_roles(report)
+        for name in self.processes if self.layout.rules else ():
+            self._announce_defects(name)
 
     def take_events(self) -> list[Event]:
         """Return new events, after a short delay that lets several nodes' reports be merged."""
@@ -237,6 +247,8 @@ class WatchedGroup(Group):
     def _is_served(self, node: Node) -> bool:
         """Return whether a node was polled, and reports neither its cluster nor a peer as down."""
         seen = self.seen[node.name]
+        if isinstance(seen, ServerStatus) and seen.raft is not None:
+            return bool(seen.raft.leader and seen.raft.commit_index)
         member = seen.member if isinstance(seen, ServerStatus) else None
         own = self.hub.names.addresses.keys()
         return bool(seen) and (member is None or (member.is_served and own.isdisjoint(member.down)))
@@ -246,6 +258,18 @@ class WatchedGroup(Group):
     def announce(self, event: Event) -> None:
         """Display an event that the group does not observe itself. Any thread may call this."""
         self._events.put(event)
+
+    def _announce_defects(self, name: str) -> None:
+        """Display the new exceptions in a member's log. The server itself goes on after them."""
+        with (
+            contextlib.suppress(FileNotFoundError),
+            self.processes[name].log_path.open("rb") as log,
+        ):
+            log.seek(self._log_sizes[name])
+            for error in _DEFECT.findall(log.read().decode(errors="replace")):
+                hint = f"For the traceback: pyredis up logs {name}"
+                self.announce(Event(time.time(), name, f"raised {error}", details=(hint,)))
+            self._log_sizes[name] = log.tell()
 
     def _compare_polls(self, name: str, seen: ServerStatus) -> None:
         """Report the changes of a server without a probe."""
@@ -260,8 +284,12 @@ class WatchedGroup(Group):
         if report.kind == "state" and report.node in self._servers:
             old = self._reported.setdefault(report.node, report.data)
             new = self._reported[report.node] = old | report.data
-            if old["primary"] != new["primary"]:
-                self._events.put(events.of_role(self._wall_s(report.time_us), report.node, new))
+            place = self._wall_s(report.time_us), report.node
+            if self.layout.rules:  # They need not report any decision.
+                if (event := events.of_member(*place, new)) != events.of_member(*place, old):
+                    self._events.put(event)
+            elif self.kind != "raft" and old["primary"] != new["primary"]:
+                self._events.put(events.of_role(*place, new))
 
     def _compare_clients(self) -> None:
         now_us = self._recorder.now_us
@@ -288,8 +316,8 @@ class WatchedGroup(Group):
     def _on_recorded(self, recorded: story_format.Event) -> None:
         # While a cluster starts, its first nodes suspect those that have not started yet.
         is_early = self._ready_us is None or recorded["time"] < self._ready_us
-        if self.layout.kind == "cluster" and not is_early:
-            event = events.of_decision(self._wall_s(recorded["time"]), recorded)
+        if self.kind in _EVENT_OF_DECISION and not is_early and not self.layout.rules:
+            event = _EVENT_OF_DECISION[self.kind](self._wall_s(recorded["time"]), recorded)
             if event is not None:
                 self._events.put(event)
 

@@ -32,11 +32,12 @@ _SHARED_PREFIXES: Final = (_HA_PREFIX, "loglevel ", "log-", "syslog-", "hide-use
 class Layout(NamedTuple):
     """The kind of a group, and its nodes."""
 
-    kind: str  # "node", "sentinel" or "cluster"
+    kind: str  # "node", "sentinel", "cluster" or "raft"
     nodes: tuple[Node, ...]
     shards: int = 1
     is_pyredis: bool = True  # whether the data servers are; the Sentinels always are
     logins: Mapping[str, Target] = MappingProxyType({})  # by user, with ``--production``
+    rules: str = ""  # the absolute path of ``--rules``
 
     @property
     def servers(self) -> list[Node]:
@@ -47,6 +48,11 @@ class Layout(NamedTuple):
     def sentinels(self) -> list[Node]:
         """The Sentinels of the group."""
         return [node for node in self.nodes if node.is_sentinel]
+
+    @property
+    def guides(self) -> list[Node]:
+        """The nodes that clients ask for the primary with the commands of Sentinel, if any."""
+        return self.servers if self.kind == "raft" else self.sentinels
 
     @property
     def clients(self) -> list[str]:
@@ -130,6 +136,11 @@ def clustered(port: int, shards: int, replicas: int, timeout_ms: int) -> Layout:
     nodes = _nodes(PYREDIS, port, shards * (1 + replicas))
     by_shard = [nodes[index::shards] for index in range(shards)]
     return Layout("cluster", tuple(layout.clustered(by_shard, timeout_ms, _DIRECTIVES)), shards)
+
+
+def raft(port: int, members: int, timeout_ms: int) -> Layout:
+    """Return the layout of a Raft group."""
+    return Layout("raft", tuple(layout.raft_group(_nodes(PYREDIS, port, members), timeout_ms)))
 
 
 def _nodes(program: Program, port: int, count: int) -> list[Node]:

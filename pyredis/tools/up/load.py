@@ -142,10 +142,12 @@ class Writer:
     def _find_primary(self) -> Node:
         """Return the server to connect to. Raises ClientError."""
         self._travel(self._candidate)
-        if not self._candidate.is_sentinel:
+        if not self._layout.guides:
             return self._candidate  # in a cluster, it redirects the client
         with Client(self._candidate.target, TIMEOUT_S) as sentinel:
-            address = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP_NAME) or ()
+            address = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP_NAME)
+        if not address:
+            raise ClientError(f"{self._candidate.name} knows no primary")
         endpoint = b":".join(address).decode()
         for node in self._layout.servers:
             if node.endpoint == endpoint:

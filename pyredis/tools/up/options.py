@@ -18,7 +18,7 @@ from pyredis.lab.scenario.model import OPERATIONS
 from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError
-from pyredis.tools.up.layout import PORT_MAX, Layout, clustered, monitored, single
+from pyredis.tools.up.layout import PORT_MAX, Layout, clustered, monitored, raft, single
 
 NODE_ACTIONS: Final = ("kill", "stop", "start", "restart", "pause", "resume", "switch")
 NETWORK_ACTIONS: Final = ("partition", "hold", "release", "delay", "cut", "heal")
@@ -31,7 +31,7 @@ SCENARIO_ONLY: Final = (
 _NUMBER: Final = re.compile("[0-9]{1,10}")
 _OWN_DIRECTIVES: Final = re.compile(
     "bind|dir|daemonize|logfile|replicaof|tls-.*|(replica|cluster)-announce-.*"
-    "|cluster-(enabled|port|config-file)"
+    "|cluster-(enabled|port|config-file)|raft-nodes"
 )
 """The directives that a group's addresses, roles and files depend on."""
 _PRODUCTION_DIRECTIVES: Final = (
@@ -95,6 +95,11 @@ KINDS: Final[dict[str, dict[str, Option]]] = {
         "replicas": Option(1, 0, 4, "replicas per primary"),
         "node-timeout": _time(2000, "time without a reply until PFAIL"),
     },
+    "raft": {
+        "port": PORT,
+        "members": Option(3, 1, 7, "number of members: 1, 3, 5 or 7"),
+        "election-timeout": _time(1000, "least time without a leader until an election"),
+    },
 }
 
 
@@ -124,6 +129,9 @@ class Description(NamedTuple):
             layout = single(numbers["port"])
         elif self.kind == "cluster":
             layout = clustered(*numbers.values())
+        elif self.kind == "raft":
+            layout = raft(*numbers.values())
+            _check_member(layout.nodes[0].directives, self.directives)
         else:
             count = numbers["sentinels"]
             quorum = numbers.get("quorum", count // 2 + 1)
@@ -182,7 +190,10 @@ def parse(
         add("--production", action="store_true", help=text)
         text = "with --production: let Prometheus also scrape an application"
         add("--scrape", metavar="HOST:PORT", action="append", type=_address, help=text)
-    parser.set_defaults(production=False, scrape=[])
+    if kind == "raft":
+        text = "run the class Raft of this Python file in place of pyredis/raft/rules.py"
+        add("--rules", metavar="FILE", type=_rules, help=text)
+    parser.set_defaults(production=False, scrape=[], rules=None)
     add("--web", action="store_true", help="also show the group in a browser")
     add("-d", "--detach", action="store_true", help="run in the background")
     add("--server", metavar="PROGRAM", default="", help="run another server, such as redis-server")
@@ -201,6 +212,8 @@ def parse(
         parser.error(
             "--keep with --appendonly no needs --save, as in --save 60 1, to keep any data"
         )
+    if kind == "raft" and options.server:
+        parser.error("no other program can be a member of a Raft group; remove --server")
     if options.production and options.server:
         parser.error("--production needs the metrics of pyredis, so it excludes --server")
     if options.scrape and not options.production:
@@ -212,6 +225,29 @@ def _address(text: str) -> str:
     if not re.fullmatch(r"[^/\s]+:\d{1,5}", text):
         raise argparse.ArgumentTypeError(f"{text!r} is not HOST:PORT")
     return text
+
+
+def _rules(text: str) -> str:
+    """Return the absolute path of a file with Raft's rules, after a trial of loading it."""
+    from pyredis.real.probe import load_rules
+
+    try:
+        load_rules(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+    return os.path.abspath(text)
+
+
+def _check_member(lines: Sequence[str], directives: Sequence[Sequence[str]]) -> None:
+    """Raise ToolError if a member of a Raft group would refuse these settings."""
+    config, name = Config(), ""
+    try:
+        for name, *words in (*map(shlex.split, lines), *directives):
+            if name in BY_NAME:
+                config.load(name, words)
+                config.check_mode()
+    except ConfigError as error:
+        raise ToolError(f"The members would refuse {name}: {error}") from error
 
 
 def _without_set(words: Sequence[str]) -> Iterator[str]:
@@ -239,7 +275,9 @@ def _check_directive(
     if _OWN_DIRECTIVES.fullmatch(BY_NAME[name].name if name in BY_NAME else name):
         parser.error(f"--{name} cannot be set here; start servers with your own files instead")
     if name in ("production", "scrape"):
-        parser.error(f"--{name} is an option of: pyredis up sentinel, pyredis up cluster")
+        parser.error(f"--{name} is an option of: pyredis up sentinel, cluster or raft")
+    if name == "rules":
+        parser.error("--rules is an option of: pyredis up raft")
     if owner := next((each for each in KINDS if name in KINDS[each]), None):
         parser.error(f"--{name} is an option of: pyredis up {owner}")
     if is_pyredis and name not in BY_NAME and name not in _UNCHECKED_DIRECTIVES:

@@ -36,12 +36,20 @@ _SERVER_USERS: Final = {
     "+failover +client|pause +client|unpause",
     "proxy": "+info",
 }
+_LOOKUPS: Final = (
+    "+sentinel|masters +sentinel|master +sentinel|replicas +sentinel|slaves +sentinel|sentinels "
+    "+sentinel|get-master-addr-by-name"
+)
 _SENTINEL_USERS: Final = {
     "admin": _EVERYTHING,
-    "app": "allchannels +@connection -@admin +info +role +subscribe +psubscribe +sentinel|masters "
-    "+sentinel|master +sentinel|replicas +sentinel|slaves +sentinel|sentinels "
-    "+sentinel|get-master-addr-by-name",
+    "app": f"allchannels +@connection -@admin +info +role +subscribe +psubscribe {_LOOKUPS}",
     "sentinel": _EVERYTHING,
+}
+_RAFT_USERS: Final = {
+    "admin": _EVERYTHING,
+    "app": f"{_EVERYTHING} -@admin -@dangerous +info +role {_LOOKUPS}",
+    "replica": "+raft +ping",  # The doctor tries this login with PING.
+    "proxy": "+info",
 }
 _SERVER_DIRECTIVES: Final = (
     "maxmemory 100mb",
@@ -112,11 +120,11 @@ def _users(rules: Mapping[str, str], passwords: Mapping[str, str]) -> Iterator[s
 
 
 def _for_server(layout: Layout, passwords: Mapping[str, str]) -> Iterator[str]:
-    yield from _users(_SERVER_USERS, passwords)
+    yield from _users(_RAFT_USERS if layout.kind == "raft" else _SERVER_USERS, passwords)
     yield from ("masteruser replica", f"masterauth {passwords['replica']}", *_SERVER_DIRECTIVES)
     if layout.kind == "cluster":
         yield "tls-cluster yes"
-    elif len(layout.servers) > 2:  # with fewer, a new primary would have no replica
+    elif layout.sentinels and len(layout.servers) > 2:  # or a new primary would have no replica
         yield from ("min-replicas-to-write 1", "min-replicas-max-lag 5")
 
 

@@ -50,7 +50,9 @@ class View(NamedTuple):
 
 def status(view: View) -> RenderableType:
     """Return the status tables of all nodes."""
-    tables: list[RenderableType] = [_servers(view)]
+    tables: list[RenderableType] = [
+        _members(view) if view.layout.kind == "raft" else _servers(view)
+    ]
     if view.layout.sentinels:
         tables += ["", _sentinels(view)]
     notes: list[RenderableType] = [*_cluster_warnings(view), *_load(view.clients)]
@@ -137,6 +139,19 @@ def _servers(view: View) -> Table:
     return table
 
 
+def _members(view: View) -> Table:
+    table = _table(view, "NODE", "ROLE", "TERM", "LEADER", "LAST", "COMMIT", "KEYS")
+    for node in view.layout.servers:
+        seen = view.now(node)
+        if isinstance(seen, ServerStatus) and (raft := seen.raft) is not None:
+            leader = view.layout.name_of(raft.leader) if raft.leader else "none"
+            numbers = (f"{each:,}" for each in (raft.last_index, raft.commit_index, seen.keys))
+            _add(table, node, [raft.role, str(raft.term), leader, *numbers])
+        else:
+            _add_absent(table, view, node)
+    return table
+
+
 def _slots(member: ClusterStatus) -> str:
     return member.slots[0] if len(member.slots) == 1 else f"{len(member.slots)} ranges"
 
@@ -197,7 +212,7 @@ def _table(view: View, title: str, *columns: str) -> Table:
     ):
         table.add_column(header, min_width=max(map(len, texts)), no_wrap=True)
     for header in columns:
-        is_number = header in ("KEYS", "OFFSET", "LAG", "EPOCH")
+        is_number = header in ("KEYS", "OFFSET", "LAG", "EPOCH", "TERM", "LAST", "COMMIT")
         table.add_column(header, justify="right" if is_number else "left")
     return table
 

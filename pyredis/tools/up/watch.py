@@ -35,6 +35,16 @@ class ClusterStatus(NamedTuple):
     failed: tuple[str, ...] = ()  # those that are flagged FAIL
 
 
+class RaftStatus(NamedTuple):
+    """A member's view of its Raft group, from INFO raft."""
+
+    role: str  # "leader", "follower" or "candidate"; "recovering" while it may not vote
+    term: int
+    leader: str  # an address, or ""
+    last_index: int
+    commit_index: int
+
+
 class ServerStatus(NamedTuple):
     """The polled state of a data server."""
 
@@ -44,6 +54,7 @@ class ServerStatus(NamedTuple):
     link: str  # to the primary: "up", "down", "sync"
     keys: int
     member: ClusterStatus | None = None
+    raft: RaftStatus | None = None
 
 
 class SentinelStatus(NamedTuple):
@@ -127,6 +138,8 @@ class Watch:
         if self._layout.kind == "cluster":
             nodes, info = client.call("CLUSTER", "NODES"), client.call("CLUSTER", "INFO")
             seen = seen._replace(member=parse_member(nodes.decode(), info.decode()))
+        elif self._layout.kind == "raft":
+            seen = seen._replace(raft=parse_raft(client.info("raft")))
         return seen
 
     def _subscribe_forever(self, node: Node) -> None:
@@ -170,6 +183,13 @@ def parse_member(nodes: str, info: str) -> ClusterStatus:
             failed += [line.address] if "fail" in line.flags else []
     is_ok = parse_info(info).get("cluster_state") == "ok"
     return ClusterStatus(slots, epoch, is_ok, tuple(sorted(down)), tuple(sorted(failed)))
+
+
+def parse_raft(info: dict[str, str]) -> RaftStatus:
+    """Build a member's view from its reply to INFO raft."""
+    role = info["raft_role"] if info["raft_may_vote"] == "1" else "recovering"
+    indexes = int(info["raft_last_index"]), int(info["raft_commit_index"])
+    return RaftStatus(role, int(info["raft_term"]), info["raft_leader"], *indexes)
 
 
 def parse_sentinel(
