@@ -188,3 +188,33 @@ def test_a_page_without_the_token_gets_one_message(browser: Any) -> None:
     with serve_sandbox(Sandbox()) as server, browser.new_page() as page:
         page.goto(server.url.partition("?")[0])
         assert page.locator(".problem").inner_text().startswith("Open the address")
+
+
+def test_a_raft_group_is_built_and_broken_by_clicking(sandbox: Open) -> None:
+    page = sandbox(PAIR)
+    click(page, "New…")
+    page.get_by_role("radio", name="Raft").check()
+    click(page, "Build")
+    wait_for_run(page, "raft 3")
+    assert page.get_by_role("button", name="Slow").is_visible()
+    page.get_by_label("Point of view").select_option("n3")
+    assert "its leader" in card(page, "n1").text_content()
+    page.get_by_label("Point of view").select_option("")
+
+    choose(page, "n2", "Switch to it")
+    wait_for_run(page, "switch n2")
+    page.locator(".event", has_text="n2 became a candidate in term 2").click()
+    assert page.locator("g.packet.RequestVote").count() > 0
+    page.get_by_role("tab", name="Story").click()
+    page.locator(".event", has_text="n2 became the leader of term 2").click()
+    looks(page, "n2", "primary")
+    for label, line in [
+        ("Kill", "kill n2"),
+        ("Erase", "erase n2"),
+        ("Start", "start n2"),
+        ("Time out", "time-out n2"),
+    ]:
+        choose(page, "n2", label)
+        wait_for_run(page, line)
+        assert page.evaluate(UNREADABLE) == []
+    assert page.locator(".notice.alert").count() == 0

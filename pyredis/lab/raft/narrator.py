@@ -71,7 +71,7 @@ _REQUIREMENTS: Final = (
     Requirement(
         _Code.TIMER,
         "its election timer has run out",
-        "waited for its election timer",
+        "started no election, since its timer had not run out",
         Machine.tick,
         is_automatic=True,
     ),
@@ -113,6 +113,8 @@ _TERMS: Final = {
     "replies held": _HELD,
     "discarded": "These entries were never committed, and a later leader has replaced them. No "
     "client was told that they had succeeded.",
+    "entry": "One place in the log, with the writes that a leader has put there, and its term.",
+    "recovering": "The member has no files, and must ask the others whether the group is new.",
     "snapshot": "A file with all data after one entry. It replaces the log up to that entry.",
     "election timer": "Each message of the leader winds it up again, to a random length. If it "
     "runs out, the member seeks to become the leader.",
@@ -145,6 +147,7 @@ class RaftNarrator(Narrator):
         """Yield a member's reply to RAFT WHY."""
         assert isinstance(node, RaftNode)
         unmet, text = status.first_unmet(node.service)
+        text = text.replace("none is known", "no leader is known")  # RAFT WHY puts "leader" first.
         answer = {b"failover": text, b"peers": status.why(node.service, [])[b"peers"]}
         yield Answer(group="", lines=answer_lines(answer, names), unmet=unmet.name, manual=False)
 

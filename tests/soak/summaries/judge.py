@@ -58,7 +58,7 @@ _CODES = {
     "with slots was flagged": "FAILED_OWNER",
     "could not write its log": "DISK",
     "started without its files": "FILES",
-    "for its election timer": "TIMER",
+    "its timer had not run out": "TIMER",
     "had not committed an entry": "OPENING_ENTRY",
     "refused clients": "REFUSES",
 }
@@ -121,8 +121,8 @@ class Judge:
             rf"(?:; the load ended at {TIME}, before '(.+)')?": self._no_outage,
             r"Lost: (\w+) of (\d+) acknowledged writes?(?:; the commands of a mix .*)?": self._lost,
             r"Lost: nothing to count, .*": lambda: self._lost("none", "0"),
-            rf" *(\d+)  of (\w+), acknowledged by (\w+) (?:at|from) {TIME}(?: to {TIME})?, "
-            r"and copied to ([^;]+)(?:; lost because of (.+))?": self._loss,
+            rf" *(\d+)  of (\w+), acknowledged by (\w+) (?:at|from) {TIME}(?: to {TIME})?"
+            r"(?:, and copied to ([^;]+))?(?:; lost because of (.+))?": self._loss,
             r"Unavailable: (\d+) writes? of (\w+), held only by (.+)": self._unavailable,
             r"Cache of (\w+): hits (\d+), misses (\d+), .*": self._cache,
             r"  (\w+): (.+)  \((\d+\.\d+) to .*": self._culprit,
@@ -318,11 +318,13 @@ class Judge:
         is_right = is_right and is_rounded(first, acks[0].time_us)
         is_right = is_right and is_rounded(last or first, acks[-1].time_us)
         yield from self._require(is_right, "other writes were acknowledged in that time")
-        named = {node, *re.split(", | and ", copies)} - {"no other server"}
+        # Only of a Raft group does the summary not say where the copies were.
+        yield from self._require(copies or self._scenario.is_raft, "the copies are not named")
+        named = {node, *re.split(", | and ", copies)} - {"no other server"} if copies else None
         for number in (each.write or 0 for each in acks):
             had = {name for name in evidence.run.nodes if number in evidence.ever[name, client]}
             holders = self._holders[client, number]
-            if had != named or (holders and self._primaries <= holders):
+            if named not in (None, had) or (holders and self._primaries <= holders):
                 yield f"write {number} was on {sorted(had)}, and is on {sorted(holders)}"
                 break
         for name, other in self._without(causes, evidence.end_us + 1):

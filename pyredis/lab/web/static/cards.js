@@ -6,7 +6,7 @@
 
 import { clock, count, counted, duration, namedSlots, shortId } from "./dom.js";
 import { HEADER, ROW, WIDE_CARD } from "./layout.js";
-import { termColor } from "./logs.js";
+import { lastIndex, termColor } from "./logs.js";
 import { appearance, lastAtMost, roleName } from "./run.js";
 
 const IDLE_US = 200_000; // after a client's last write
@@ -81,6 +81,13 @@ function remaining(lease, time) {
 
 const leaseLine = ({ left }) => ({ text: `lease ${duration(left, 2)}`, timed: true });
 
+/** Return a line if a partition separates a client from the server that it tries to use. */
+function unreachable(run, name, server, time) {
+  const sides = run.sides(run.state("", time).blocked ?? []);
+  const isApart = server && !sides.some((side) => side.includes(name) && side.includes(server));
+  return isApart && { text: `cut off from ${server}`, short: `${server} cut off`, alert: true };
+}
+
 /** Return the card of a client whose operations are recorded, or undefined for any other client. */
 function actorCard(run, name, state, time) {
   const { scenario, history, events } = run.story;
@@ -96,13 +103,14 @@ function actorCard(run, name, state, time) {
   const outcome = { ok: last?.label.replace("->", "→"), info: `${call}: no reply` }[last?.status];
   const grant = events.findLast((e) => e.type === "lock" && e.node === name && e.time <= time);
   const lease = remaining(grant && { from: grant.time, until: grant.until }, time);
+  const isUnknown = !isOpen && last?.status === "info";
   const status = isOpen ? `${call} …` : (outcome ?? last?.label ?? "idle");
   return {
     look: "client",
     role: "client",
     lines: [
       lease && leaseLine(lease),
-      { text: status, short: call, alert: !isOpen && last?.status === "info", look: "strong" },
+      { text: status, short: isUnknown ? `${call}: ?` : call, alert: isUnknown, look: "strong" },
     ].filter(Boolean),
     lease,
     target: last && (isOpen ? (last.instants[0]?.node ?? state.server) : last.node || state.server),
@@ -288,6 +296,18 @@ function sentinelCard(run, name, state, time) {
   };
 }
 
+/** Return a line with the members of which a leader knows that they have its next entry to commit. */
+function copiesLine(run, name, state) {
+  const { commit, matches } = state;
+  const members = run.names("data");
+  const names = members.filter((each) => each === name || matches[each] > commit);
+  const needed = Math.floor(members.length / 2) + 1;
+  const text = `${names.length > 1 ? "have" : "has"} entry ${commit + 1}`;
+  return (
+    lastIndex(state) > commit && { text, short: `entry ${commit + 1}`, marks: { names, needed } }
+  );
+}
+
 /** Return the card of a member of a Raft group. */
 function memberCard(run, name, state, time) {
   const { role, primary, phase, epoch, vote, ballot, held } = state;
@@ -295,6 +315,7 @@ function memberCard(run, name, state, time) {
   const terms = isLeader ? run.rivals(name, time).map((each) => run.state(each, time).epoch) : [];
   const kind = phase === "candidate" ? "vote" : "pre-vote";
   const votes = ballot && `${counted(ballot.voters.length, kind)}, needs ${ballot.needed}`;
+  const hasBallot = run.shows("votes") && ballot;
   const isWrong = terms.includes(epoch);
   const isReplaced = terms.some((term) => term > epoch);
   return {
@@ -308,10 +329,10 @@ function memberCard(run, name, state, time) {
     keyCount: (state.key_count ?? 0) - Object.keys(state.writes ?? {}).length,
     lines: [
       run.shows("epochs") && { text: `term ${epoch}`, look: `id ${termColor(epoch)}` },
-      run.shows("votes") &&
-        ballot && { text: votes, marks: { names: ballot.voters, needed: ballot.needed } },
+      hasBallot && { text: votes, marks: { names: ballot.voters, needed: ballot.needed } },
       held > 0 && { text: held > 1 ? `${held} replies held` : "1 reply held", timed: true },
-      !isLeader && !ballot && line(primary ? `follows ${primary}` : "knows no leader", !primary),
+      isLeader && run.shows("logs") && copiesLine(run, name, state),
+      !isLeader && !hasBallot && line(primary ? `follows ${primary}` : "knows no leader", !primary),
       run.shows("votes") && vote && vote !== name && { text: `vote: ${vote}`, look: "quiet" },
     ],
   };
@@ -321,7 +342,11 @@ function memberCard(run, name, state, time) {
 export function actualCard(run, node, time) {
   const state = run.state(node.name, time);
   const look = appearance(node, state);
-  if (look === "client") return clientCard(run, node.name, state, time);
+  if (look === "client") {
+    const card = clientCard(run, node.name, state, time);
+    const apart = unreachable(run, node.name, card.target, time);
+    return apart ? { ...card, lines: card.lines.toSpliced(1, 0, apart) } : card;
+  }
   if (look === "down" || look === "paused") {
     const since = run.spans(node.name, (each) => each.status).findLast((s) => s.from <= time);
     const lines = [
@@ -364,11 +389,12 @@ export function believedCard(run, node, time, observer) {
   if (flag && role === "replica" && run.story.kind === "cluster") role = "no slots";
   const isStopped = actual.look === "down" || actual.look === "paused";
   const isRight = flag ? isStopped : role === actual.look;
+  const word = run.story.kind === "raft" ? "leader" : "primary";
   return {
     look: flag ? "down" : role,
-    role: role === "sentinel" ? "Sentinel" : role,
+    role: { sentinel: "Sentinel", primary: word }[role] ?? role,
     lines: [
-      flag ? line(`flagged ${flag}`, true) : line(monitors ? "not suspected" : "its primary"),
+      flag ? line(`flagged ${flag}`, true) : line(monitors ? "not suspected" : `its ${word}`),
     ],
     tag: isRight ? undefined : `really ${flag ? "running" : actual.role}`,
   };

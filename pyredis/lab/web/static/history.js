@@ -77,7 +77,11 @@ export class Operations {
       legend(history),
     );
     const end = marked.at(-1)?.until ?? 0;
-    const middle = Math.max(((start ?? 0) + end) / 2, end - room / 2);
+    // Without marked operations, what follows the first fault is of most interest.
+    const firstFault = this.points.find((point) => point.fault)?.x ?? -Infinity;
+    const middle = marked.length
+      ? Math.max((start + end) / 2, end - room / 2)
+      : Math.max(0, firstFault + room / 3);
     this.scroller.scrollLeft = isUpdate && !marked.length ? scrolled : this.#centered(middle);
   }
 

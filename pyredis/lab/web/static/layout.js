@@ -18,11 +18,21 @@ const CLIENT = 112; // the least width of its card
 const NARROW = 600; // below this width, clients, servers and Sentinels are not side by side
 const SIDES = [-1, 1].map((x) => ({ x, y: 0 })).concat([-1, 1].map((y) => ({ x: 0, y })));
 const SAMPLES = 48; // points of a route
+const MEMBER = { width: 520, gap: 11 }; // of the cards of a Raft group
+const ARCS = { narrow: 62, least: 100, most: 210 }; // the room for its messages, beside the cards
 
 /** Return a column of cards with `width`, a range of rows of text, and at best `gap` apart. */
 function column(names, width, rows, extra = 0, gap = 2 * GAP) {
   const [least, most] = rows.map((count) => HEADER + count * ROW + extra + 4);
-  return { names, width, least, most, gap };
+  return { names, width, least, most, gap, leastGap: GAP, aside: 0 };
+}
+
+/** Return the members of a Raft group as a column. It shares `room` with their messages. */
+function memberColumn(names, room, extra) {
+  const aside = room < WIDE_CARD ? ARCS.narrow : clamp(room - MEMBER.width, ARCS.least, ARCS.most);
+  const width = Math.min(MEMBER.width, room - aside);
+  const rows = width < WIDE_CARD ? [1, 2] : [0, 0];
+  return { ...column(names, width, rows, extra), leastGap: MEMBER.gap, aside };
 }
 
 /** Split columns into as few bands as fit the width, of equal length if possible. */
@@ -52,7 +62,9 @@ function bands(run, width) {
   }
   const servers = run.groups.flatMap((group) => run.bySide(group));
   const data = Math.max(...run.groups.map(extra));
+  const isRaft = run.story.kind === "raft";
   if (width < NARROW) {
+    if (isRaft) return [...above, [memberColumn(servers, width - 20, data)]];
     const below = sentinels.map((name) => column([name], 220, [3, 3]));
     return [...above, [column(servers, width - 84, [1, 2], data)], ...wrapped(below, width)];
   }
@@ -62,6 +74,11 @@ function bands(run, width) {
   const rightWidth = clamp(width * (hasStreams ? 0.23 : 0.33), 160, 290);
   const gutter = clamp(width / 12, 36, 80);
   const room = width - (sentinels.length ? rightWidth + gutter : 30);
+  if (isRaft) {
+    const clientColumn = column(left, leftWidth, consoles.length ? [3, 6] : [1, 2]);
+    const members = memberColumn(servers, width - 20 - (left.length && leftWidth + 36), data);
+    return [left.length ? [clientColumn, members] : [members]];
+  }
   const serverColumn = (names, most) => {
     const card = Math.min(most, hasStreams ? 720 : 280);
     return column(names, card, card < WIDE_CARD ? [1, 2] : [0, card < 520 ? 1 : 0], data);
@@ -93,7 +110,7 @@ export class Layout {
   constructor(run, width, height) {
     const all = bands(run, width);
     const reserved = 8 + (run.shows("slots") ? SLOT_BAND : 0);
-    const least = all.map((band) => heightOf(band, (each) => each.least + GAP));
+    const least = all.map((band) => heightOf(band, (each) => each.least + each.leastGap));
     const most = all.map((band) => heightOf(band, (each) => each.most + each.gap));
     this.width = width;
     this.height = Math.max(height, sum(least) + reserved);
@@ -101,6 +118,7 @@ export class Layout {
     this.boxes = new Map(); // by name: the center and the size of the card
     this.tiles = new Map(); // by name: left, right, top and bottom
     this.routes = new Map();
+    this.members = all.flat().find((each) => each.aside); // the column of a Raft group
     const share = (this.height - reserved - sum(least)) / (sum(most) - sum(least));
     let top = 6;
     all.forEach((band, index) => {
@@ -112,18 +130,18 @@ export class Layout {
 
   #place(band, top, height) {
     const isEven = band.every((each) => each.width === band[0].width);
-    const spare = this.width - sum(band.map((each) => each.width));
+    const spare = this.width - sum(band.map((each) => each.width + each.aside));
     // Columns of different kinds have more room between them than at the edges, for the arrows.
     const margin = isEven
       ? spare / band.length / 2
       : Math.max(10, spare / 2 - 65 * (band.length - 1));
     const gutter = (spare - 2 * margin) / Math.max(1, band.length - 1);
     let x = margin;
-    band.forEach(({ names, width, least, most }, index) => {
+    band.forEach(({ names, width, least, most, leastGap }, index) => {
       const left = index ? x - gutter / 2 : 0;
       const right = index < band.length - 1 ? x + width + gutter / 2 : this.width;
       const pitch = height / names.length;
-      const rows = Math.floor((clamp(pitch - GAP, least, most) - least) / ROW);
+      const rows = Math.floor((clamp(pitch - leastGap, least, most) - least) / ROW);
       names.forEach((name, row) => {
         const y = top + row * pitch;
         this.tiles.set(name, { left, right, top: y, bottom: y + pitch });
@@ -176,6 +194,11 @@ export class Layout {
   #findRoute(from, to, minLength, shift) {
     const [start, end] = [this.boxes.get(from), this.boxes.get(to)];
     if (!start || !end || start === end) return [];
+    const { names = [], aside } = this.members ?? {};
+    if (names.includes(from) && names.includes(to)) {
+      const distance = Math.abs(names.indexOf(from) - names.indexOf(to));
+      return arc(start, end, (aside - 28) * (distance / (names.length - 1)) ** 0.7 + 8);
+    }
     const boxes = [...this.boxes.values()];
     const isHidden = (point) =>
       !(point.x > 2 && point.x < this.width - 2 && point.y > 2 && point.y < this.height - 2) ||
@@ -230,7 +253,7 @@ function rounded(corners) {
 
 const distanceOf = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
 
-function contains(box, { x, y }, marginX = 1, marginY = 1) {
+export function contains(box, { x, y }, marginX = 1, marginY = 1) {
   return (
     Math.abs(x - box.x) < box.width / 2 + marginX && Math.abs(y - box.y) < box.height / 2 + marginY
   );
@@ -243,6 +266,16 @@ function port(box, side, shift) {
     y: box.y + side.y * (box.height / 2 + 3) + (side.y ? 0 : shift),
     side,
   };
+}
+
+/** Sample half an ellipse on the right of two cards that are in one column. */
+function arc(start, end, reach) {
+  const inset = Math.sign(end.y - start.y) * 6;
+  const [x, from, to] = [start.x + start.width / 2 + 3, start.y + inset, end.y - inset];
+  return Array.from({ length: SAMPLES + 1 }, (_, step) => {
+    const angle = (Math.PI * step) / SAMPLES;
+    return { x: x + reach * Math.sin(angle), y: from + ((to - from) * (1 - Math.cos(angle))) / 2 };
+  });
 }
 
 /** Sample a cubic curve that leaves and reaches its ports at right angles. */

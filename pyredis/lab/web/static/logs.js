@@ -3,14 +3,14 @@
 import { svg, textWidth } from "./dom.js";
 import { PAD, streamLabels, TEXT } from "./shapes.js";
 
-const PITCH = 25;
+export const CELL = 25; // from one entry to the next
 const HEIGHT = 20;
 const COLORS = 5;
 const RULER = 5; // every index that is a multiple of this is labeled
 
 export const termColor = (term) => `history-${(term + COLORS - 1) % COLORS}`;
 
-const lastIndex = ({ log, snapshot = 0 }) => log?.at(-1)?.[2] ?? snapshot;
+export const lastIndex = ({ log, snapshot = 0 }) => log?.at(-1)?.[2] ?? snapshot;
 const termAt = ({ log }, index) => log?.find((run) => run[1] <= index && index <= run[2])?.[0];
 
 /** Return the terms of the entries that a member has discarded until `time`, by index. */
@@ -26,15 +26,15 @@ function discarded(run, name, time) {
   return terms;
 }
 
-function cell(look, term, x, y, height) {
-  const label = textWidth(`${term}`, TEXT, 600) < PITCH - 3 && term;
+/** Draw an entry of a term. `look` is "committed", "open" or "discarded". */
+export function cell(look, term, x, y, height) {
+  const label = textWidth(`${term}`, TEXT, 600) < CELL - 3 && term;
   return svg(
     "g.entry",
     { class: `${termColor(term)} ${look}` },
-    svg("rect", { x: x + 1, y, width: PITCH - 3, height, rx: 3 }),
-    label && svg("text", { x: x + PITCH / 2 - 0.5, y: y + height / 2 + 5 }, `${label}`),
-    look === "discarded" &&
-      svg("path.strike", { d: `M${x} ${y + height}l${PITCH - 1} ${-height}` }),
+    svg("rect", { x: x + 1, y, width: CELL - 3, height, rx: 3 }),
+    label && svg("text", { x: x + CELL / 2 - 0.5, y: y + height / 2 + 5 }, `${label}`),
+    look === "discarded" && svg("path.strike", { d: `M${x} ${y + height}l${CELL - 1} ${-height}` }),
   );
 }
 
@@ -42,16 +42,15 @@ function cell(look, term, x, y, height) {
 export function logShapes(run, name, time, cardWidth) {
   const width = cardWidth - 2 * PAD;
   const state = run.state(name, time);
-  const { commit = 0, snapshot = 0, matches = {}, status } = state;
+  const { commit = 0, snapshot = 0 } = state;
   const end = Math.max(...run.names("data").map((each) => lastIndex(run.state(each, time))));
-  const length = Math.floor(width / PITCH);
+  const length = Math.floor(width / CELL);
   const first = Math.max(1, end - length + 2);
   const indexes = Array.from({ length }, (_, at) => first + at);
-  const left = (index) => Math.max(0, index - first) * PITCH;
-  const under = (index) => [left(index), left(index) + PITCH - 1];
+  const left = (index) => Math.max(0, index - first) * CELL;
+  const under = (index) => [left(index), left(index) + CELL - 1];
   const gone = discarded(run, name, time);
   const struck = indexes.filter((index) => gone.get(index));
-  const followers = Map.groupBy(Object.keys(status === "up" ? matches : {}), (n) => matches[n]);
   const last = lastIndex(state);
   const labels = [
     last > 0 && last < first && { look: "alert", span: [0, 0], texts: [`← log ends at ${last}`] },
@@ -61,9 +60,6 @@ export function logShapes(run, name, time, cardWidth) {
       texts: ["discarded"],
     },
     commit >= first && { look: "strong", span: under(commit), texts: [`commit ${commit}`] },
-    ...[...followers]
-      .filter(([index]) => index >= first && index !== commit)
-      .map(([index, names]) => ({ look: "", span: under(index), texts: [names.join(" ")] })),
     ...indexes
       .filter((index) => index === first || index % RULER === 0)
       .map((index) => ({ look: "quiet", span: under(index), texts: [`${index}`], isFixed: true })),

@@ -118,7 +118,7 @@ export class Run {
       states.some((state) => state.priority !== states.at(-1).priority && state.role) &&
         "priorities",
       this.commands.some((each) => each.answer) && "commands",
-      "keys",
+      !(this.story.kind === "raft" && this.groups[0].length > 3) && "keys", // the logs need the room
     ];
   }
 

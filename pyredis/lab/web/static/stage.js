@@ -13,8 +13,9 @@ import {
   textWidth,
   zoom,
 } from "./dom.js";
-import { Layout, SLOT_BAND } from "./layout.js";
+import { contains, Layout, SLOT_BAND } from "./layout.js";
 import { logShapes } from "./logs.js";
+import { packet } from "./packets.js";
 import { CONSOLE } from "./run.js";
 import {
   arrow,
@@ -35,6 +36,9 @@ const FEW_LINKS = 4;
 const MESSAGE_LENGTH = 60;
 const FLIGHT_MS = 700; // of a key from one card to another
 const ROOMY_WIDTH = 900; // a stage is enlarged only as far as it remains this wide
+const ROOMY_PACKETS = 600; // on a narrower stage, messages have short labels
+const STILL = 0.4; // the share of its route at which a message is drawn that does not move
+const SYNC_US = 1000;
 const SHIFTS = { client: -14, stream: 8, message: -4, fault: 8 }; // of the ends of arrows
 
 export class Stage {
@@ -83,11 +87,12 @@ export class Stage {
     const moves = observer ? [] : slotMoves(run, time);
     const focused = this.drawing.querySelector(":focus")?.closest(".card")?.dataset.node;
     this.labels = []; // { look, label, points, isOptional }, which are placed last
+    this.packets = []; // the boxes and drawings of the messages of a Raft group
     const [walls, links] = this.#network(cards, network);
     const above = [
       moves.map(({ from, to, label }) => this.#labelled(from, to, "move", "move", label)),
       [...cards].map(([name, card]) => card.redirect && this.#redirect(name, card.redirect)),
-      !observer && this.#traffic(time, event, node),
+      !observer && this.#traffic(time, event, node, network),
     ];
     fill(
       this.drawing,
@@ -98,7 +103,13 @@ export class Stage {
           event?.node === name || (event?.nodes?.length < 4 && event.nodes.includes(name));
         return this.#card(name, card, !observer && time, isActive, name === node);
       }),
-      svg("g.above", {}, above, this.#placeLabels(cards)),
+      svg(
+        "g.above",
+        {},
+        above,
+        this.packets.map((each) => each.drawing),
+        this.#placeLabels(cards),
+      ),
       run.shows("slots") && !observer && [this.#slots(time), this.#movingSlots(moves)],
     );
     this.#flyKeys();
@@ -169,9 +180,13 @@ export class Stage {
       this.#untagged(unseen, cards, cutTag).map(([a, b]) =>
         cutLink("mutual", layout.route(a, b, 0, SHIFTS.fault)),
       ),
-      drawn.map(([from, to, delay]) =>
-        this.#labelled(from, to, delay ? "slow" : "broken", delay ? "lag" : "held", fault(delay)),
-      ),
+      drawn.map(([from, to, delay]) => {
+        // The two directions between members share an arc, and so can share a label.
+        const isTwin = ([a, b, other]) => a === to && b === from && a < b && other === delay;
+        if (layout.members && drawn.some(isTwin)) return arrow("link slow", layout.route(from, to));
+        const [look, labelLook] = delay ? ["slow", "lag"] : ["broken", "held"];
+        return this.#labelled(from, to, look, labelLook, fault(delay));
+      }),
     ];
     return [this.#walls(sides, borders), links];
   }
@@ -226,7 +241,10 @@ export class Stage {
     const isStacked = !isClient && this.run.story.kind !== "cluster";
     const shift = isClient ? SHIFTS.client : SHIFTS.stream;
     const points = this.layout.route(from, to, isStacked ? MESSAGE_LENGTH : 0, shift);
-    if (isApart(from, to) && !name.startsWith(CONSOLE)) return arrow("link broken faint", points);
+    if (isApart(from, to) && !name.startsWith(CONSOLE)) {
+      // A client's card says whom it cannot reach, and a member's arrows are for its messages.
+      return !isClient && !this.layout.members && arrow("link broken faint", points);
+    }
     if (isCut(from, to)) return cutLink("", points);
     if (directed.some((route) => route[0] === from && route[1] === to)) return null;
     return arrow(`link ${card.broken ? "broken" : card.look}`, points);
@@ -255,6 +273,7 @@ export class Stage {
         const isBoth = card.tag && card.timer;
         return { x, y: isBoth ? y : y - height / 2 - 4, width, height: isBoth ? height + 28 : 20 };
       });
+    taken.push(...this.packets);
     const ordered = this.labels.toSorted((a, b) => a.isOptional - b.isOptional);
     return ordered.map(({ look, label, points, isOptional }) => {
       const width = pillWidth(label);
@@ -266,15 +285,17 @@ export class Stage {
   }
 
   /** Draw what is in transit, and the message that the selected event is or reacts to. */
-  #traffic(time, event, node) {
+  #traffic(time, event, node, { blocked = [] }) {
     const { run, layout } = this;
-    const subject = (event ? run.causes(event).slice(0, 2) : []).find(
-      (each) => each.type === "message",
-    );
+    const isNear = (each, at) => at < 2 || (layout.members && each.arrived === event.time);
+    const subject = (event ? run.causes(event) : [])
+      .filter(isNear)
+      .find((each) => each.type === "message");
     // Heartbeats would distract from a selected event, and a broadcast would hide everything else.
     const all = run.inTransit(time).filter((each) => each.message || !event);
     const focus = node ?? event?.node;
     const shown = all.length > CROWD ? all.filter((each) => each.to === focus) : all;
+    if (layout.members) return this.#raftTraffic(shown, subject, event, time, blocked);
     const drawn = shown.map(({ from, to, progress, message }) => {
       const points = layout.route(from, to, MESSAGE_LENGTH, SHIFTS.message);
       const point = points[Math.floor(progress * points.length)];
@@ -286,6 +307,56 @@ export class Stage {
     const label = messageLabel(run, subject);
     const { node: from, to } = subject;
     return [drawn, this.#labelled(from, to, "message", "subject", label, SHIFTS.message, true)];
+  }
+
+  /** Draw the messages of a Raft group with their contents, and `subject` even if it has arrived. */
+  #raftTraffic(inTransit, subject, event, time, blocked) {
+    const isBlocked = (from, to) => blocked.some(([a, b]) => a === from && b === to);
+    const still = (message) => ({ from: message.node, to: message.to, message });
+    // What a decision sends leaves a moment later, when the disk has been synced.
+    const isEffect = (each) =>
+      event?.type === "decision" && each.cause === event.id && each.time < time + SYNC_US;
+    const effects = this.run.messages.filter(isEffect);
+    // The requests of a decision say more than the reply that has led to it.
+    const chosen = effects.some((each) => each.name !== "reply") ? undefined : subject;
+    const ids = [chosen, ...effects].map((each) => each?.id ?? -1);
+    const others = [
+      ...effects.map(still),
+      ...inTransit.filter(({ message }) => !ids.includes(message?.id)),
+    ].filter(
+      ({ from, to, message }) => !(isBlocked(from, to) && (!message || isBlocked(to, from))),
+    );
+    return [...(chosen ? [still(chosen)] : []), ...others].map((each) => {
+      const { from, to, progress, message } = each;
+      const points = this.layout.route(from, to, MESSAGE_LENGTH, SHIFTS.message);
+      const isOnArc = [from, to].every((name) => this.layout.members.names.includes(name));
+      const isChosen = chosen && message === chosen;
+      const path = message && arrow(`link ${isChosen ? "message" : "faint"}`, points);
+      // A message that has just been sent, or is held, is shown where it is easy to read.
+      const share = progress > 0 && !isBlocked(from, to) ? progress : STILL;
+      if (message && isOnArc) this.#placePacket(message, points, share);
+      const point = !(message && isOnArc) && points[Math.floor(share * points.length)];
+      return [path, point && svg("circle.packet", { transform: translate(point), r: 3.5 })];
+    });
+  }
+
+  /** Add a message to `packets`, as near to a share of its route as the others allow. */
+  #placePacket(message, points, share) {
+    const { layout } = this;
+    const { look, width, shapes } = packet(this.run, message, layout.width < ROOMY_PACKETS);
+    const card = layout.boxes.get(message.node);
+    const [left, right] = [card.x + (card.width + width) / 2 + 2, layout.width - width / 2 - 2];
+    const place = [0, 1, -1, 2, -2, 3, -3, 4, -4]
+      .map((step) => points[Math.round(clamp(share + step / 10, 0, 1) * (points.length - 1))])
+      .map(({ x, y }) => ({ x: Math.min(Math.max(x, left), right), y }))
+      .find((point) => !this.packets.some((box) => contains(box, point, width / 2, 16)));
+    if (!place) return;
+    const tip = svg("path.tip", {
+      d: "M-5 11h10l-5 6Z",
+      transform: `scale(1 ${Math.sign(points.at(-1).y - points[0].y)})`,
+    });
+    const drawing = svg("g.packet", { class: look, transform: translate(place) }, tip, shapes);
+    this.packets.push({ ...place, width, height: 24, drawing });
   }
 
   /** Let each key that has just appeared on a card fly there from the card that had it before. */
@@ -362,7 +433,6 @@ function cutLink(look, points) {
 /** Name a message briefly. Sentinels use one command both to ask for an opinion and for a vote. */
 function messageLabel(run, { name, fields, reply_to: request }) {
   if (fields.message) return fit(fields.message, 220, TEXT, 600);
-  if (fields.vote_granted !== undefined) return fields.vote_granted ? "yes" : "no";
   if (fields.candidate) return fields.candidate === "*" ? `${fields.primary} down?` : "vote for me";
   if (fields.vote) return fields.vote !== "*" ? `vote: ${fields.vote}` : fields.down ? "yes" : "no";
   return name === "reply" && request ? `reply to ${run.story.events[request].name}` : name;

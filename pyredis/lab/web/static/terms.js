@@ -39,7 +39,7 @@ const TERMS = {
 const MARGIN = 8;
 
 export class Glossary {
-  /** Watch the texts below `root`. `ownTerms()` returns the terms of the story that is shown. */
+  /** Watch the texts below `root`. `ownTerms(element)` returns those of the element's story. */
   constructor(root, ownTerms) {
     this.ownTerms = ownTerms;
     this.own = null; // the story's terms, from which `terms` and `pattern` were made
@@ -57,8 +57,7 @@ export class Glossary {
   }
 
   /** Return a pattern for all terms, with the longer ones first. Plurals match, too. */
-  #pattern() {
-    const own = this.ownTerms();
+  #pattern(own) {
     if (own !== this.own) {
       [this.own, this.terms] = [own, { ...TERMS, ...own }];
       const words = Object.keys(this.terms).sort((a, b) => b.length - a.length);
@@ -68,15 +67,15 @@ export class Glossary {
     return this.pattern;
   }
 
-  #termsIn(text) {
-    return [...new Set([...text.matchAll(this.#pattern())].map((match) => match[1]))];
+  #termsIn(text, own) {
+    return [...new Set([...text.matchAll(this.#pattern(own))].map((match) => match[1]))];
   }
 
   /** Return a sentence in which the names of nodes are tags, and terms have their definitions. */
   marked(sentence, run) {
     const parts = [];
     let end = 0;
-    for (const { 0: word, index } of sentence.matchAll(this.#pattern())) {
+    for (const { 0: word, index } of sentence.matchAll(this.#pattern(run.story.terms))) {
       parts.push(tagged(sentence.slice(end, index), run), html("span.term", {}, word));
       end = index + word.length;
     }
@@ -85,8 +84,9 @@ export class Glossary {
 
   /** Mark the texts of a drawing that contain a term. */
   underline(drawing) {
+    const own = this.ownTerms(drawing);
     for (const text of drawing.querySelectorAll("text")) {
-      if (this.#termsIn(text.textContent).length) text.classList.add("term");
+      if (this.#termsIn(text.textContent, own).length) text.classList.add("term");
     }
   }
 
@@ -99,7 +99,8 @@ export class Glossary {
     // A finger cannot hover, so a tap on a term shows its definition instead of selecting the card.
     if (event.type === "pointerdown" && event.pointerType === "touch") event.stopPropagation();
     const entry = (word) => [html("dt", {}, word), html("dd", {}, this.terms[word])];
-    document.body.append(fill(this.tip, this.#termsIn(term.textContent).map(entry)));
+    const words = this.#termsIn(term.textContent, this.ownTerms(term));
+    document.body.append(fill(this.tip, words.map(entry)));
     this.tip.showPopover();
     const [box, own] = [term.getBoundingClientRect(), this.tip.getBoundingClientRect()];
     const fitsBelow = box.bottom + own.height + 2 * MARGIN < innerHeight;

@@ -98,7 +98,7 @@ export class Timeline {
     this.left = clamp(widest + 22, 56, 110);
     this.span = this.width - this.left - RIGHT;
     this.openingX = this.x(run.highlight()?.time ?? 0);
-    this.pitch = clamp(Math.floor(130 / names.length), 14, 22);
+    this.pitch = clamp(Math.floor((run.story.kind === "raft" ? 84 : 130) / names.length), 14, 22);
     this.bottom = LANES_Y + names.length * this.pitch;
     this.drawing.setAttribute("viewBox", `0 0 ${this.width} ${this.bottom + 6}`);
     this.drawing.setAttribute("aria-valuemax", axis.end / 1e6);

@@ -19,6 +19,7 @@ const PANELS = [Timeline, Operations];
 const SHORTEST_INTERVAL_US = 200;
 const FILM = { eventsMax: 80, eventSeconds: 1.7, briefSeconds: 0.7, stepUs: 250_000, stepsMax: 10 };
 const PLAY_MS_PER_EVENT = 900;
+const SLOW = 0.05; // the speed of slow motion
 const ICONS = {
   previous: "M3 3h2v10H3ZM13 3v10L6 8Z",
   next: "M11 3h2v10h-2ZM3 3v10l7-5Z",
@@ -29,7 +30,7 @@ const HELP = [
   ["← →", "previous or next major event"],
   ["Shift ← →", "previous or next event, including messages"],
   ["Home, End", "start or end of the run"],
-  ["Space", "play or pause"],
+  ["Space", "play or pause; in a Raft group, Slow plays at a twentieth of the real speed"],
   ["W, N, S", "Why?, Why not?, Story"],
   ["C", "go to the cause of the event"],
   ["B", "the world as the selected node believes it"],
@@ -43,6 +44,7 @@ const HELP = [
   ["Ring", "time left until a node's next deadline"],
   ["Cells", "acknowledged writes, colored by replication ID; hollow if a replica lacks them"],
   ["Numbered cells", "a Raft log: each entry has its term, and is hollow until it is committed"],
+  ["Moving shapes", "Raft's messages: cells are entries, ✓ and ✕ replies, and dots heartbeats"],
   ["Red cells", "framed: on one server only; struck out: discarded. Click for the two histories"],
   ["Arrows", "writes and replication; dashed if interrupted, amber for a message"],
   ["✕, held, +1 s", "a link is cut, as by a wall; one direction is blocked; one direction is slow"],
@@ -69,6 +71,7 @@ export class Viewer {
       onNode: (node) => this.update({ node }),
       onObserver: (observer) => this.update({ observer }),
     });
+    this.glossary = null; // made with the first story
     this.resizes = new ResizeObserver(() => this.resize());
     addEventListener("keydown", (event) => this.#onKey(event));
   }
@@ -77,7 +80,10 @@ export class Viewer {
   show(stories) {
     const [run, other] = this.#load(stories);
     const event = run.highlight();
-    this.glossary ??= new Glossary(this.root, () => this.runs[0].story.terms);
+    this.glossary ??= new Glossary(this.root, (element) => {
+      const pane = this.panes.find((each) => each.element.contains(element));
+      return (pane ?? this.view).run.story.terms;
+    });
     this.view = {
       run,
       event,
@@ -93,6 +99,7 @@ export class Viewer {
       everything: false,
       panel: PANELS.findLastIndex((each) => each.suits(run.story)),
       playing: false,
+      slow: false,
     };
     this.panes = this.runs.map((each) => this.#pane(each));
     this.heading = html("div.heading");
@@ -277,10 +284,12 @@ export class Viewer {
     const { times, end } = this.axis;
     const wantedMs = this.view.elastic ? times.length * PLAY_MS_PER_EVENT : end / 1000;
     const totalMs = clamp(wantedMs, 10_000, 120_000);
-    const first = this.axis.position(this.view.time) % 1;
-    const startMs = performance.now();
+    let position = this.axis.position(this.view.time) % 1;
+    let lastMs = performance.now();
     const advance = () => {
-      const position = first + (performance.now() - startMs) / totalMs;
+      const nowMs = performance.now();
+      position += (nowMs - lastMs) * (this.view.slow ? SLOW / (end / 1000) : 1 / totalMs);
+      lastMs = nowMs;
       this.seek(this.axis.time(position), { playing: position < 1 });
       this.frame = requestAnimationFrame(() => this.view.playing && advance());
     };
@@ -399,7 +408,7 @@ export class Viewer {
     return html("code", { title: text }, text.replace(/^title /, ""));
   }
 
-  /** Fill in the title and the points of view. */
+  /** Fill in the title, and the controls that depend on the stories. */
   #describe() {
     const { story, nodes } = this.runs[0];
     const title = story.title || story.source;
@@ -411,6 +420,8 @@ export class Viewer {
         chips(story),
       ],
     );
+    this.slowButton.hidden = !this.runs.some((run) => run.story.kind === "raft");
+    this.view.slow &&= !this.slowButton.hidden;
     const names = ["", ...nodes.keys()];
     // Replacing the options would close the list while the user chooses from it.
     if (`${names}` === `${[...this.observers.options].map((each) => each.value)}`) return;
@@ -432,6 +443,7 @@ export class Viewer {
       return isOffered ? [html("button", { "data-panel": panel, onclick }, label)] : [];
     });
     this.playButton = button("play", "Play or pause", () => this.togglePlay());
+    this.slowButton = this.#switch("slow", "Slow");
     this.observers = html("select", {
       "aria-label": "Point of view",
       onchange: ({ target }) =>
@@ -443,6 +455,7 @@ export class Viewer {
       button("previous", "Previous major event", () => this.step(-1)),
       this.playButton,
       button("next", "Next major event", () => this.step(1)),
+      this.slowButton,
       this.observers,
       this.difference !== undefined &&
         html("button", { onclick: () => this.seek(this.difference) }, "First difference"),

@@ -213,6 +213,11 @@ export class DocumentPage {
       if (!scenes[at]) return;
       list.children[at].firstChild.ariaCurrent = true;
       screen.viewer.select(result.story.events[scenes[at].event]);
+      // A small screen shows only a part of the stage, which should be the part that acts.
+      const acting = this.side.querySelector(".halo")?.getBoundingClientRect();
+      const limit = this.side.querySelector("nav").getBoundingClientRect().top;
+      if (acting)
+        this.side.scrollTop += Math.max(0, acting.bottom - limit) + Math.min(0, acting.top);
     };
     const onkeydown = (event) => {
       const at = [...list.children].indexOf(event.currentTarget.parentNode);

@@ -166,10 +166,7 @@ export class ExercisePage {
       Object.entries(grade.score).map(([name, value]) => html("p", {}, `Score, ${name}: ${value}`)),
       warnings.map((text) => html("p.note", {}, text)),
       stories.length > 0 && html("p", {}, control(`${label} ↓`, show)),
-      calls.length > 0 && [
-        html("p.note", {}, "Just before the failure:"),
-        listing(calls),
-      ],
+      calls.length > 0 && [html("p.note", {}, "Just before the failure:"), listing(calls)],
     );
     if (stories.length) screen.show(this.place, stories);
     const [, line] = message.split(`${file}, line `);
