@@ -68,6 +68,8 @@ def _sources() -> Iterator[tuple[str, str]]:
 
 
 def _obstacle(scenario: Scenario) -> str:
+    if scenario.is_raft:
+        return "Redis has no Raft groups"
     try:
         check_possible(scenario)
     except SimulationOnlyError as error:

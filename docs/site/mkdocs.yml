@@ -74,6 +74,7 @@ nav:
       - browser.md
       - histories.md
   - How to teach:
+      - term.md
       - lecturers.md
       - lessons.md
       - own-exercises.md

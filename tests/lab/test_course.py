@@ -46,7 +46,7 @@ def test_all_claims_hold(document: Document) -> None:
 
 
 def test_each_lesson_has_all_parts() -> None:
-    assert len(LESSONS) == 16
+    assert len(LESSONS) == 19
     for lesson in LESSONS:
         assert len(blocks(lesson, "predict")) >= 3, lesson["name"]
         assert blocks(lesson, "task")[0]["hint"]
@@ -225,8 +225,8 @@ def test_a_lecturers_lesson_follows_the_built_in_ones(
     (tmp_path / "lessons").mkdir()
     (tmp_path / "lessons/01-read-only.md").write_text(EXAMPLE)
     monkeypatch.setenv("PYREDIS_COURSE", str(tmp_path))
-    assert main(["list", "lessons"]) == main(["lesson", "17"]) == 0
-    assert re.search(r"17  read-only .*Answer: b\) An error", capsys.readouterr().out, re.S)
+    assert main(["list", "lessons"]) == main(["lesson", "20"]) == 0
+    assert re.search(r"20  read-only .*Answer: b\) An error", capsys.readouterr().out, re.S)
 
 
 @pytest.mark.parametrize(

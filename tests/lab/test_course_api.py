@@ -35,7 +35,7 @@ def ask(type_: str, sandbox: Sandbox | None = None, **values: Any) -> Any:
 
 def test_the_catalog_has_markup_as_text_and_only_safe_links(own: Path) -> None:
     catalog = ask("course")
-    assert [len(each) for each in catalog.values()] == [17, 19, 25]
+    assert [len(each) for each in catalog.values()] == [20, 19, 27]
     assert str(CATALOG.parent.parent) not in json.dumps(catalog)  # a site is public
     ((tag, _, content),) = catalog["lesson"][-1]["blocks"][0]["markdown"]
     assert tag == "p"

@@ -266,6 +266,9 @@ def _scene(story: Story, event: Event, caption: str) -> Scene:
         state = states[name]
         if state.get("status") != "up":
             nodes.append(f"{name}: {state.get('status', 'down')}")
+        elif "log" in state:  # a member of a Raft group
+            role = "leader" if state["role"] == "primary" else state.get("phase") or "follower"
+            nodes.append(f"{name}: {role} in term {state['epoch']}")
         elif state.get("role") == "replica":
             nodes.append(f"{name}: replica of {state.get('primary')}")
         else:

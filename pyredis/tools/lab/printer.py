@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 _WIDTH_MAX: Final = 100
 _TIME_WIDTH: Final = 10
 _LISTING_INDENT: Final = 4
+_OPERATIONS_MAX: Final = 20
 _THEME: Final = Theme({"markdown.code": "cyan", "markdown.item.number": "none"})
 _CHANGE_STYLES: Final = {"+": "green", "-": "red"}
 _RESULT_LINES: Final = ("Outage", "Lost", "Cache")
@@ -188,12 +189,21 @@ class Printer:
             stories.add_column(name, ratio=1)
         stories.add_row(*(_timeline(result["story"]) for result in results))
         self._print(stories)
+        if all(result["story"].get("history") for result in results):
+            histories = Table(box=None, pad_edge=False, expand=True, padding=(0, 2))
+            for name in block["experiments"]:
+                histories.add_column(f"The history of '{name}'", ratio=1)
+            histories.add_row(*(_operations(result["story"]) for result in results))
+            histories.add_row(*(_verdict(result["story"]) for result in results))
+            self._print(histories)
         values = Table("", *block["experiments"], box=None, pad_edge=False, padding=(0, 2))
         for row in block["rows"]:
             values.add_row(row["label"], *(result["values"][row["measure"]] for result in results))
         self._print(values)
         if block["simulator_only"]:
             self._print(Text(f"Only the simulator shows this: {block['simulator_only']}", "dim"))
+            return
+        if results[0]["story"]["kind"] == "raft":  # Redis has no such groups.
             return
         options = "--real --patience 30 --server redis-server"
         if results[0]["story"]["kind"] == "sentinels":
@@ -233,3 +243,25 @@ def _timeline(story: Story) -> Table:
         time, _, sentence = line.strip().rpartition("  ")
         table.add_row(Text(time, "dim"), sentence)
     return table
+
+
+def _operations(story: Story) -> Text:
+    """Return the operations from just before the first step on, and all that the verdict names."""
+    bars = story["history"]["bars"]
+    step_us = next((each["time"] for each in story["events"] if each["type"] == "fault"), 0)
+    first = max(0, sum((bar["call_time"] or 0) < step_us for bar in bars) - 2)
+    lines = []
+    for at, bar in enumerate(bars):
+        if bar["marked"] or first <= at < first + _OPERATIONS_MAX:
+            label = bar["label"].replace(": ?", ": no reply")
+            line = f"{seconds(bar['call_time'] or 0):>8} {bar['client']}: {label}"
+            line += f", at {bar['node']}" if bar["status"] != "info" else ""
+            lines.append(Text(f"{line} (!)", "bold red") if bar["marked"] else Text(line))
+        elif not lines or lines[-1].plain.strip() != "...":
+            lines.append(Text("...".rjust(8), "dim"))
+    return Text("\n").join(lines)
+
+
+def _verdict(story: Story) -> Text:
+    """Return the first line of the first verdict on a story's history."""
+    return Text(story["history"]["verdicts"][0][0], "bold")

@@ -46,8 +46,8 @@ def test_the_guide_shows_what_happens(
         assert matches_lab_output(shown, printed), f"{command}\n{printed}"
 
 
-def test_the_semester_plan_has_every_exercise_and_only_existing_pitfalls() -> None:
-    rows = re.findall(r"(?m)^\| \d+ \|.*", (ROOT / "docs/lecturers.md").read_text("utf-8"))
+def test_the_plan_for_a_term_has_every_exercise_and_only_existing_pitfalls() -> None:
+    rows = re.findall(r"(?m)^\| \d+ \|.*", (ROOT / "docs/term.md").read_text("utf-8"))
     pitfalls, exercises = (
         {name for row in rows for name in re.findall(r"`(.*?)`", row.split("|")[column])}
         for column in (3, 4)
