@@ -83,17 +83,19 @@ class Algorithm(Exercise):
 def last_events(story: Story) -> list[str]:
     """Return the last major events of a run as lines of text. What was printed is among them.
 
-    A sentence that recurs between two faults is listed once, with its count.
+    So is the message whose arrival ended the run, and all faults if they are few. A sentence that
+    recurs between two faults is listed once, with its count.
     """
     lines: dict[tuple[int, str], list[int]] = {}  # the times, by the number of faults and the text
-    faults = 0
+    faults: list[str] = []
     for each in story["events"]:
-        faults += each["type"] == "fault"
-        if each["major"] and each["type"] != "violation":
-            lines.setdefault((faults, each["text"]), []).append(each["time"])
+        faults += [each["text"]] * (each["type"] == "fault")
+        if (each["major"] or each.get("arrived") == story["end"]) and each["type"] != "violation":
+            lines.setdefault((len(faults), each["text"]), []).append(each["time"])
     return [
         printable(f"{times[0] / 1e6:7.3f} s  {text}" + f" ({len(times)} times)" * (len(times) > 1))
-        for (_, text), times in [*lines.items()][-24:]
+        for number, ((_, text), times) in enumerate(lines.items())
+        if number >= len(lines) - 24 or (text in faults and len(faults) <= 12)
     ]
 
 

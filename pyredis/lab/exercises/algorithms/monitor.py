@@ -47,6 +47,9 @@ class _MonitorNarrator(Narrator):
         return Content(name, f"sent {to} {message}", {"message": message}, message[:16])
 
     def reply(self, request: str, reply: Reply, to: str, names: Names) -> Content | None:
+        if request == "PSYNC" and text(reply).startswith("FULLRESYNC"):
+            words = f"began to replace the data of {to} with its own (a full sync)"
+            return Content("FULLRESYNC", words, is_major=True)
         if request != "MESSAGE":
             return None
         message = text(reply[0])[:200]
@@ -92,7 +95,7 @@ class OwnMonitor(Algorithm):
     Such a text can aim at a design's own failover. A first run without the lines that have a ``$``
     finds the first REPLICAOF NO ONE. ``$leader`` is then the monitor that has sent it, and
     ``$chosen`` its receiver. ``$before`` and ``$after`` are times around it, and ``$later`` is a
-    second after it.
+    second after it. If the text has ``$demoter``, that and the times are of the next REPLICAOF.
     """
 
     kind = "monitor"
@@ -123,7 +126,7 @@ class OwnMonitor(Algorithm):
     def _filled(self, level: Any, faults: str, time_us: int = 0, *nodes: str) -> str:
         offsets_us = {"before": -1, "after": 20_000, "later": US_PER_S}
         values = {name: f"{time_us + offset_us}us" for name, offset_us in offsets_us.items()}
-        values |= dict(zip(("chosen", "leader"), nodes, strict=False))
+        values |= dict(zip(("chosen", "leader", "demoter"), (*nodes, *nodes[1:]), strict=False))
         values["monitors"] = " ".join(f"s{number + 1}" for number in range(level.monitors))
         text = Template(self.setup + faults)
         return text.safe_substitute(values, quorum=majority(level.monitors), outage=level.outage)
@@ -137,11 +140,16 @@ class OwnMonitor(Algorithm):
         run = _Run(parse_scenario(plain), seed, kind=_MonitorKind(modules))
         monitors = [each for each in run.servers.values() if isinstance(each, MonitorNode)]
         run.start()
-        while not (run.is_over or any(each.promotions for each in monitors)):
+        while not run.is_over:
             run.advance(run.world.now_us + US_PER_S // 10)
-        found = [(*each.promotions[0], each.name) for each in monitors if each.promotions]
-        # Without a promotion, the expectations say what is wrong.
-        return self._filled(level, faults, *min(found)) if found else plain
+            orders = sorted((*order, each.name) for each in monitors for order in each.orders)
+            for time_us, chosen, _, leader in [each for each in orders if each[2]][:1]:
+                if "$demoter" not in faults:
+                    return self._filled(level, faults, time_us, chosen, leader)
+                for later_us, _, is_promotion, demoter in orders:
+                    if later_us >= time_us and not is_promotion:
+                        return self._filled(level, faults, later_us, chosen, demoter)
+        return plain  # Its expectations say what is wrong.
 
     def run(self, level: Level, seed: int, modules: Modules) -> Result:
         """Judge one run."""

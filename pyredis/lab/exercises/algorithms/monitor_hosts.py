@@ -37,7 +37,8 @@ class MonitorNode(SimNode):
         self.module, self.servers = module, run.scenario.nodes
         self.peers = [each for each in run.scenario.sentinels if each != name]
         self.saved: dict[str, object] = {}
-        self.promotions: list[tuple[int, str]] = []  # when it has asked to promote which server
+        # For each REPLICAOF that it has sent: the time, the server, and whether it is a promotion.
+        self.orders: list[tuple[int, str, bool]] = []
         self.steps = 0
 
 
@@ -146,8 +147,8 @@ class Monitor:
                 for words in ([text(word).upper() for word in each] for each in commands):
                     if words[:1] not in ([each] for each in _COMMANDS):
                         raise ValueError(f"a command other than {', '.join(_COMMANDS)}")
-                    if words == ["REPLICAOF", "NO", "ONE"]:
-                        node.promotions.append((node.world.now_us, name))
+                    if words[0] == "REPLICAOF":
+                        node.orders.append((node.world.now_us, name, words[1:] == ["NO", "ONE"]))
                 self._send(task, name, PORT, commands, timeout_s)
             case _:
                 raise ValueError("something that is not from the module lab, such as asyncio")
