@@ -207,7 +207,9 @@ class Judge:
                 if text == action and is_rounded(when or "0", t * bool(when))
             ]
             named = [each for each in steps if each.time_us in times]
-            named = [each for each in named if show_action(each.words) == action] or named
+            named = [each for each in named if show_action(each.words) == action] or [
+                each for each in named if each.words[0] == action.partition(" ")[0]
+            ]
             kept = tuple(each for each in steps if each not in named and each.time_us < until_us)
             scenario = replace(self._scenario, steps=kept, faults=(), expectations=())
             end_us = min(until_us + _WINDOW_US, self._evidence.end_us)
