@@ -6,7 +6,9 @@ import pytest
 
 from pyredis.lab.raft.safeguards import SAFEGUARDS
 from pyredis.raft.extensions.quorum import Quorum
+from pyredis.raft.extensions.recovery import Phase, Recovery
 from pyredis.raft.log import Log
+from pyredis.raft.messages import RecoverReply
 from pyredis.raft.rules import Raft
 from tests.raft import exhaustive
 from tests.raft.simulation import removing, simulate
@@ -61,6 +63,13 @@ def test_a_stall_is_not_excused_once_answers_have_followed_it() -> None:
     quorum.on_answer("b", 0)
     quorum.excuse(4990)
     assert quorum.deadline_ms == 5100
+
+
+def test_a_recovery_that_was_interrupted_in_a_later_term_ends() -> None:
+    recovery = Recovery(Raft("a", ["b", "c"], 100, Random(0), 7, "a", Log()), is_recovered=False)
+    recovery.on_reply("b", RecoverReply(6, True, False, 3, 6))
+    recovery.on_reply("c", RecoverReply(6, True, True, 3, 6))
+    assert recovery.phase is Phase.CATCHING_UP
 
 
 @pytest.mark.slow

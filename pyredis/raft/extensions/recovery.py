@@ -72,8 +72,12 @@ class Recovery:
         if has_all_answers and term == 0:
             self._finish(is_new_group=True)
             return
-        leader = next((each for each in answers if each.is_leader and each.term == term), None)
-        if leader is None or sum(answer.is_recovered for answer in answers) < raft.majority:
+        # A member that is still asking may have a later term, of which no leader will ever hear.
+        intact = [answer for answer in answers if answer.is_recovered]
+        if len(intact) < raft.majority:
+            return
+        leader = max(intact, key=lambda answer: (answer.term, answer.is_leader))
+        if not leader.is_leader:
             return
         if not has_all_answers:
             if raft.now_ms < self._patience_ms:
