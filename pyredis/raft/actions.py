@@ -39,7 +39,7 @@ class Refusal(Enum):
     ALREADY_VOTED = "its vote in this term is taken"
     LOG_BEHIND = "its own log is more up to date"
     HAS_LEADER = "it still hears from a leader"
-    RECOVERING = "it has started without its files"
+    RECOVERING = "it has started with an empty folder, and has not joined the group yet"
     LOG_MISMATCH = "it lacks the entry that precedes them"
 
 

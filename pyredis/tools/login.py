@@ -49,7 +49,7 @@ def add_login(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("connection", conflict_handler="resolve").add_argument
     add("-u", dest="url", default="", metavar="SERVER", help="the server, as an option")
     add("-h", "--host", nargs="?", action=_HostOrHelp, help="without a value, show this help")
-    add("-p", "--port", type=_port, help="also selects one of several groups of 'pyredis up'")
+    add("-p", "--port", type=_port, help="with a node's name, selects a group of 'pyredis up'")
     add("-s", "--socket", default="", help="path of a Unix socket, in place of host and port")
     add("--user", default="", help="ACL user")
     add("-a", "--pass", dest="password", help="password; safer in the variable REDISCLI_AUTH")

@@ -92,6 +92,17 @@ def test_a_power_cut_at_any_step_leaves_the_last_state_or_the_next() -> None:
     assert outcomes == {(1, 0), (2, 0), (2, 1)}
 
 
+def test_other_members_are_refused_only_once_the_member_has_joined() -> None:
+    disk, others = SimDisk(), (*MEMBERS[:2], "other:1")
+    storage = opened(disk)
+    storage.prepare()
+    assert storage.flush(Notes())
+    assert Storage(disk.sub("raft"), MEMBERS[0], others).current_term == 0
+    work(storage, [])
+    with pytest.raises(FolderError, match="it belongs to a group"):
+        Storage(disk.sub("raft"), MEMBERS[0], others)
+
+
 def test_damage_before_the_last_record_is_refused() -> None:
     disk = SimDisk()
     work(opened(disk), [])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 import tempfile
@@ -131,7 +132,7 @@ def test_the_manual_backs_up_uploads_and_restores(
     text = (ROOT / "docs/backup.md").read_text("utf-8")
     if program != local.PYREDIS:
         text = text.replace("$ pyredis-server", f"$ {program[0]}")
-        text = text.replace(" -d --port", f" -d --server {program[0]} --port")
+        text = re.sub("(?<!raft) -d --port", f" -d --server {program[0]} --port", text)
     monkeypatch.setenv("RCLONE_CONFIG_STORE_TYPE", "alias")  # a local folder is the remote
     monkeypatch.setenv("RCLONE_CONFIG_STORE_REMOTE", str(tmp_path / "store"))
     # With a temporary folder of their own, the tools do not see the user's groups.

@@ -313,7 +313,7 @@ def test_report_and_errors(capsys: pytest.CaptureFixture[str]) -> None:
         out = capsys.readouterr().out
         assert "See:  pyredis lab lesson pitfall/maxmemory\n" in out
         assert f"2. Not checked: The settings of {server.target.name}. CONFIG GET was" in out
-        assert "Examined 1 node: 3 findings.\nNo, it would not survive" in out
+        assert "Examined 1 node: 3 findings.\nNo, if a primary failed" in out
         server.call("ACL", "SETUSER", "default", ">secret")
         for login, message in (([], "NOAUTH"), (["--pass", "wrong"], "WRONGPASS")):
             assert main(["doctor", server.target.name, *login]) == 1

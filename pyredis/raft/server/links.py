@@ -160,7 +160,8 @@ class Link:
             for reply in self._reader.replies():
                 call = self._in_flight
                 if isinstance(reply, Failure) or not (self._greetings or call):
-                    self.close(f"it replies: {reply}")
+                    needs_login = str(reply).startswith(("NOAUTH", "WRONGPASS"))
+                    self.close(f"it replies: {reply}" + " Check masterauth here." * needs_login)
                     return None
                 self._greetings = max(0, self._greetings - 1)
                 if not self._greetings:

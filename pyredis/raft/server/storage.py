@@ -120,6 +120,9 @@ class Storage:
             raise FolderError(f"the log has the unknown format {version}")
         me, members, snapshot_index, snapshot_term = header
         if members != self._identity[1]:
+            terms = (save[0] for _, saves in records for save in saves)
+            if not any(terms) and not Notes(*records[-1][0]).is_recovered:
+                return  # The member has never joined a group, perhaps because of a typing error.
             raise FolderError(f"it belongs to a group with the raft-nodes {' '.join(members)}")
         if me != self._identity[0]:
             raise FolderError(f"it belongs to the member {me}")

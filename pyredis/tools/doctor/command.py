@@ -40,7 +40,7 @@ The exit status is 0 for yes, also with warnings. It is 1 for no, or if somethin
 """
 _VERDICTS: Final = {
     "yes": "Yes, it would survive the loss of a primary, with all replicated writes.",
-    "no": "No, it would not survive the loss of a primary with its data and its other nodes.",
+    "no": "No, if a primary failed, it could lose its service, its data or another node.",
     "unknown": "Whether it would survive the loss of a primary is unknown.",
 }
 _ONE_MACHINE: Final = (

@@ -46,13 +46,14 @@ def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
     online = {line[3:].partition(",")[0] for line in lines if line.startswith("id=")}
     leaders = {each.info["raft_leader"] for each in members} - {""}
     seen_up = [host_and_port(each) for each in online | leaders]
-    yield from survey.absentees(seen_up)
+    # The pitfall that such a finding names is about Sentinel.
+    yield from (each._replace(pitfall="") for each in survey.absentees(seen_up))
     if any(survey.is_hidden(each, each in seen_up) for each in addresses):
         return
     leader = max(members, key=lambda each: (each.is_primary, each.number("raft_term")))
     if not leader.is_primary:
         cure = "Unless an election is under way, pyredis why gives the reason."
-        yield error("The group has no leader.", "It serves no client.", cure, "lost-majority")
+        yield error("The group has no leader.", "It serves no client.", cure)
         return
     followers = [each for each in members if each is not leader]
     current = [each for each in followers if each.info["raft_id"] in online]
@@ -124,7 +125,6 @@ def _election(
             "No write is lost, but the group is down until that member returns. A follower with "
             "the last write votes for no other that lacks it.",
             _CURE,
-            "lost-majority",
         )
 
 

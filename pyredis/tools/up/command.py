@@ -93,6 +93,8 @@ def main(arguments: Sequence[str], program: str) -> int:
         print(HELP, end="")
         return 0
     port = _take_port(program, words)
+    if not verb.endswith(":"):
+        words = ["primary" if each == "leader" else each for each in words]
     if verb == "status":
         if words:
             raise ToolError(f"{program} status shows all nodes: remove {' '.join(words)}")

@@ -151,6 +151,7 @@ class Session:
         group, layout = self._group, self._group.layout
         parts = clients.lines(layout, group.entry())
         parts += [[*self._companions.lines()]] if self._companions and self._is_ready else []
+        parts += [[f"The members run the rules in {layout.rules}"]] if layout.rules else []
         parts += [[f"In a browser: {self._url}"]] if self._url else []
         return Text("".join("\n" + "\n".join(lines) + "\n" for lines in parts))
 
