@@ -57,6 +57,8 @@ _NOT_WITH_RAFT = {
     "min-replicas-to-write": "every write waits for a majority",
     "replica-read-only": "only the leader may change the data",
     "replica-ignore-maxmemory": "only the leader may change the data",
+    "import-mode": "the leader must delete the expired keys that it meets",
+    "rdb-version": "a snapshot must keep all of the data",
 }
 
 

@@ -445,11 +445,11 @@ class Settings:
         note="A Raft follower that hears no leader waits between once and twice this many "
         "milliseconds before it stands for election.",
     )
-    raft_ignore_errors_at: int = number(
+    raft_ignore_errors_until: int = number(
         0,
         change=AT_START,
-        note="The index of an entry in Raft's log whose commands are skipped if they fail. It is "
-        "for the case that a defect has stopped all members there.",
+        note="Up to the entry with this index, commands in Raft's log are skipped if they fail. It "
+        "is for the case that a defect has stopped all members.",
     )
     raft_log_max_size: int = size(
         32 * _MB,

@@ -11,6 +11,8 @@ from pyredis.persistence.rdb.dataset import load
 from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.client.replies import Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
+from pyredis.raft.actions import StepDown
+from pyredis.raft.server.commands import command_table
 from pyredis.server.assembly import StartError
 from tests.raft.simulation import TIMEOUT_US, Group
 
@@ -451,12 +453,12 @@ def test_a_ttl_that_overflows_does_not_stop_the_followers(rig: Rig) -> None:
 
 @pytest.mark.parametrize("skipped", [0, 2])
 def test_an_effect_that_fails_stops_a_member_unless_it_is_told_to_go_on(skipped: int) -> None:
-    rig = Rig(3, f"raft-ignore-errors-at {skipped}")
+    rig = Rig(3, f"raft-ignore-errors-until {skipped}")
     rig.leader.service.effects.take(0, encode_command([b"INCRBY", b"a", b"x"]))
     rig.leader.later(lambda: None)
     rig.run(TIMEOUT_US)
     assert bool(rig.violations) != bool(skipped)
-    assert skipped or "raft-ignore-errors-at 2" in rig.violations.pop(0)
+    assert skipped or "raft-ignore-errors-until 2" in rig.violations.pop(0)
 
 
 def test_a_committed_library_has_no_limit_of_time(
@@ -550,7 +552,71 @@ def test_a_damaged_snapshot_is_not_installed(rig: Rig) -> None:
     follower.erase()
     follower.boot()
     rig.run(3 * TIMEOUT_US)
-    assert "damaged; BGREWRITEAOF" in rig.why(leader)
+    assert "damaged; write, then BGREWRITEAOF" in rig.why(leader)
     rig.connect().send("SET b 1", "BGREWRITEAOF")
     rig.run(5 * TIMEOUT_US)
     assert hand_over(rig, follower)("EXISTS a b") == 2
+
+
+def test_followers_do_not_meet_a_key_that_expired_during_a_pause(rig: Rig) -> None:
+    client = rig.connect()
+    client.send("DEBUG SET-ACTIVE-EXPIRE 0", "SADD s 1", "SET k v PX 5")
+    client.send("MULTI", "CLIENT PAUSE 10 WRITE", "SUNIONSTORE d k s", "EXEC", wait_us=TIMEOUT_US)
+    assert hand_over(rig, rig.followers[0])("SMEMBERS d") == [b"1"]
+
+
+def test_what_a_script_writes_after_its_leader_has_stepped_down_is_taken_back(rig: Rig) -> None:
+    old = rig.leader
+
+    def within_a_script() -> None:
+        old.engine.ks.unit.depth += 1
+        old.service.machine.step_down(StepDown.DISK_FAILED)
+        old.service.finish_step()
+        old.engine.ks.dbs[0].put(b"ghost", b"1")
+        old.engine.ks.dirty += 1
+        old.engine.ks.unit.depth -= 1
+
+    old.later(within_a_script)
+    rig.run(5 * TIMEOUT_US)
+    assert rig.connect(old).send("READONLY", "GET ghost") == ["OK", None]
+
+
+def test_a_save_waits_until_the_log_has_been_applied(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, follower = rig.connect(), rig.followers[0]
+    saver = rig.connect(follower)
+    with monkeypatch.context() as patch:
+        patch.setattr(follower.service.dataset, "advance", lambda index: None)
+        patch.setattr(follower.service, "deadline", follower.service.machine.deadline)
+        client.send("SET a 1", wait_us=TIMEOUT_US // 2)
+        assert saver.send("SAVE") == []
+    assert saver.send(wait_us=TIMEOUT_US // 2) == ["OK"]
+
+
+def test_a_former_leader_delivers_the_messages_of_its_successor(rig: Rig) -> None:
+    old, client = rig.leader, rig.connect()
+    rig.isolate(old)
+    for _ in range(5):
+        client.send("SET a 1")
+    rig.run(5 * TIMEOUT_US)
+    rig.network.release(rig.names, rig.names)
+    rig.run(3 * TIMEOUT_US)
+    subscriber = rig.connect(old)
+    subscriber("SUBSCRIBE news")
+    rig.connect()("PUBLISH news 1")
+    assert subscriber.send(wait_us=TIMEOUT_US // 2) == [[b"message", b"news", b"1"]]
+
+
+def test_a_count_on_a_follower_leaves_its_bytes_alone(rig: Rig) -> None:
+    rig.connect().send("PFADD h a", wait_us=TIMEOUT_US)
+    _, before, _, after = rig.connect(rig.followers[0]).send(
+        "READONLY", "GET h", "PFCOUNT h", "GET h"
+    )
+    assert before == after
+
+
+def test_the_log_cannot_get_an_alias() -> None:
+    command_table([("CONFIG", "settings"), ("FLUSHALL", "")])
+    with pytest.raises(StartError, match="can only be disabled"):
+        command_table([("DEL", "erase")])

@@ -106,8 +106,11 @@ def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
     count = hll.known_count(old)
     if count is None:
         count = hll.estimate(_registers(old))
+        is_propagated = ctx.engine.role == "master" or ctx.session.trusted
+        if db.ks.replays_exactly and not is_propagated:
+            return count  # A Raft follower's bytes must stay those of its leader.
         hll.remember_count(editable(db, key, old), count)
-        if ctx.engine.role == "master" or ctx.session.trusted:
+        if is_propagated:
             db.changed(key, "pfcount")
         else:
             # A replica caches the count, too. That is not a local write: the registers are

@@ -350,10 +350,9 @@ class Database:
         ks = self.ks
         if self.expires[key] >= ks.now_ms or ks.ignore_expiry or ks.shows_expired:
             return False
-        if ks.may_expire:
+        # A Raft leader deletes it even in a pause, or followers would run the command with the key.
+        if ks.may_expire or ks.hidden is not None:
             self.delete_expired(key)
-        else:
-            self.note_hidden(key)
         return True
 
     def delete_expired(self, key: bytes) -> None:

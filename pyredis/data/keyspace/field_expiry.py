@@ -50,10 +50,8 @@ def remove_expired(
             past[field] = None
     if not past:
         return NO_FIELDS
-    if ks.may_expire:
+    if ks.may_expire or ks.hidden is not None:
         delete_expired(db, key, value, list(past))
-    else:
-        db.note_hidden(key)
     return frozenset(past)
 
 

@@ -174,7 +174,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "committed-snapshot",
         "A leader takes a snapshot only when all its effects are committed.",
-        *(Service, "is_ahead", property(_always(False))),  # type: ignore[arg-type]
+        *(Service, "is_unsettled", property(_always(False))),  # type: ignore[arg-type]
     ),
     Safeguard(
         "opening-entry",

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Entry
     from pyredis.raft.server.service import Service
 
-_LOCAL: Final = frozenset(
+LOCAL: Final = frozenset(
     """ACL ASKING AUTH BGREWRITEAOF BGSAVE CLIENT CLUSTER COMMAND COMMANDLOG CONFIG DEBUG DISCARD
     ECHO EXEC FAILOVER HELLO HOTKEYS INFO LASTSAVE LATENCY MEMORY MODULE MONITOR MULTI PING
     PSUBSCRIBE PSYNC PUBSUB PUNSUBSCRIBE QUIT RAFT READONLY READWRITE REPLCONF REPLICAOF RESET ROLE
@@ -37,7 +37,7 @@ def uses_data(entry: Entry, argv: list[bytes]) -> bool:
         return True
     if name == "DEBUG":
         return argv[1].upper() in _DEBUG_READS
-    return name not in _LOCAL and name.partition(" ")[0] not in _LOCAL
+    return name not in LOCAL and name.partition(" ")[0] not in LOCAL
 
 
 class Admission:
@@ -52,7 +52,7 @@ class Admission:
         if name in _EXPORTS:
             if name == "MIGRATE" and (session.in_script or session.multi is not None):
                 return Error("ERR MIGRATE cannot be part of a transaction in a Raft group")
-            if service.is_ahead and not session.in_script:
+            if service.is_unsettled and not session.in_script:
                 service.settle()
                 return POSTPONED
         if name == "EXEC":

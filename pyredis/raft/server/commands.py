@@ -19,8 +19,9 @@ from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple, Wire
 from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
 from pyredis.raft.messages import TimeoutNow
 from pyredis.raft.server import status
-from pyredis.raft.server.admission import only_raft
+from pyredis.raft.server.admission import LOCAL, only_raft
 from pyredis.raft.server.links import REQUEST_TYPES, host_and_port, message_of, words_of
+from pyredis.server.assembly import StartError
 
 if TYPE_CHECKING:
     from pyredis.raft.server.node import RaftContext
@@ -170,14 +171,14 @@ def _debug(handler: Handler) -> Handler:
 
 
 def _scan(handler: Handler) -> Handler:
-    """Mark cursors with the member and the term. One from elsewhere begins the scan anew.
+    """Mark cursors with the member and its copy of the data. Any other begins the scan anew.
 
     A cursor is a position in one member's memory. A scan may repeat elements, but must miss none.
     """
 
     def scan(ctx: RaftContext, *arguments: bytes) -> Any:
-        raft, at = ctx.node.service.raft, int(ctx.argv[0].upper() != b"SCAN")
-        mark = raft.current_term % 1024 * 8 + ctx.config.raft_nodes.index(raft.me)
+        service, at = ctx.node.service, int(ctx.argv[0].upper() != b"SCAN")
+        mark = service.dataset.rebuilt_ms % 1021 * 8 + ctx.config.raft_nodes.index(service.raft.me)
         its_mark, position = divmod(parse_cursor(arguments[at]), _POSITIONS)
         cursor = b"%d" % (position if its_mark == mark else 0)
         cursor, page = handler(ctx, *arguments[:at], cursor, *arguments[at + 1 :])
@@ -259,13 +260,15 @@ def _replace_with(handler: Handler) -> Override:
 
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
-    """Build a member's command table, with its own statistics. Raises ValueError."""
+    """Build a member's command table, with its own statistics. Raises StartError."""
     overrides = {name: _replace_with(handler) for name, handler in _REPLACED.items()}
     modules = *command_modules(), sys.modules[__name__]
     overrides |= {"DEBUG": _debug} | dict.fromkeys(("SCAN", "HSCAN", "SSCAN", "ZSCAN"), _scan)
     table = Table.of(*modules, overrides=overrides)
     for old, new in renamed:
         if old.upper() == "RAFT":
-            raise ValueError("The members of a group need the command RAFT")
+            raise StartError("rename-command: the members of a group need the command RAFT.")
         table.rename(encode(old), encode(new))
+        if new and old.upper() not in LOCAL:
+            raise StartError(f"rename-command: in a Raft group, {old} can only be disabled.")
     return table

@@ -92,7 +92,8 @@ class Dataset:
         self._stream = IncomingStream(self._engine)
         self._engine.on_primary_error = self._on_error
         self._loading: Loading | None = None
-        self._quiet_until_index = 0
+        self._last_at_rebuild = 0, 0  # the term and the index of the last entry
+        self.rebuilt_ms = 0  # the wall time
         self._snapshot_retry_ms = 0
         self.applied_index = 0  # the last entry whose effects the data has
         self.is_snapshot_wanted = False  # by a client, whatever the size of the log
@@ -106,7 +107,7 @@ class Dataset:
         """Discard the data, and begin to load the snapshot. ``advance`` does the rest."""
         engine, log = self._engine, self._log
         self.applied_index = log.snapshot_index
-        self._quiet_until_index = log.last_index
+        self._last_at_rebuild, self.rebuilt_ms = (log.last_term, log.last_index), engine.ks.now_ms
         if log.snapshot_index:
             try:
                 self._loading = Loading(self._saver, self._storage.open_snapshot(), True)
@@ -151,7 +152,8 @@ class Dataset:
             stream.close()
             stream.open(Address("raft:0", "raft:0"))
         subscriptions = engine.pubsub
-        if self.applied_index <= self._quiet_until_index:
+        term, index = self._last_at_rebuild
+        if self.applied_index <= index and self._log.term_at(self.applied_index) <= term:
             # Subscribers may have got this entry's messages before the data was built anew.
             engine.pubsub = PubSub(engine.push)
         try:
@@ -169,10 +171,10 @@ class Dataset:
     def _on_error(self, session: Session, command: str, reply: Error) -> None:
         error = reply.text.decode("utf-8", "backslashreplace")
         index = self.applied_index
-        if index == self._engine.config.raft_ignore_errors_at:
+        if index <= self._engine.config.raft_ignore_errors_until:
             self._engine.log("warning", f"Raft: skipped '{command}' of entry {index}: {error}")
             return
-        way_out = f"If all members fail there, start them with raft-ignore-errors-at {index}"
+        way_out = f"If all members fail there, start them with raft-ignore-errors-until {index}"
         self._stop(f"cannot apply '{command}' of entry {index}: {error}. {way_out}")
 
     def _stop(self, reason: str) -> None:

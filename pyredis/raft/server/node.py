@@ -31,15 +31,20 @@ _DECISIONS_KEPT: Final = 6
 class CommittedSaver(Saver):
     """The writer of the RDB file, which a member never loads. It saves only committed data."""
 
-    is_ahead: Callable[[], bool]
+    is_unsettled: Callable[[], bool]
 
     def begin_loading(self) -> bool:
         """Load nothing: the Raft component builds the data from its own files."""
         return False
 
+    @property
+    def denies_writes(self) -> bool:
+        """Never: the log keeps the data, whether or not this file can be written."""
+        return False
+
     def start(self) -> bool:
         """Start a background save, or schedule it for when all effects are committed."""
-        if self.is_ahead():
+        if self.is_unsettled():
             self.scheduled = True
             return False
         return super().start()
@@ -94,9 +99,7 @@ class RaftNode(DataNode):
         self._announced: str | None = None  # the last leader that subscribers were told of
         self.last_failover_ms = 0  # the wall time at which it last saw another member take over
         self.link_users.append(service)
-        self.saver.is_ahead = lambda: service.is_ahead
-        # A follower must apply committed entries even if it cannot write the RDB file.
-        engine.config.replica_ignore_disk_write_errors = True
+        self.saver.is_unsettled = lambda: service.is_unsettled
         log = storage.log
         self.memory.not_counted.append(lambda: log.bytes_after(log.snapshot_index))
         self.sections = {
@@ -132,7 +135,8 @@ class RaftNode(DataNode):
         """Return whether this member has an office to hand over, or is handing it over."""
         if self.shutdown.waiting:
             return self.service.machine.transfer.is_active
-        return bool(status.followers(self.service))
+        # While a script runs, no message is handled, and so no transfer could end.
+        return bool(status.followers(self.service)) and not self.engine.busy
 
     def begin_shutdown(self) -> None:
         """Begin the transfer of leadership."""
@@ -140,10 +144,12 @@ class RaftNode(DataNode):
             self.handover.start(None, False, None)
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
-        """Write the RDB file if that is configured, unless the data is ahead of the log."""
-        if self.service.is_ahead:
+        """Write the RDB file if that is configured, unless the data is not the committed one."""
+        if self.service.is_unsettled:
             if wanted.save and not wanted.force:
-                raise Error("ERR Errors trying to SHUTDOWN: some writes are not committed.")
+                raise Error(
+                    "ERR Errors trying to SHUTDOWN: the data differs from the committed log."
+                )
             wanted = wanted._replace(nosave=True)
         self.child.kill()
         return super().prepare_exit(wanted)

@@ -71,7 +71,7 @@ class Service(StateMachineComponent):
         self._leadership: tuple[int, str | None] = 0, None  # the term led, and the known leader
         self._opening_index = 0  # of this leader's first entry
         self._own_commit_index = 0  # the last that this member has committed as the leader
-        self._is_settling = False
+        self._is_settling = self._must_rebuild = False
         self._disk_retry_ms = 0
         self.handlers |= {actions.Send: self._send, actions.Save: storage.add}
         self.effects.attach(False)
@@ -197,6 +197,8 @@ class Service(StateMachineComponent):
             self.is_serving = False
             engine.close_unit()
             self.effects.attach(False)
+            # A slow script goes on writing, so its effects can only be taken back after its end.
+            self._must_rebuild = engine.ks.unit.depth > 0
             if self.effects.seal() or self.dataset.applied_index > self._own_commit_index:
                 self._take_back_effects()
 
@@ -213,10 +215,10 @@ class Service(StateMachineComponent):
     # Commands that wait
 
     @property
-    def is_ahead(self) -> bool:
-        """Whether the data has effects that are not committed."""
+    def is_unsettled(self) -> bool:
+        """Whether the data has effects that are not committed, or lacks some that are."""
         has_effects = bool(self.effects.pieces or self.engine.ks.unit.commands)
-        return has_effects or self.dataset.applied_index > self._commit_index
+        return has_effects or self._must_rebuild or self.dataset.applied_index != self._commit_index
 
     @property
     def _commit_index(self) -> int:
@@ -257,7 +259,7 @@ class Service(StateMachineComponent):
     def deadline(self) -> int:
         """Return the monotonic time by which a batch must run."""
         has_work = self.dataset.is_loading or self.dataset.applied_index < self._commit_index
-        if has_work or (self._is_settling and not self.is_ahead):
+        if has_work or (self._is_settling and not self.is_unsettled):
             return self.engine.monotonic_ms
         if self.is_paused != self._must_pause():
             return self.engine.monotonic_ms
@@ -268,6 +270,9 @@ class Service(StateMachineComponent):
     def catch_up(self) -> None:
         """Run the timers, apply committed entries, and let waiting commands go on if they may."""
         now_ms, dataset = self.engine.monotonic_ms, self.dataset
+        if self._must_rebuild:
+            self._must_rebuild = False
+            self._take_back_effects()
         if not self.storage.error and now_ms >= self.machine.deadline():
             self.machine.tick(now_ms)
             self.finish_step()
@@ -278,7 +283,7 @@ class Service(StateMachineComponent):
         is_snapshot_due = dataset.is_snapshot_due(self._commit_index)
         if is_snapshot_due or (self._saver.scheduled and not self._saver.child.purpose):
             self._is_settling = True
-        if self._is_settling and not self.is_ahead:
+        if self._is_settling and not self.is_unsettled:
             self._is_settling = False
             if is_snapshot_due:
                 dataset.start_snapshot()
@@ -295,11 +300,16 @@ class Service(StateMachineComponent):
             return
         self.output.release()
         transfer = self.machine.transfer
-        if transfer.is_active and not (self.is_ahead or self.output.size_bytes):
+        if transfer.is_active and not (self.is_unsettled or self._owes_replies()):
             transfer.proceed()
             self.finish_step()
         for link in self.links.values():
             link.flush(self.group_id, self.machine.quorum.round, self._link_numbers)
+
+    def _owes_replies(self) -> bool:
+        # A monitor is no reason to wait: it gets new lines even while the data is paused.
+        waiting = (each for each in self.engine.sessions.values() if each.held_bytes)
+        return any(each not in self.engine.monitors for each in waiting)
 
     def flush(self) -> bool:
         """Log the effects so far, hold their output, and sync. Return False if the disk fails."""

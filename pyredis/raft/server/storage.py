@@ -227,7 +227,7 @@ class Storage:
         try:
             # A file that ends with its own checksum has the checksum 0. Eight zeros mean "none".
             if part.done and self._crc and any(part.data[-8:]):
-                raise OSError(errno.EIO, "the leader's is damaged; BGREWRITEAOF replaces it")
+                raise OSError(errno.EIO, "the leader's is damaged; write, then BGREWRITEAOF")
             file.write(part.data)
             file.sync()  # A single sync at the end could take longer than an election timeout.
         except OSError:
