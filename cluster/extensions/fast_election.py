@@ -13,6 +13,8 @@ as in Valkey 9, for
     + base for each other failed primary with a smaller ID
     + 500 ms if they have no data at all
 
+A replica whose data becomes too old within Redis' longest delay gets that delay, and is barred.
+
 A lost election is repeated with exponential backoff. The winner serves without the rejoin delay,
 because a majority has just confirmed that no node has a newer claim.
 """
@@ -110,6 +112,10 @@ class FastElection(Extension):
         is_retry = bool(self._attempts) and self._attempts[0].epoch is not None
         if is_retry or cluster.manual_failover.is_electing:
             return 0
+        plain_ms = election.FIXED_DELAY_MS + election.RANDOM_DELAY_MS
+        plain_ms += election.RANK_DELAY_MS * election.rank(cluster)
+        if election.is_data_too_old(cluster, after_ms=since_ms + plain_ms - cluster.now_ms):
+            return plain_ms  # Haste would elect a replica that Redis may bar during its delay.
         ties = sum(n.offset == cluster.offset() and n.id < cluster.myself.id for n in rivals)
         steps = 2 * (election.rank(cluster, rivals) + ties) + self._shard_rank()
         if not steps and all((node.last_message_ms or 0) >= since_ms for node in rivals):

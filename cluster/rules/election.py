@@ -88,11 +88,11 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
     return None
 
 
-def is_data_too_old(cluster: Cluster) -> bool:
-    """Return whether this replica has been out of contact with its primary for too long."""
+def is_data_too_old(cluster: Cluster, after_ms: int = 0) -> bool:
+    """Return whether this replica's last contact with its primary is too old, now or later."""
     max_age_ms = max_data_age_ms(cluster)
     age_ms = cluster.server.silence_ms()  # None if there has been no contact since the start
-    return max_age_ms is not None and (age_ms is None or age_ms > max_age_ms)
+    return max_age_ms is not None and (age_ms is None or age_ms + after_ms > max_age_ms)
 
 
 def max_data_age_ms(cluster: Cluster) -> int | None:

@@ -21,6 +21,15 @@ def test_a_replica_that_lacks_keys_is_not_promoted(kind: str, seed: int) -> None
     assert not harm.harmed_keys(case)
 
 
+def test_a_replica_that_was_cut_off_from_its_primary_may_be_elected_late() -> None:
+    assert harm.run(harm.draw("cluster", 555), "all").acknowledged
+
+
+@pytest.mark.parametrize("seed", [512, 563])
+def test_haste_elects_no_replica_whose_data_is_about_to_be_too_old(seed: int) -> None:
+    assert not harm.harmed_keys(harm.draw("cluster", seed))
+
+
 def test_a_primary_that_has_just_returned_is_not_replaced() -> None:
     """It is back at 42.7 s, and its replica connects to it before the Sentinels do."""
     assert 43_000 in harm.run(harm.draw("sentinel", 271), "all").kept

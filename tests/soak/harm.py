@@ -11,7 +11,8 @@ most Sentinels or nodes name. Every fault is repaired, and the group gets time t
 An extension changes when things happen, so it can be unlucky where Redis is lucky: a partition
 heals just before Redis would have failed over. Therefore a series of harmed keys is *excused* if
 one fault can be moved in time so that ``none`` acknowledges and loses the whole series too. There
-is no other exception. The exit status is 1 if a series has no excuse.
+is no other exception. The exit status is 1 if a series has no excuse. An excuse for each key would
+be too weak: two long moves can together excuse the promotion of a replica that Redis bars.
 """
 
 from __future__ import annotations

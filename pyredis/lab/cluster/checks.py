@@ -313,6 +313,8 @@ class ClusterChecks:
             for each in others
         ):
             return
+        if self._faults.since_us(new, [old]) > since_us:
+            return  # The replica may have been barred for the age of its data.
         self._checks_made["failover-time"] += 1
         spent_us = self._world.now_us - old.ended_us
         # A host without power is noticed only at the next PING, up to half a node timeout later.
