@@ -56,7 +56,7 @@ class Servers(Group):
     def add_server(self, name: str, program: Sequence[str] | None, has_probe: bool) -> None:
         """Write the files of a server, which runs ``program`` or else pyredis. Raises OSError."""
         scenario, is_sentinel = self.scenario, name in self.scenario.sentinels
-        is_redis = Path((program or PYREDIS)[0]).name.startswith(("redis-", "valkey-"))
+        is_redis = not any("pyredis" in Path(word).name for word in program or PYREDIS)
         node = Node(
             tuple(program or PYREDIS),
             PORT,

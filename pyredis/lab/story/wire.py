@@ -18,23 +18,34 @@ _MESSAGE_CHARACTERS: Final = 200
 
 
 def readable(records: Sequence[Record]) -> Iterator[tuple[Record, str]]:
-    """Yield each record with its line. A message is shown where its last byte arrives."""
-    names: dict[str, str] = {}
-    streams: dict[tuple[str, str], _Stream] = {}
-    lines = []
-    for record in records:
+    """Yield each record with its line. All are read first, so that every ID has its name."""
+    decoder = Decoder()
+    lines = [*map(decoder.line, records)]
+    return zip(records, map(decoder.named, lines), strict=True)
+
+
+class Decoder:
+    """Turns the records of one run into lines. A message is shown where its last byte arrives."""
+
+    def __init__(self) -> None:
+        self._names: dict[str, str] = {}
+        self._streams: dict[tuple[str, str], _Stream] = {}
+
+    def line(self, record: Record) -> str:
+        """Return the line of the next record, with the names that are known so far."""
         time_us, kind, *fields = record
-        decoded = None
         if kind == "data":
             link, receiver, data = fields
-            stream = streams.get((link, receiver))
-            if stream is None:
-                stream = streams[link, receiver] = _Stream(link, receiver, data, names)
+            if (stream := self._streams.get((link, receiver))) is None:
+                stream = self._streams[link, receiver] = _Stream(link, receiver, data, self._names)
             if (decoded := stream.decode(data)) is not None:
-                decoded = show_line(time_us, kind, f"{link} -> {receiver} {len(data)}B {decoded}")
-        lines.append(decoded or show_record(record))
-    for record, line in zip(records, lines, strict=True):
-        yield record, _ID.sub(lambda match: names.get(match[0], match[0]), line)
+                text = f"{link} -> {receiver} {len(data)}B {decoded}"
+                return self.named(show_line(time_us, kind, text))
+        return self.named(show_record(record))
+
+    def named(self, line: str) -> str:
+        """Replace the IDs of nodes by their names."""
+        return _ID.sub(lambda match: self._names.get(match[0], match[0]), line)
 
 
 class _Stream:

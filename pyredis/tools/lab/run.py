@@ -18,7 +18,7 @@ from pyredis.lab.story.counterfactual import WORK_MAX, Inquiry, add_causes, fini
 from pyredis.lab.story.format import Story, dumps
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import explain, last_decision, overview
-from pyredis.lab.story.wire import readable
+from pyredis.lab.story.wire import Decoder, readable
 from pyredis.lab.web.page import render_page
 from pyredis.lab.world.trace import Record, Trace
 from pyredis.tools.lab.arguments import (
@@ -146,6 +146,9 @@ def _run_scenario(options: argparse.Namespace) -> int:
     trace = Trace(records.append if options.verbose else None)
     story: Story | None = None
     if options.real:
+        if options.verbose:  # A real run takes its time, and may hang, so its lines cannot wait.
+            decoder = Decoder()
+            trace = Trace(lambda record: echo(decoder.line(record)))
         outcome, story = _run_real(options, scenario, trace, programs)
         if options.beside == "":
             beside = [_simulated(scenario, options.seed, runner)]
@@ -226,7 +229,7 @@ def _run_real(
             raise LabError(f"--keep {options.keep}: {name} already exists")
     patience_s = _PATIENCE_S if options.patience is None else options.patience
     try:
-        with nullcontext() if options.quiet else status_line() as on_progress:
+        with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
             setup = Setup(
                 programs, options.keep, patience_s, on_progress, options.beside is not None
             )
