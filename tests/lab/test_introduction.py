@@ -46,7 +46,7 @@ def test_each_sentence_is_true_at_its_moment() -> None:
     (outage,) = story()["outages"]
     assert round(outage["until"] - outage["from"], -5) == 2_400_000
     assert story()["losses"] == []
-    assert at("come back")["n1"]["primary"] == "n3"
+    assert at("is back")["n1"]["primary"] == "n3"
 
 
 @pytest.mark.slow

@@ -124,5 +124,5 @@ def test_a_lesson_chooses_the_view_of_the_scenarios_that_follow() -> None:
     one, two = (parse_scenario(scenario_text(document, name)) for name in ("one", "two"))
     assert (one.view, two.view) == ((), ("keys", "votes"))
     assert parse_scenario(render(two)).view == two.view
-    with pytest.raises(ScenarioError, match="one of streams, backlog"):
+    with pytest.raises(ScenarioError, match="one of streams, logs, backlog"):
         parse_scenario("nodes n1\nview colors")

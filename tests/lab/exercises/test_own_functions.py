@@ -23,7 +23,7 @@ config {b,c}: replicaof {a}
 config *: repl-diskless-sync-delay 0
 config b: replica-priority 10
 sentinels s t u
-set ha-extensions all
+config {s,t,u}: ha-extensions all
 monitor mymaster a quorum 2 down-after 500ms
 at 4s kill a
 eventually from 4s within 2s primary mymaster == c
